@@ -5,6 +5,7 @@ The disk is the real one, save that a test decides when syncs of one topic's fil
 
 import errno
 import os
+import random
 import threading
 from collections.abc import Iterator
 from itertools import chain
@@ -14,11 +15,13 @@ import pytest
 
 from barnabas.config.settings import load_settings
 from barnabas.protocol import messages
+from barnabas.protocol.compression import Codec
 from barnabas.server.broker import Broker
 from barnabas.system.disk import OsDisk, OsFile
 from harness.batches import build_batch
+from harness.cluster import eventually
 from harness.threaded_broker import ThreadedBroker
-from harness.wire import Wire
+from harness.wire import Wire, produce_request
 
 DEADLINE_S = 30
 SYNCED, PLAIN = "synced", "plain"
@@ -91,6 +94,14 @@ class Scene(ThreadedBroker):
     def wait_for_sync(self) -> None:
         assert self.disk.reached.acquire(timeout=DEADLINE_S), "no sync was begun"
 
+    def wait_for_appends(self, count):
+        """Wait until so many records are appended, and check that later loop iterations add none."""
+        log, client = self.broker._logs.get(SYNCED, 0), self.client()
+        eventually(lambda: log.log_end_offset >= count, "the appends")
+        for _ in range(20):
+            client.end_offset(PLAIN)
+        assert log.log_end_offset == count
+
     def close(self) -> None:
         self.disk.gate.set()
         for client in self.clients:
@@ -149,13 +160,7 @@ def test_connections_share_syncs_and_each_is_answered_in_order(scene: Scene, ack
     for client in clients:
         for _ in range(3):  # timeout_ms is 1 and does not count while the disk is waited for
             send_produce(client, acks=acks)
-    log = scene.broker._logs.get(SYNCED, 0)
-    assert log is not None
-    wait_until = threading.Event()
-    for _ in range(DEADLINE_S * 100):
-        if log.log_end_offset == 1 + CONNECTIONS:  # of each connection one request is in hand
-            break
-        wait_until.wait(0.01)
+    scene.wait_for_appends(1 + 3 * CONNECTIONS)
     scene.disk.gate.set()
     assert produced(first) == (0, 0)
     answers = [[produced(client) for _ in range(3)] for client in clients]
@@ -164,6 +169,71 @@ def test_connections_share_syncs_and_each_is_answered_in_order(scene: Scene, ack
     assert sorted(chain.from_iterable(offsets)) == list(range(1, 1 + 3 * CONNECTIONS))
     assert scene.disk.syncs < 3 * CONNECTIONS, "a sync for each append"
     assert scene.broker._logs.group_commit.statistics().appends == 1 + 3 * CONNECTIONS
+
+
+@pytest.mark.parametrize(("value_bytes", "sent", "started"), [(1, 20, 16), (300_000, 5, 4)])
+def test_f33_a_bounded_number_of_produce_requests_wait_together(scene, value_bytes, sent, started):
+    client = scene.client()
+    for _ in range(sent):
+        client.send(produce_request(SYNCED, build_batch([bytes(value_bytes)])), PRODUCE_VERSION)
+    scene.wait_for_appends(started)
+    assert not client.is_readable(0)
+    scene.disk.gate.set()
+    assert [produced(client) for _ in range(sent)] == [(0, offset) for offset in range(sent)]
+
+
+def test_f33_neither_a_response_nor_another_api_overtakes_a_waiting_produce(scene):
+    client = scene.client()
+    for topic in (SYNCED, PLAIN, "missing", SYNCED):
+        client.send(produce_request(topic, build_batch([b"v"])), PRODUCE_VERSION)
+    client.send(messages.DeleteTopicsRequest(topic_names=[PLAIN]), 4)
+    send_produce(client)
+    scene.wait_for_appends(2)
+    assert scene.client().end_offset(PLAIN) == 1
+    assert not client.is_readable(0)
+    scene.disk.gate.set()
+    assert [produced(client) for _ in range(4)] == [(0, 0), (0, 0), (3, -1), (0, 1)]
+    assert client.receive().responses[0].error_code == 0
+    assert produced(client) == (0, 2)
+
+
+def test_a_disconnect_cancels_every_waiting_produce(scene):
+    client = scene.client()
+    for _ in range(5):
+        send_produce(client)
+    scene.wait_for_appends(5)
+    client.close()
+    statistics = scene.broker._dispatcher.services.replicas.waiting_statistics
+    eventually(lambda: statistics().produce_purgatory.cancelled == 5, "the cancellations")
+
+
+@pytest.mark.parametrize("is_throttled", [False, True])
+def test_f33_any_mix_of_pipelined_requests_takes_effect_in_order(scene, is_throttled):
+    scene.disk.gate.set()
+    chance, client, ends = random.Random(33), scene.client(), {SYNCED: 0, PLAIN: 0}
+    if is_throttled:
+        entry = messages.AlterClientQuotasRequestEntryData(
+            entity=[messages.AlterClientQuotasRequestEntityData(entity_type="client-id", entity_name=None)],
+            ops=[messages.AlterClientQuotasRequestOpData(key="producer_byte_rate", value=2e5)],
+        )
+        client.ask(messages.AlterClientQuotasRequest(entries=[entry]), 1)
+        client.make_topic("debt")
+        while not client.ask(produce_request("debt", build_batch([bytes(200_000)])), 9).throttle_time_ms:
+            pass
+    # The last is validated on a worker thread.
+    batches = [
+        build_batch([bytes(size)], codec=Codec(codec)) for size, codec in ((999, 0), (9, 1), (2 << 20, 4))
+    ]
+    for _ in range(15):
+        expected = []
+        for _ in range(chance.randint(1, 40)):
+            topic, acks = chance.choice((SYNCED, SYNCED, PLAIN)), chance.choice((-1, -1, 1, 0))
+            request = produce_request(topic, chance.choices(batches, (8, 2, 1))[0], acks=acks)
+            client.send(request, chance.choice((7, 9)), expect_response=bool(acks))
+            expected += [ends[topic]] * bool(acks)
+            ends[topic] += 1
+        responses = [client.receive() for _ in expected]
+        assert [one.responses[0].partition_responses[0].base_offset for one in responses] == expected
 
 
 def test_a_sync_that_fails_is_told_with_56_and_acknowledges_nothing(scene: Scene) -> None:

@@ -759,7 +759,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("cold.read.threads", INT, "4", LOW, "0..64", "own", APPLIED,
      "Worker threads for reads that miss the page cache; with 0 they block the event loop."),
     ("connections.parked.fetch", STRING, "complete", LOW, "in complete,mute", "own", APPLIED,
-     "When a request follows a delayed fetch: `complete` responds to the fetch now; `mute` waits, as Kafka."),
+     "When a request follows a delayed fetch: `complete` responds to the fetch now; `mute` waits, as Kafka."
+     " With `mute`, a connection's Produce requests also wait for replication or a sync one at a time."),
     ("fetch.mode", STRING, "auto", LOW, "in auto,heap,zero_copy", "own listener", APPLIED,
      "How records are sent: `zero_copy` with sendfile, `heap` through a buffer, or `auto` by size."),
     ("fetch.verify.crc", BOOLEAN, "false", LOW, "", "own", APPLIED,

@@ -139,12 +139,13 @@ def error_response(
 class _PendingProduce:
     """A produce between its request and its answer."""
 
-    __slots__ = ("acks", "context", "known", "refused", "request", "transactional", "unknown")
+    __slots__ = ("acks", "context", "is_complete", "known", "refused", "request", "transactional", "unknown")
 
     def __init__(self, context: RequestContext, request: messages.ProduceRequest) -> None:
         self.context = context
         self.request = request
         self.acks = request.acks
+        self.is_complete = False
         self.known: list[AppendPartition] = []
         self.unknown: dict[int, ErrorCode] = {}
         """Position of the topic in the request -> why none of its partitions can be appended to."""
@@ -196,10 +197,13 @@ class _PendingProduce:
             owner=context.connection,
             request_version=context.api_version,
         )
+        if not self.is_complete:
+            context.allow_pipelining()
 
     def respond(self, outcome: AppendOutcome) -> None:
         """Answer, or with acks=0 only tell of errors by hanging up (P1)."""
         context, results = self.context, outcome.results
+        self.is_complete = True
         if self.refused:
             appended = iter(results)
             outcome.results = results = [

@@ -61,7 +61,7 @@ class Dispatcher:
         """
         Args:
             complete_parked_fetches: `connections.parked.fetch=complete`: a request behind a parked fetch
-                has it answered at once (F33); False waits for it, as Apache Kafka does.
+                completes it, and Produce requests overlap (F33). False always waits, as Apache Kafka does.
             steps: spreads long requests over loop iterations; without it they run at once.
         """
         self._routes = routes
@@ -146,11 +146,16 @@ class Dispatcher:
         """Another request arrived behind one in hand: answer a parked fetch, unless a fetch follows it.
 
         A fetch that follows leaves the parked one alone, since a client that pipelines fetches would
-        spin otherwise; one that closes the session does not wait either (F33).
+        spin otherwise; one that closes the session does not wait either (F33). A Produce request may start
+        behind others that wait (see `pipeline`).
         """
         if not self._complete_parked_fetches:
             return
         header = frames.decode_request_header(frame)
+        if header.api_key == _PRODUCE and (pipeline := getattr(connection, "pipeline", None)) is not None:
+            if pipeline.admits(len(frame)):
+                connection.deliver_ahead()
+            return
         if header.api_key == ApiKey.FETCH:
             if header.api_version not in ROUTES[ApiKey.FETCH].versions:
                 return

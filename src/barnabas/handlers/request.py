@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers.brokers import broker_endpoint
+from barnabas.handlers.pipeline import Pipeline
 from barnabas.handlers.request_times import count_at_once, count_request
 from barnabas.protocol import frames, messages
 from barnabas.protocol.structures import Struct
@@ -221,6 +222,12 @@ class RequestContext:
 
     def respond_parts(self, parts: "Sequence[Part]") -> None:
         """Send a whole response that the handler has encoded itself, header first."""
+        if (pipeline := getattr(self.connection, "pipeline", None)) is None:
+            self._send(parts)
+        else:
+            pipeline.complete(self, partial(self._send, parts))
+
+    def _send(self, parts: "Sequence[Part]") -> None:
         self.responded_us = self.services.clock.monotonic_us()
         self.connection.respond(parts, self._is_sent)
 
@@ -232,9 +239,24 @@ class RequestContext:
 
     def respond_nothing(self) -> None:
         """End a request that gets no answer (acks=0)."""
+        if (pipeline := getattr(self.connection, "pipeline", None)) is None:
+            self._send_nothing()
+        else:
+            pipeline.complete(self, self._send_nothing)
+
+    def _send_nothing(self) -> None:
         self.responded_us = self.services.clock.monotonic_us()
         self.connection.complete_without_response()
         self._ended(self.responded_us)
+
+    def allow_pipelining(self) -> None:
+        """Let the next Produce request start: this one has had all its effects and only waits."""
+        connection = self.connection
+        if self.is_whole and hasattr(connection, "pipeline"):
+            if connection.pipeline is None:
+                connection.pipeline = Pipeline(connection)
+            connection.pipeline.add(self)
+            connection.show_waiting()
 
     def leader_endpoints(self, node_ids: Sequence[int]) -> "list[messages.FetchResponseNodeEndpoint]":
         """Return where this client reaches the leaders that a Fetch response names (KIP-951)."""

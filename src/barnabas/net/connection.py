@@ -15,6 +15,8 @@ for it, to be dropped when it has passed: an idle connection owns neither a buff
 Requests are read no further while one is in hand and a whole one waits behind it, or while answers wait
 for a peer that does not read. The peer's end is then still noticed, by EPOLLRDHUP: a FIN means that the
 peer is gone, and what is parked for it is dropped at once (F31, F33).
+
+A handler may have several requests in flight through `deliver_ahead`, and then orders the responses itself.
 """
 
 import logging
@@ -116,6 +118,8 @@ class Connection:
         sasl: the handler's SASL session; None on listeners without SASL.
         frame_bytes_max: the longest request that is buffered.
         request_in_hand: whether a request was delivered and not answered yet.
+        requests_ahead: how many more are in flight through `deliver_ahead`.
+        pipeline: the handler's record of those requests.
         outlives_peer: set by the handler when the request in flight needs no response, so that the requests
             after it are still served if the peer disconnects meanwhile.
         active_ms: when bytes last moved, by the loop's clock.
@@ -152,8 +156,10 @@ class Connection:
         "number",
         "outlives_peer",
         "peer",
+        "pipeline",
         "principal",
         "request_in_hand",
+        "requests_ahead",
         "requests_received",
         "sasl",
         "traffic",
@@ -184,6 +190,8 @@ class Connection:
         self.sasl: Any = None
         self.frame_bytes_max = traffic.config.socket_request_max_bytes
         self.request_in_hand = False
+        self.requests_ahead = 0
+        self.pipeline: Any = None
         self.active_ms = loop.now_ms
         self.outlives_peer = False
         self.idle_bucket = 0
@@ -258,7 +266,7 @@ class Connection:
             if when_sent is not None:
                 when_sent()
             return
-        self.request_in_hand = False
+        self.request_in_hand = self.requests_ahead > 0
         is_direct = self._output is None and not self._corked and not self._deaf
         if (
             is_direct
@@ -279,6 +287,24 @@ class Connection:
                 self._answer_sent = when_sent
             else:
                 self._tell(when_sent)
+        if self.requests_ahead:
+            self._shift_pipeline()
+
+    def deliver_ahead(self) -> None:
+        """From `request_waiting`: deliver that request now. The handler must respond in request order."""
+        if self._frames is not None and not self._loop.is_stopping:
+            self.requests_ahead += 1
+            self._deliver(self._frames)
+
+    def show_waiting(self) -> None:
+        """Have `request_waiting` called again if a request waits."""
+        self._told_waiting = False
+        self._go_on()
+
+    def _shift_pipeline(self) -> None:
+        self.requests_ahead -= 1
+        self.show_waiting()
+        self._send_kept()  # only one response can be kept
 
     def copied(self, parts: Sequence[Part]) -> bytes | None:
         """Return the bytes of an answer that would be copied; None for one of which something is not.
@@ -304,7 +330,9 @@ class Connection:
         Raises:
             RuntimeError: no request is in hand.
         """
-        if self.request_in_hand:
+        if self.requests_ahead:
+            self._shift_pipeline()
+        elif self.request_in_hand:
             self.request_in_hand = False
             self._go_on()
         elif self._state is not ConnectionState.CLOSED:
@@ -547,7 +575,8 @@ class Connection:
     def _drop_input(self) -> None:
         if self._budget is not None:
             self._budget.release(self)
-        self._frames = None
+        self._frames = self.pipeline = None
+        self.requests_ahead = 0
         if self._reader is not None:
             self._reader.discard()
             self._reader = None

@@ -38,8 +38,8 @@ class ConnectionHandler(Protocol):
     def request_waiting(self, connection: "Connection", frame: memoryview) -> None:
         """Another whole request arrived behind the one in hand (F33).
 
-        Called once per waiting request. The handler may look at it and answer the one in hand; the
-        waiting one is then delivered by `request_received`.
+        Called once per waiting request, and again after `show_waiting`. The handler may complete the one in
+        flight or call `deliver_ahead`; the waiting one is then delivered by `request_received`.
         """
 
     def connection_closed(self, connection: "Connection") -> None:

@@ -1,0 +1,45 @@
+"""Lets a connection's Produce requests wait for replication or a sync together (F33).
+
+The next request starts only after all earlier ones have appended, and responses keep the request order. A
+producer with several requests in flight then needs one round of follower fetches, or one sync, for them all.
+"""
+
+from collections.abc import Callable, Hashable
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from barnabas.net.connection import Connection
+
+REQUESTS_MAX: Final = 16
+BYTES_MAX: Final = 1024 * 1024
+"""A request behind n others may have an nth of this, because waiting requests keep their frames in memory."""
+
+
+class Pipeline:
+    """The requests of one connection that only wait, oldest first. It exists while there is one."""
+
+    __slots__ = ("_connection", "_responses")
+
+    def __init__(self, connection: "Connection") -> None:
+        self._connection = connection
+        self._responses: dict[Hashable, Callable[[], None] | None] = {}
+
+    def add(self, request: Hashable) -> None:
+        """Note that the newest request has appended and now waits."""
+        self._responses[request] = None
+
+    def admits(self, size_bytes: int) -> bool:
+        """Return whether another Produce request may start."""
+        count = len(self._responses)
+        return self._connection.requests_ahead < count < REQUESTS_MAX and count * size_bytes <= BYTES_MAX
+
+    def complete(self, request: Hashable, respond: Callable[[], None]) -> None:
+        """Call `respond` once all earlier requests are complete. One that was not added is the newest."""
+        responses = self._responses
+        responses[request] = respond
+        for oldest, ready in list(responses.items()):
+            if ready is None:
+                return
+            del responses[oldest]
+            ready()
+        self._connection.pipeline = None
