@@ -6,6 +6,7 @@ read through `_read_specially`, so that a plain consumer pays for neither.
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -188,15 +189,14 @@ class FetchReader:
         is_first: bool,
     ) -> FetchPartitionResult:
         """Read for a follower or a consumer that another replica may suit better; check what is to be."""
-
-        def read() -> FetchPartitionResult:
-            return self._read_for(partition, request, params, max_bytes, min_one_message, is_first=is_first)
-
-        result = read()
+        result = self._read_for(partition, request, params, max_bytes, min_one_message, is_first=is_first)
         if self._verifier is None or result.records is None:
             return result
         if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
             return result  # checked when it was uploaded and again when it was downloaded
+        read = partial(
+            self._read_for, partition, request, params, max_bytes, min_one_message, is_first=is_first
+        )
         return self._verifier.verified(partition, request, params, result, read)
 
     def _read_for(

@@ -408,7 +408,8 @@ class Partition:
         info = log.append(
             parts, leader_epoch=self.leader_epoch, origin=origin, verification=verification, header=header
         )
-        return info, self.maybe_advance_high_watermark()
+        # With followers in the ISR, only their fetches move the high watermark.
+        return info, len(self.replica_set.isr) < 2 and self.maybe_advance_high_watermark()
 
     def has_synced(self, required_offset: int) -> ErrorCode | None:
         """Tell whether what was appended up to an offset is synced as far as `flush.messages` asks for that.

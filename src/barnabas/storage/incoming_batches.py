@@ -21,7 +21,8 @@ from barnabas.storage.batch_scan import BatchHead, parse_head
 from barnabas.storage.producer_state.states import EndTransactionMarker, parse_marker
 from barnabas.system.disk import Buffer
 
-_CRC = Struct(">I")
+_unpack_crc = Struct(f">{CRC_POSITION}xI").unpack_from
+_NO_HEAD = BatchHead(0, HEADER_BYTES, *[-1] * 10)
 _PREFIX_BYTES = PREFIX.size
 _new_tuple = tuple.__new__  # BatchHead(...) would be one more Python call for every append
 
@@ -128,30 +129,28 @@ def take_batches(
     view = memoryview(records)
     heads: list[BatchHead] = []
     markers: dict[int, EndTransactionMarker] = {}
-    position = 0
-    while position < len(view):
-        head = parse_head(view, position, position) if len(view) - position >= HEADER_BYTES else None
-        if leader_epoch is not None:
-            room = min(len(view), bytes_max) if position else len(view)
-            if position + (head.size if head else HEADER_BYTES) > room or (
-                head and head.leader_epoch > leader_epoch
-            ):
-                break
-        if head is None or position + head.size > len(view):
+    position, total, newest = 0, len(view), NO_TIMESTAMP
+    while position < total:
+        head = parse_head(view, position, position) if total - position >= HEADER_BYTES else None
+        _, size, base_offset, last_offset, epoch, attributes, _, timestamp, _, _, _, _ = head or _NO_HEAD
+        end = position + size
+        if leader_epoch is not None and (
+            end > total or (position and end > bytes_max) or epoch > leader_epoch
+        ):
+            break
+        if head is None or end > total:
             raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"no whole batch at byte {position}")
-        batch = view[position : position + head.size]
-        if crc32c(batch[ATTRIBUTES_POSITION:], 0) != _CRC.unpack_from(batch, CRC_POSITION)[0]:
-            raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {head.base_offset} is corrupt")
-        if head.base_offset < next_offset:
+        if crc32c(view[position + ATTRIBUTES_POSITION : end], 0) != _unpack_crc(view, position)[0]:
+            raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {base_offset} is corrupt")
+        if base_offset < next_offset:
             raise ApiError(
-                ErrorCode.OFFSET_OUT_OF_RANGE, f"offset {head.base_offset} where {next_offset} is expected"
+                ErrorCode.OFFSET_OUT_OF_RANGE, f"offset {base_offset} where {next_offset} is expected"
             )
-        if head.is_control and head.producer_id >= 0:
-            _note_marker(markers, len(heads), batch)
+        if attributes & CONTROL_BIT and head.producer_id >= 0:
+            _note_marker(markers, len(heads), view[position:end])
         heads.append(head)
-        next_offset = head.last_offset + 1
-        position += head.size
-    newest = max((head.max_timestamp for head in heads), default=NO_TIMESTAMP)
+        newest = timestamp if timestamp > newest else newest
+        next_offset, position = last_offset + 1, end
     return IncomingBatches(heads, [view[:position]], position, next_offset - 1, newest, markers)
 
 

@@ -527,13 +527,14 @@ class Log:
 
     def _note_batch(self, head: BatchHead, position: int, marker: EndTransactionMarker | None) -> None:
         """Update leader epochs, indexes and producer state for a batch of the write at `position`."""
-        segment, epoch = self.segments.active, head.leader_epoch
+        start, size, base_offset, last_offset, epoch, attributes, _, timestamp, producer_id, _, _, _ = head
+        segment = self.segments.active
         if epoch != self.leader_epochs.latest_epoch and epoch >= 0:
-            self.leader_epochs.assign(epoch, head.base_offset)
-        segment.note_batch(position + head.position, head.size, head.last_offset, head.max_timestamp)
-        if head.producer_id >= 0:
+            self.leader_epochs.assign(epoch, base_offset)
+        segment.note_batch(position + start, size, last_offset, timestamp)
+        if producer_id >= 0:
             apply_head(segment, self.producers, head, position, marker)
-            if head.attributes & _MOVES_FIRST_UNSTABLE:
+            if attributes & _MOVES_FIRST_UNSTABLE:
                 self._find_first_unstable()
 
     def _advance_end(self, first_offset: int, last: BatchHead, size: int) -> AppendInfo:

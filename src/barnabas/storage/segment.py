@@ -341,11 +341,11 @@ class LogSegment:
         if known is None:
             known = self.max_timestamp
         if max_timestamp > known:
-            self._max_timestamp = max_timestamp
+            self._max_timestamp = known = max_timestamp
             self._max_timestamp_offset = last_offset
         if self.bytes_since_index_entry > self.index_interval_bytes:
             self.offset_index.append(last_offset, position)
-            self.time_index.maybe_append(self.max_timestamp, self._max_timestamp_offset)
+            self.time_index.maybe_append(known, self._max_timestamp_offset)
             self.bytes_since_index_entry = 0
             self.index_grew = True
         self.bytes_since_index_entry += size

@@ -80,7 +80,7 @@ class DelayedOperation(Timer):
         deadline_ms: of the wheel's clock; from then on it ends whatever the condition.
     """
 
-    __slots__ = ("_keys", "_owner", "_purgatory", "is_done")
+    __slots__ = ("_keys", "_owner", "_purgatory", "_seen", "is_done")
 
     is_done: bool
     """Whether it was completed, expired or cancelled."""
@@ -91,6 +91,7 @@ class DelayedOperation(Timer):
         self._purgatory: Purgatory | None = None
         self._keys: Sequence[Hashable] = ()
         self._owner: Hashable | None = None
+        self._seen = -1  # the purgatory's count of changes when it was last tried
         self.is_done = False
 
     def try_complete(self) -> bool:
@@ -191,6 +192,7 @@ class Purgatory:
     __slots__ = (
         "_call_soon",
         "_cancelled",
+        "_changes",
         "_completed",
         "_drain_is_due",
         "_expired",
@@ -227,6 +229,7 @@ class Purgatory:
         self._owned: dict[Hashable, _Operations] = {}
         self._waiting = 0
         self._watch_entries = 0
+        self._changes = 0
         self._completed = 0
         self._expired = 0
         self._cancelled = 0
@@ -309,7 +312,10 @@ class Purgatory:
 
         Watchers that a pass in progress has tried already are tried again after it, so no wakeup is lost.
         """
-        if key in self._watchers and key not in self._keys_to_check_set:
+        if key not in self._watchers:
+            return
+        self._changes += 1
+        if key not in self._keys_to_check_set:
             self._keys_to_check_set.add(key)
             self._keys_to_check.append(key)
             if not self._drain_is_due:
@@ -440,7 +446,9 @@ class Purgatory:
             owner = operation._owner
             completed = False
             try:
-                completed = operation.try_complete()
+                if operation._seen != self._changes:  # else it was just tried under another of its keys
+                    operation._seen = self._changes
+                    completed = operation.try_complete()
             finally:
                 if completed:
                     answered.append(owner)

@@ -49,6 +49,17 @@ def test_f25_every_key_wakes_and_completion_leaves_all_of_them() -> None:
         setup.assert_empty()
 
 
+def test_f25_an_operation_is_tried_once_for_keys_that_change_together():
+    setup = Setup()
+    wait = setup.park(*"abc")
+    for _ in range(2):
+        wait.tries = 0
+        for key in "abc":
+            setup.purgatory.check_later(key)
+        setup.turns.run()
+        assert wait.tries == 1
+
+
 def test_f28_completion_expiry_and_cancellation_exclude_each_other() -> None:
     endings: list[Callable[[Setup, Wait], object]] = [
         lambda setup, wait: wait.complete(Reason.ASKED),
