@@ -152,13 +152,15 @@ class Measurements:
         self.cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
 
     def all(self, sizes: list[int]) -> Iterator[tuple[str, float]]:
-        latency = self.librdkafka, "p99_us", 1000, "linger.ms", "0"
+        def latency(rate: int) -> float:
+            return self.median(self.librdkafka, "p99_us", rate, "linger.ms", "0")
+
         for _ in range(2 * self.warm_ups):
             self.throughput(LOADS["one record"])
         for name, load in LOADS.items():
             yield f"Produce, {name} (records/s)", self.median(self.throughput, load)
         yield "librdkafka, producer and group (records/s)", self.median(self.librdkafka, "records_per_s", 0)
-        yield "End-to-end p99 at 1,000 records/s (µs)", self.median(*latency)
+        yield "End-to-end p99 at 1,000 records/s (µs)", latency(1000)
         yield "Follower catch-up (MB/s)", self.catch_up()
         yield "Memory per broker (MB)", self.memory_mb()
         topics: list[tuple[str, bytes]] = []
@@ -166,7 +168,8 @@ class Measurements:
             if topics:
                 self.recover()
             topics += [self.create(spread(1000)) for _ in range(size // 1000 - len(topics))]
-            yield f"{size:,} partitions: end-to-end p99 (µs)", self.median(*latency)
+            # On two cores Apache Kafka falls far behind 1,000 records/s with this many partitions.
+            yield f"{size:,} partitions: p99 at 100 records/s (µs)", latency(100)
             yield f"{size:,} partitions: idle CPU per broker (%)", self.idle_cpu()
             yield f"{size:,} partitions: memory per broker (MB)", self.memory_mb()
             yield f"{size:,} partitions: failover (s)", self.failover(topics)
