@@ -197,6 +197,21 @@ def test_f33_neither_a_response_nor_another_api_overtakes_a_waiting_produce(scen
     assert produced(client) == (0, 2)
 
 
+def test_all_chunks_of_a_produce_are_appended_before_it_waits(scene):
+    client, other = scene.client(), scene.client()
+    client.make_topic("wide", 70)
+    request = produce_request(SYNCED, build_batch([b"v"]))
+    request.topic_data += [produce_request("wide", build_batch([b"v"]), n).topic_data[0] for n in range(70)]
+    client.send(request, PRODUCE_VERSION)
+    eventually(lambda: other.end_offset("wide", 69), "the last chunk", DEADLINE_S - 5)
+    assert not client.is_readable(0)
+    scene.disk.gate.set()
+    results = [
+        (t.name, p.index, p.base_offset) for t in client.receive().responses for p in t.partition_responses
+    ]
+    assert results == [(SYNCED, 0, 0)] + [("wide", n, 0) for n in range(70)]
+
+
 def test_a_disconnect_cancels_every_waiting_produce(scene):
     client = scene.client()
     for _ in range(5):

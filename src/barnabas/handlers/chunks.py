@@ -14,6 +14,7 @@ from typing import Any
 
 from barnabas.base import limits
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.handlers.pipeline import REQUESTS_MAX
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol.frames import RequestHeader
 from barnabas.protocol.structures import Message
@@ -94,35 +95,57 @@ def _replaced(struct: Any, name: str, entries: list[Any]) -> Any:
     return copy
 
 
-_Done = Callable[[tuple[Message | None, bool]], None]
-"""Receives a chunk's response, if it has one, and whether that is too large to encode on the loop."""
-
-
 class _ChunkContext(RequestContext):
-    """Passes a chunk's response to a callback instead of the connection."""
+    """Keeps a chunk's response instead of sending it.
 
-    __slots__ = ("_done",)
+    Attributes:
+        result: once complete, the response, if any, and whether that is too large to encode on the loop.
+    """
+
+    __slots__ = ("_resume", "result")
 
     is_whole = False
 
-    def __init__(self, whole: RequestContext, done: _Done) -> None:
+    def __init__(self, whole: RequestContext) -> None:
         header = RequestHeader(whole.spec.key, whole.api_version, whole.correlation_id, whole.client_id, 0)
         super().__init__(whole.services, whole.connection, whole.served, header, whole.received_us)
-        self._done = done
+        self._resume: list[Callable[[None], None]] = []
+        self.result: tuple[Message | None, bool] | None = None
 
-    def respond(self, response: Message) -> None:
-        self._done((response, False))
+    def start(self, chunk: Message, resume: Callable[[None], None]) -> None:
+        """Handle the chunk, and call `resume` when the next one may start."""
+        self._resume.append(resume)
+        self.serve(chunk)
+
+    def add_to(self, joined: _JoinedResponse, depth: int) -> Steps[None]:
+        while self.result is None:
+            yield from wait_for(self._resume.append)
+        response, is_large = self.result
+        if response is not None:
+            yield from joined.add(response, depth, is_large)
+        yield None
+
+    def allow_pipelining(self) -> None:
+        if self._resume:
+            self._resume.pop()(None)
+
+    def _complete(self, response: Message | None, is_large: bool = False) -> None:
+        self.result = response, is_large
+        self.allow_pipelining()
+
+    def respond(self, response: Message | None) -> None:
+        self._complete(response)
 
     def respond_large(self, response: Message, entries: int | None = None) -> Steps[None]:
         yield None
-        self._done((response, entries is None or entries > limits.INLINE_ENTRIES_MAX))
+        self._complete(response, entries is None or entries > limits.INLINE_ENTRIES_MAX)
 
     def respond_nothing(self) -> None:
-        self._done((None, False))
+        self._complete(None)
 
     def hang_up(self, reason: str) -> None:
         super().hang_up(reason)
-        self._done((None, False))
+        self._complete(None)
 
 
 def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunking) -> Steps[None]:
@@ -130,22 +153,23 @@ def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunkin
     route, version = context.served.route, context.api_version
     if route.check_whole is not None:
         route.check_whole(context, request)
-
-    def handle(chunk: Message, done: _Done) -> None:
-        _ChunkContext(context, done).serve(chunk)
-
     bytes_max = chunking.response_bytes_max or limits.RESPONSE_BYTES_MAX
     joined = _JoinedResponse(chunking.response_path, version)
+    # Produce chunks wait for replication or a sync together, like pipelined requests.
+    waiting: list[tuple[_ChunkContext, int]] = []
     for chunk, depth in chunking.chunks(request, chunking.request_path):
+        part = _ChunkContext(context)
         if joined.size_bytes > bytes_max:
             why = f"The response exceeds {bytes_max} bytes; request less at a time."
-            response = route.error_response(chunk, ApiError(ErrorCode.INVALID_REQUEST, why), version)
-            is_large = False
-            yield None
+            part.respond(route.error_response(chunk, ApiError(ErrorCode.INVALID_REQUEST, why), version))
         else:
-            response, is_large = yield from wait_for(partial(handle, chunk))
-        if response is not None:
-            yield from joined.add(response, depth, is_large)
+            yield from wait_for(partial(part.start, chunk))
+        waiting.append((part, depth))
+        while waiting and (waiting[0][0].result is not None or len(waiting) >= REQUESTS_MAX):
+            oldest, oldest_depth = waiting.pop(0)
+            yield from oldest.add_to(joined, oldest_depth)
+    for part, depth in waiting:
+        yield from part.add_to(joined, depth)
     if joined.size_bytes:
         context.respond_encoded(*(yield from joined.finish()))
     else:
