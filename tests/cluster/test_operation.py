@@ -43,13 +43,14 @@ def cluster(request, tmp_path_factory):
         yield made
 
 
-def write(cluster, topic_id, acks=-1):
+def write(cluster, topic_id, acks=-1, leader=1):
     request = requests.produce(topic_id, 0, build_batch([b"v"] * 5), acks=acks, timeout_ms=30_000)
-    eventually(lambda: not requests.result(cluster.brokers[1].ask(request)).error_code, "the leader")
+    eventually(lambda: not requests.result(cluster.brokers[leader].ask(request)).error_code, "the leader")
 
 
 def test_a_consumer_reads_from_its_rack_and_the_metrics_show_it(cluster):
     write(cluster, cluster.create_topic("near"))
+    write(cluster, cluster.create_topic("followed", [(2, 1)]), leader=2)
     with closing(
         Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "g", "client.rack": "rack-2"})
     ) as consumer:
@@ -61,6 +62,8 @@ def test_a_consumer_reads_from_its_rack_and_the_metrics_show_it(cluster):
         text = page.read().decode()
     for name in ('bytesout_total{topic="near"}', "replicationbytesin_total"):
         assert re.search(f"^kafka_server_brokertopicmetrics_{re.escape(name)} [1-9]", text, re.MULTILINE)
+    counts = dict(re.findall(r'totaltimems_count\{request="Fetch(\w*)"\} (\d+)', text))
+    assert int(counts[""]) - int(counts["Follower"]) == int(counts["Consumer"]) > 0 < int(counts["Follower"])
 
 
 def test_explain_and_describe_name_the_follower_that_lags(cluster):

@@ -24,8 +24,10 @@ from barnabas.protocol import messages
 
 def handle(context: RequestContext, request: messages.FetchRequest) -> None:
     """Start the fetch, which responds when it is done."""
-    replication = context.services.replication
-    counting = None if replication is None else replication.leader_throttle.counting
+    replication, counting = context.services.replication, None
+    if replication is not None and (request.replica_id >= 0 or request.replica_state.replica_id >= 0):
+        context.served = context.served.for_followers()
+        counting = replication.leader_throttle.counting
     serve_fetch(context, request, context.services.settings.fetch_max_bytes, counting)
 
 

@@ -119,9 +119,10 @@ class Dispatcher:
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
         """Return the times of all requests so far, or of one API's, by API and version."""
         return [
-            served.times.statistics()
+            replace(one.times.statistics(), from_followers=one is not served)
             for key, served in sorted(self._served.items())
-            if api_key in (None, key[0])
+            for one in (served, served.followers)
+            if one is not None and api_key in (None, key[0])
         ]
 
     def _served_version(self, api_key: int, api_version: int) -> ServedVersion:

@@ -27,6 +27,7 @@ class RequestTimesStatistics:
         requests: answered, or ended without an answer (acks=0).
         total, local, send: of all requests.
         remote: of those that waited.
+        from_followers: in a cluster, their fetches are counted apart from those of consumers.
     """
 
     api_key: int
@@ -36,6 +37,7 @@ class RequestTimesStatistics:
     local: HistogramStatistics
     remote: HistogramStatistics
     send: HistogramStatistics
+    from_followers: bool = False
 
 
 class RequestTimes:

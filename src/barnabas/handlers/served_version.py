@@ -28,12 +28,14 @@ class ServedVersion:
             answers requests (KIP-511).
         pack_header: makes the response's header of a correlation id.
         times: where its requests are counted; those not served of one API are counted together.
+        followers: its twin that counts the fetches of followers, once there is one.
     """
 
     __slots__ = (
         "bytes_max",
         "chunking",
         "decode",
+        "followers",
         "inline_entries_max",
         "pack_header",
         "route",
@@ -53,3 +55,10 @@ class ServedVersion:
         self.decode: Codec | None = route.request.decoder(api_version) if is_served else None
         self.pack_header = response_header_packer(route.spec.key, api_version)
         self.times = RequestTimes(route.spec.key, api_version)
+        self.followers: ServedVersion | None = None
+
+    def for_followers(self) -> "ServedVersion":
+        """Return `followers`, which is made on first use."""
+        if self.followers is None:
+            self.followers = ServedVersion(self.route, self.times.api_version, self.steps)
+        return self.followers

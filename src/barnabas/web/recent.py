@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from barnabas.base.durations import bucket_end_us
+from barnabas.protocol.messages import BY_KEY
 
 WINDOW_US = 300_000_000
 SNAPSHOT_INTERVAL_US = 10_000_000
@@ -19,6 +20,9 @@ PHASES = ("total", "local", "remote", "send")
 
 FLUSHES = (-1, "total")
 """Where Times holds those of `flushes_as_requests`."""
+
+FETCH_FOLLOWER = -2
+"""In place of an API key: the part of the fetches that came from followers."""
 
 
 @dataclass(slots=True)
@@ -95,7 +99,21 @@ def times_of(requests: list[dict[str, Any]]) -> Times:
             zeros = entry["requests"] - sum(buckets.values())
             times = found.setdefault((entry["api_key"], phase), PhaseTimes())
             times.add(buckets, zeros, told["sum_us"])
+            if entry.get("from_followers"):
+                found.setdefault((FETCH_FOLLOWER, phase), PhaseTimes()).add(buckets, zeros, told["sum_us"])
     return found
+
+
+def by_request_name(times: Times, phase: str) -> dict[str, PhaseTimes]:
+    """Return the times of one phase under Kafka's names, which divide Fetch by who sent it."""
+    named = {
+        "FetchFollower" if key == FETCH_FOLLOWER else BY_KEY[key].name: found
+        for (key, its_phase), found in times.items()
+        if its_phase == phase
+    }
+    if "Fetch" in named:
+        named["FetchConsumer"] = _difference(named["Fetch"], named.get("FetchFollower"))
+    return named
 
 
 def flushes_as_requests(times: Mapping[str, Any]) -> list[dict[str, Any]]:

@@ -4,6 +4,7 @@ from pathlib import PurePath
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.errors import BrokerError
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.fetch import FetchReason
 from barnabas.security.resources import Operation
 from barnabas.web.console.charts import log_strip
@@ -54,7 +55,7 @@ def fetches(visit: Visit) -> Row:
         "completed": [row | {"reason": REASONS[row["reason"]]} for row in found["completed"]],
         "reasons": {REASONS[name]: count for name, count in growth.most_common() if name in REASONS},
         "paths": {name: growth[name] for name in ("sendfile", "heap", "TLS", "remote")},
-        "phases": {phase: times for (_, phase), times in activity.times.items()},
+        "phases": {phase: times for (key, phase), times in activity.times.items() if key == ApiKey.FETCH},
     }
 
 

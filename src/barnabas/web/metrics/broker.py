@@ -1,5 +1,6 @@
 """Request, network, fetch, log and controller metrics, and `families`, which yields every area."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -16,7 +17,7 @@ from barnabas.web.metrics.security import SECURITY_ROWS, security_families
 from barnabas.web.metrics.shares import SHARE_ROWS, share_families
 from barnabas.web.metrics.tiered import TIERED_ROWS, tiered_families
 from barnabas.web.metrics.transactions import TRANSACTION_ROWS, transaction_families
-from barnabas.web.recent import FLUSHES, PHASES, PhaseTimes, Times
+from barnabas.web.recent import FETCH_FOLLOWER, FLUSHES, PHASES, PhaseTimes, Times, by_request_name
 
 QUANTILES: Final = (
     ("0.50", 0.5),
@@ -205,35 +206,32 @@ def families(
     yield single("barnabas_request_log_dropped", statistics["request_log"]["dropped"])
 
 
-def _request_names(api_key: int) -> tuple[str, ...]:
-    # Kafka tells fetches of consumers and of followers apart, and both together.
-    return ("Fetch", "FetchConsumer") if api_key == _FETCH else (BY_KEY[api_key].name,)
-
-
 def _requests(requests: list[Mapping[str, Any]], times: Times, recent: Times) -> Iterator[Metric]:
-    counts = {
-        (name, str(entry["api_version"])): entry["requests"]
-        for entry in requests
-        for name in _request_names(entry["api_key"])
-    }
+    counts: Counter[tuple[str, str]] = Counter()
+    for entry in requests:
+        version = str(entry["api_version"])
+        counts[BY_KEY[entry["api_key"]].name, version] += entry["requests"]
+        if entry["api_key"] == _FETCH:
+            counts["FetchFollower" if entry.get("from_followers") else "FetchConsumer", version] += entry[
+                "requests"
+            ]
     yield labelled("kafka_network_requestmetrics_requests", counts, "request", "version")
     for phase in PHASES:
         made = family(f"kafka_network_requestmetrics_{_PHASE_NAMES[phase]}")
-        for (api_key, its_phase), found in times.items():
-            if its_phase == phase:
-                for name in _request_names(api_key):
-                    _add_summary(made, {"request": name}, found, recent[api_key, phase])
+        lately = by_request_name(recent, phase)
+        for name, found in by_request_name(times, phase).items():
+            _add_summary(made, {"request": name}, found, lately[name])
         yield made
-    zero = {key: PhaseTimes(zeros=found.count) for key, found in times.items() if key[1] == "total"}
+    zero = {name: PhaseTimes(zeros=found.count) for name, found in by_request_name(times, "total").items()}
     for queue in _NEVER_QUEUED:
         made = family(f"kafka_network_requestmetrics_{queue}")
-        for (api_key, _), found in zero.items():
-            for name in _request_names(api_key):
-                _add_summary(made, {"request": name}, found, found)
+        for name, found in zero.items():
+            _add_summary(made, {"request": name}, found, found)
         yield made
     histogram = family("barnabas_request_duration_seconds")
     for (api_key, phase), found in times.items():
-        _add_histogram(histogram, {"request": BY_KEY[api_key].name, "phase": phase}, found)
+        if api_key != FETCH_FOLLOWER:
+            _add_histogram(histogram, {"request": BY_KEY[api_key].name, "phase": phase}, found)
     yield histogram
 
 
