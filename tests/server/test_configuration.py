@@ -147,14 +147,14 @@ def test_exactly_the_applied_topic_and_group_keys_reach_a_field_that_is_used():
 def test_dynamic_configs_without_effect_are_logged_when_set_and_at_startup(caplog):
     with started(settings_of(data_dir="d")) as (_, services):
         services.controller.create_topics(
-            [TopicCreation(name=n, configs={"remote.copy.lag.ms": "5"}) for n in "ab"]
+            [TopicCreation(name=n, configs={"errors.deadletterqueue.group.enable": "true"}) for n in "ab"]
         )
         alter(services, ConfigResourceType.GROUP, "g", {"streams.num.standby.replicas": "1"})
         alter(services, ConfigResourceType.BROKER, "1", {"num.io.threads": "9", "log.retention.ms": "5"})
     identity(data_dir="d")
     named = [line.split()[7] for line in caplog.messages if "have no effect" in line]
     assert sorted(named) == sorted(
-        ["remote.copy.lag.ms", "streams.num.standby.replicas", "num.io.threads"] * 2
+        ["errors.deadletterqueue.group.enable", "streams.num.standby.replicas", "num.io.threads"] * 2
     )
 
 

@@ -175,6 +175,7 @@ def test_deletion_reaches_the_store(broker, wire, topic, change, start, left):
             {"retention_ms": "5", "local_retention_ms": "-1"},
             "must not be -1 as retention.ms value is set as 5",
         ),
+        ({"remote_copy_lag_bytes": "2"}, "must not exceed local.retention.bytes (effective value: 1)"),
         ({"remote_log_copy_disable": "true"}, "must be set to the identical value"),
     ],
 )

@@ -15,10 +15,10 @@ def store_problem(url: str | None, endpoint: str | None, region: str | None) -> 
     """Return what is wrong with the location of the store. Never repeats a value, which may hold a secret."""
     scheme, _, rest = (url or "").partition("://")
     if scheme not in ("file", "s3", "gs", "az") or not rest or rest.startswith("/") != (scheme == "file"):
-        return (
-            "tiered storage needs remote.log.storage.url: file:///DIRECTORY, s3://BUCKET/PREFIX, "
-            "gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
-        )
+        forms = "file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+        if url:
+            return f"remote.log.storage.url is malformed; expected {forms}"
+        return f"tiered storage needs remote.log.storage.url: {forms}"
     if "@" in rest.partition("/")[0] or "?" in rest or "#" in rest or "@" in (endpoint or ""):
         return "remote.log.storage.url and .endpoint take no credentials or options; use the environment"
     address = re.fullmatch(_ENDPOINT, endpoint or "")
@@ -63,6 +63,12 @@ def topic_problem(values: Mapping[str, str], before: Mapping[str, str], brokers:
             return f"{invalid} -1 as {name} value is set as {total}."
         if local > total > _UNLIMITED:
             return f"{invalid} more than {name} property value: {total}"
+        lag, effective = name.replace("retention", "remote.copy.lag"), total if local == _INHERITED else local
+        if value(lag) > effective > _UNLIMITED:
+            return (
+                f"Invalid value {value(lag)} for configuration {lag}: Value must not exceed local.{name} "
+                f"(effective value: {effective})"
+            )
         if value("remote.log.copy.disable") and local not in (_INHERITED, total):
             return (
                 f"When `remote.log.copy.disable` is set to true, the `local.{name}` and `{name}` must be set "

@@ -47,6 +47,9 @@ class RemoteTier(Protocol):
     def lookup_deadline(self, timeout_ms: int) -> Callable[[], bool]:
         """Return a test for whether a lookup that starts now has timed out; 0 uses the broker's timeout."""
 
+    def expire_before(self, offset: int) -> None:
+        """Advance the log start once the store has it. After a crash, deleted offsets would look lost."""
+
     def restore(self, done: Callable[[bool], None]) -> None:
         """Restart a follower's log where the remote tier ends, and report whether that succeeded."""
 

@@ -61,7 +61,13 @@ def delete_expired(
     """
     dropped = 0
     # The oldest records go first, and tiered storage expires those that only it holds.
-    if retained.config.delete and retained.log_start_offset == retained.local_log_start_offset:
+    applies = retained.config.delete and retained.log_start_offset == retained.local_log_start_offset
+    if applies and retained.remote is not None:
+        count = max(len(find(retained, high_watermark, rules)) for find in (expired_by_time, expired_by_size))
+        if count == len(retained.segments):
+            retained.roll()
+        retained.remote.expire_before(retained.segments.base_offsets[min(count, len(retained.segments) - 1)])
+    elif applies:
         # By time first: what is old does not count against the size.
         for reason, expired in (("retention.ms", expired_by_time), ("retention.bytes", expired_by_size)):
             room = None if segments_max is None else segments_max - dropped

@@ -251,5 +251,8 @@ class RemoteLog:
         deadline_ms = now_ms() + (timeout_ms or self._context.lookup_timeout_ms)
         return lambda: now_ms() >= deadline_ms
 
+    def expire_before(self, offset: int) -> None:
+        self.task.expire_before(offset)
+
     def restore(self, done: Callable[[bool], None]) -> None:
         self._context.tasks.run(self.task.restore(done))

@@ -59,6 +59,7 @@ class PartitionTask:
         self.history: History | None = None
         self.error: Exception | None = None
         self._round: object = None
+        self._expired: tuple[object, int] = None, 0
         self._must_claim = self._must_sweep = True
 
     @property
@@ -87,6 +88,10 @@ class PartitionTask:
             "lag_segments": len(backlog),
             "error": None if self.error is None else str(self.error),
         }
+
+    def expire_before(self, offset: int) -> None:
+        """Have the next round commit a log start, unless the partition changes first."""
+        self._expired = self._state(), offset
 
     def _state(self) -> object:
         return self.replica.leader_epoch, self.replica.is_leader, self.log.durability.cuts, self.log.config
@@ -182,6 +187,8 @@ class PartitionTask:
             now_ms=self.context.clock.wall_ms(), trusts_future=self.context.trusts_future_timestamps
         )
         start = max(log.log_start_offset, history.log_start(log.local_log_start_offset))
+        if self._expired[0] == self._round:
+            start = max(start, self._expired[1])
         start = history.retained_from(start, self._uncopied_bytes(), config, rules)
         diverged = [
             s for s in history.diverged if not (config.delete and is_old(s, config.retention_ms, rules))
@@ -218,7 +225,7 @@ class PartitionTask:
     def _copy(self, history: History) -> Steps[bool]:
         log, start = self.log, self.copied_end
         following = log.segments.higher(start)
-        if following is None or not self._is_copying or log.cleaning is not None:
+        if following is None or not self._is_copying or log.cleaning is not None or not self._is_due(start):
             return False
         # After a power failure, offsets above the recovery point can be assigned again.
         if following.base_offset > min(
@@ -248,11 +255,8 @@ class PartitionTask:
         config = self.log.config
         return config.remote_storage_enable and not config.remote_log_copy_disable and not config.compact
 
-    def _delete_local(self, history: History) -> Steps[None]:
-        """Apply `local.retention.*` to the segments that have a copy."""
-        log, config = self.log, self.log.config
-        if not self._is_copying:
-            return
+    def _local_retention(self) -> tuple[int, int]:
+        config = self.log.config
         keep_ms = (
             config.retention_ms if config.local_retention_ms == _INHERITED else config.local_retention_ms
         )
@@ -261,6 +265,24 @@ class PartitionTask:
             if config.local_retention_bytes == _INHERITED
             else config.local_retention_bytes
         )
+        return keep_ms, keep_bytes
+
+    def _is_due(self, offset: int) -> bool:
+        """Return whether the segment at an offset has reached either `remote.copy.lag.*` (KIP-1241)."""
+        config, (keep_ms, keep_bytes) = self.log.config, self._local_retention()
+        lag_ms = keep_ms if config.remote_copy_lag_ms < 0 else config.remote_copy_lag_ms
+        lag_bytes = keep_bytes if config.remote_copy_lag_bytes < 0 else config.remote_copy_lag_bytes
+        segment, *newer = self.log.segments.from_floor(offset)
+        if lag_ms == 0 or 0 <= lag_bytes <= sum(one.size for one in newer):
+            return True
+        return lag_ms > 0 and not 0 <= self.context.clock.wall_ms() - segment.largest_timestamp < lag_ms
+
+    def _delete_local(self, history: History) -> Steps[None]:
+        """Apply `local.retention.*` to the segments that have a copy."""
+        log = self.log
+        if not self._is_copying:
+            return
+        keep_ms, keep_bytes = self._local_retention()
         rules = RetentionRules(now_ms=self.context.clock.wall_ms(), trusts_future=False)
         limit = min(self.copied_end, self.replica.high_watermark, log.recovery_point)
         while len(log.segments) > 1 and (end := log.segments.base_offsets[1]) <= limit:

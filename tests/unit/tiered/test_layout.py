@@ -78,9 +78,10 @@ def test_no_corrupt_byte_of_a_batch_gets_into_a_chunk():
     [
         ("file:///a b", None, None, None),
         ("s3://b/p", "http://[::1]:9000", "eu-west-1", None),
-        ("file://relative", None, None, "needs remote.log.storage.url"),
-        ("/a", None, None, "needs remote.log.storage.url"),
-        ("s3://", None, None, "needs remote.log.storage.url"),
+        ("file://relative", None, None, "is malformed"),
+        ("", None, None, "needs remote.log.storage.url"),
+        ("/a", None, None, "is malformed"),
+        ("s3://", None, None, "is malformed"),
         ("s3://key:secret@b", None, None, "no credentials"),
         ("s3://b", "127.0.0.1:9000", None, "must be an http"),
         ("s3://b", "http://a b", None, "must be an http"),

@@ -13,6 +13,7 @@ from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.storage.retention import RetentionRules, delete_expired
 from barnabas.system.page_cache import PageCache
 from barnabas.tiered import chunks
 from barnabas.tiered.cache import DownloadCache
@@ -307,6 +308,36 @@ def test_local_retention_by_time_also_copies_an_idle_active_segment(world):
         node.log.flush()
         node.settle()
         assert (node.task.copied_end, node.log.local_log_start_offset) == (copied, local_start)
+
+
+@pytest.mark.parametrize(
+    ("lag_ms", "lag_bytes", "copied"),
+    [(0, -1, 10), (1000, -1, 10), (1001, -1, 0), (-1, -1, 0), (-1, 0, 10), (1001, 7 * len(batch()), 5)],
+)
+def test_an_upload_waits_for_either_copy_lag(world, lag_ms, lag_bytes, copied):
+    node = Node(world).become(0)
+    node.log.config = replace(
+        node.log.config, local_retention_bytes=-2, remote_copy_lag_ms=lag_ms, remote_copy_lag_bytes=lag_bytes
+    )
+    node.append(*[batch()] * 12)
+    world.clock.advance_ms(1000)
+    node.settle()
+    assert node.task.copied_end == copied
+
+
+@pytest.mark.parametrize(("retention_bytes", "start"), [(1, 10), (0, 12)])
+@pytest.mark.parametrize("committed", [False, True])
+def test_a_crash_after_uncopied_segments_expire_leaves_no_gap(world, retention_bytes, start, committed):
+    node = Node(world).become(0)
+    node.log.config = replace(node.log.config, remote_log_copy_disable=True, retention_bytes=retention_bytes)
+    node.append(*numbered(12))
+    node.settle()
+    delete_expired(node.log, 12, RetentionRules(now_ms=0))
+    if committed:
+        node.settle()
+    node.log.log_start_offset = 0  # as recovery finds it in the last checkpoint
+    node.become(1).settle()
+    assert node.read() == stored(numbered(start if committed else 0, 12))
 
 
 def test_offsets_that_compaction_once_removed_are_skipped(world):
