@@ -8,6 +8,7 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import offset_lookup as lookup
 from barnabas.storage.append_info import FetchDataInfo
+from barnabas.storage.indexes.transaction_index import collect_aborted
 from barnabas.storage.offset_lookup import TimestampOffset
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.remote_tier import REMOTE_SEGMENT, RemotePendingError
@@ -164,12 +165,8 @@ class RemoteLog:
         if 0 < first_size <= length:
             data.records = FileSlice(cached.leased, position, length)
             self._context.counters.served_bytes += length
-            if include_aborted:
-                data.aborted_transactions = [
-                    a
-                    for a in index.aborted
-                    if a.last_offset >= start_offset and a.first_offset < chunk.end_offset
-                ]
+            if data.aborted_transactions is not None:
+                collect_aborted(index.aborted, start_offset, chunk.end_offset, data.aborted_transactions)
             if position + length == cached.size:
                 self._context.chunks.finish(entry)
         return data

@@ -5,6 +5,9 @@ read_committed consumers which records to skip (F17). Aborts are rare, so entrie
 file is made with the first entry and written when the segment rolls, flushes or closes.
 """
 
+from bisect import bisect_left
+from collections.abc import Sequence
+from operator import attrgetter
 from struct import Struct
 from typing import NamedTuple
 
@@ -80,12 +83,7 @@ class TransactionIndex:
         Returns:
             True when no later segment can add more.
         """
-        for entry in self._entries:
-            if entry.last_offset >= fetch_offset and entry.first_offset < upper_offset:
-                found.append(entry)
-            if entry.last_stable_offset >= upper_offset:
-                return True
-        return False
+        return collect_aborted(self._entries, fetch_offset, upper_offset, found)
 
     def truncate_to(self, offset: int) -> None:
         """Drop every transaction whose marker lies at or beyond `offset`."""
@@ -111,3 +109,19 @@ class TransactionIndex:
             content = b"".join([ENTRY.pack(_VERSION, *entry) for entry in self._entries[first:]])
             write_entries(disk, path, content, self._written * ENTRY.size)
         self._written = len(self._entries)
+
+
+def collect_aborted(
+    entries: Sequence[AbortedTransaction],
+    fetch_offset: int,
+    upper_offset: int,
+    found: list[AbortedTransaction],
+) -> bool:
+    """As `TransactionIndex.collect`, for any entries in the order of their markers."""
+    for number in range(bisect_left(entries, fetch_offset, key=attrgetter("last_offset")), len(entries)):
+        entry = entries[number]
+        if entry.first_offset < upper_offset:
+            found.append(entry)
+        if entry.last_stable_offset >= upper_offset:
+            return True
+    return False
