@@ -47,6 +47,10 @@ class History:
         found = at < len(self.segments) and self.segments[at].base_offset <= offset
         return self.segments[at] if found else None
 
+    def last_with_snapshot(self) -> RemoteSegment | None:
+        """Return the newest segment that has the producer state at its end."""
+        return next((s for s in reversed(self.segments) if s.snapshot_crc32c >= 0), None)
+
     def copied_end(self, offset: int) -> int:
         """Return the first offset from `offset` on that has no copy."""
         while (segment := self.segment_at(offset)) is not None:

@@ -284,7 +284,9 @@ class PartitionTask:
             return
         keep_ms, keep_bytes = self._local_retention()
         rules = RetentionRules(now_ms=self.context.clock.wall_ms(), trusts_future=False)
-        limit = min(self.copied_end, self.replica.high_watermark, log.recovery_point)
+        # A new follower replicates from the last snapshot on, so those offsets have to be local.
+        restorable = last.end_offset if (last := history.last_with_snapshot()) else 0
+        limit = min(self.copied_end, restorable, self.replica.high_watermark, log.recovery_point)
         while len(log.segments) > 1 and (end := log.segments.base_offsets[1]) <= limit:
             copy = history.segment_at(end - 1)
             if copy is None or not (
@@ -307,7 +309,7 @@ class PartitionTask:
         try:
             manifest = yield from in_thread(self.objects.latest)
             history = yield from in_thread(partial(History, manifest, manifest.epochs, 2**63))
-            last = next((s for s in reversed(history.segments) if s.snapshot_crc32c >= 0), None)
+            last = history.last_with_snapshot()
             # Only the current leader's manifest says which segments are part of its log.
             if last is not None and manifest.leader_epoch == self.replica.leader_epoch:
                 snapshot = yield from in_thread(

@@ -340,6 +340,17 @@ def test_a_crash_after_uncopied_segments_expire_leaves_no_gap(world, retention_b
     assert node.read() == stored(numbered(start if committed else 0, 12))
 
 
+def test_offsets_after_the_last_remote_snapshot_stay_local_for_new_followers(world):
+    node = Node(world).become(0)
+    node.append(*[batch()] * 12)
+    node.log.producers.drop_snapshot(10)
+    node.settle()
+    assert (node.task.copied_end, node.log.local_log_start_offset) == (10, 5)
+    node.append(*[batch()] * 5)
+    node.settle()
+    assert node.log.local_log_start_offset == 15
+
+
 def test_offsets_that_compaction_once_removed_are_skipped(world):
     node = Node(world).become(0)
     for number, one in enumerate(numbered(12)):
