@@ -173,6 +173,8 @@ def _respond(
         context.run(None, context.respond_large(response))
     else:
         context.respond(response)
+        if results and context.parked_us >= 0:
+            context.connection.send_answer()  # before the other waiting members are tried
 
 
 def error_response(

@@ -200,7 +200,9 @@ class SharePartition:
                 state.commit(ranges)
                 for one in ranges:
                     self._context.records[one.state.name] += one.last - one.first + 1
-                self.wake()
+                window = self._context.config_of(self.group_id).partition_max_record_locks
+                if state.fetch_offset(window) != self.partition.log.log_end_offset:
+                    self.wake()
             elif result.error_code in _OUTDATED:
                 self.close()
             elif ranges:
