@@ -16,6 +16,7 @@ from barnabas.web.metrics.shares import share_families
 from harness import security
 from harness.batches import current_batch
 from harness.broker import BarnabasBroker
+from harness.kafka import KafkaBroker
 from harness.share import ACCEPT, RELEASE, ShareRequests, acquired, offsets_request, reset_request
 from harness.tiered import EARLIEST, EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from tests.support.waiting import wait_until
@@ -183,11 +184,10 @@ def test_acls_and_quotas_apply_to_an_open_session(tmp_path):
         assert wire.ask(member.fetch(group_id=None), 2).error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_the_session_limit_and_the_feature_level(tmp_path):
-    with (
-        BarnabasBroker(tmp_path, overrides={"group.share.max.share.sessions": "1"}) as broker,
-        connect(broker) as wire,
-    ):
+@pytest.mark.parametrize("make", [BarnabasBroker, pytest.param(KafkaBroker, marks=pytest.mark.slow)])
+def test_the_session_limit_and_the_feature_level(tmp_path, make):
+    limits = {"group.share.max.share.sessions": "1", "group.share.max.size": "1"}
+    with make(tmp_path, overrides=limits) as broker, connect(broker) as wire:
         first, second = ShareRequests("g", "a"), ShareRequests("g", "b")
         requests = first.fetch(), second.fetch(max_wait_ms=10), first.fetch(epoch=-1), second.fetch(epoch=0)
         assert [wire.ask(one, 2).error_code for one in requests] == [
@@ -201,7 +201,9 @@ def test_the_session_limit_and_the_feature_level(tmp_path):
                 feature="share.version", max_version_level=level, upgrade_type=kind
             )
             assert wire.ask(m.UpdateFeaturesRequest(feature_updates=[update]), 2).error_code == 0
-            assert wire.ask(second.fetch(epoch=0), 2).error_code == code
+            wait_until(
+                lambda code=code: wire.ask(second.fetch(epoch=0), 2).error_code == code, "the new level"
+            )
 
 
 def test_explain_metrics_and_describe_show_records_in_flight(broker):
