@@ -120,6 +120,12 @@ def test_mistakes_are_explained(logins, line, status, message):
     assert message in logins.cli(line, status=status)
 
 
+def test_consumer_acls_without_a_group_get_a_warning(logins):
+    for group, is_warned in ("", True), ("--group g", False):
+        line = f"acls add --user a --topic t --consumer {group} -b 127.0.0.1:{logins.ports['PLAINTEXT']}"
+        assert ("also needs --group" in CliRunner().invoke(root, line).stderr) == is_warned
+
+
 def test_command_config_reaches_every_listener_or_says_why_not(logins, tmp_path):
     certificates = logins.certificates
     trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": certificates.truststore}

@@ -141,6 +141,8 @@ def add(*, bootstrap_server: Bootstrap, timeout: float, output: str, **options: 
     for _, name in chosen.resources():
         if WILDCARD in name and (chosen.prefixed or name != WILDCARD):
             print_notice(f"warning: the * in {name} is no wildcard; give a prefix without it and --prefixed")
+    if chosen.consumer and not chosen.group:
+        print_notice("warning: a consumer in a group also needs --group")
     acls = [Acl._make(one) for one in chosen.filters()]
     with connect(bootstrap_server, timeout) as cluster:
         security.create_acls(cluster, acls)
