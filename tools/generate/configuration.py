@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from barnabas.config.definitions import BROKER, CLIENT_METRICS, GROUP, TOPIC, documentation
 from barnabas.config.settings import SHIPPED
-from barnabas.config.status import APPLIED, Status
+from barnabas.config.status import APPLIED, SINGLE_NODE, Status
 from barnabas.config.value_types import ConfigDefinition, ConfigTable
 from tools.generate.output import ROOT, write_or_check
 
@@ -33,7 +33,7 @@ def render() -> str:
 def _section(title: str, table: ConfigTable) -> Iterator[str]:
     by_status: dict[Status, list[ConfigDefinition]] = defaultdict(list)
     for definition in map(table.definition, sorted(table.names())):
-        by_status[definition.status].append(definition)
+        by_status[APPLIED if definition.status == SINGLE_NODE else definition.status].append(definition)
     yield f"## {title} configs\n"
     if applied := by_status.pop(APPLIED, None):
         yield "| Key | Type | Default | Description |\n|---|---|---|---|"
@@ -54,6 +54,7 @@ def _row(table: ConfigTable, key: ConfigDefinition) -> str:
     default = SHIPPED.get(key.name, key.default_text)
     notes = {
         "Dynamic.": key.dynamic and "startup" not in key.flags,
+        "Only in a cluster.": key.status == SINGLE_NODE,
         "Per listener.": "listener" in key.flags,
         "Barnabas only.": "own" in key.flags and key.name not in AUTHORIZER_KEYS,
     }
