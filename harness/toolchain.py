@@ -296,7 +296,7 @@ def chromium() -> str:
 
 def has_header(name: str) -> bool:
     """Whether there is a C compiler that finds a header file."""
-    command = ["cc", "-E", "-include", name, "-x", "c", os.devnull]
+    command = ["cc", "-E", "-include", name, "-x", "c++" if name.startswith("rapidjson") else "c", os.devnull]
     return (
         bool(shutil.which("cc")) and not subprocess.run(command, capture_output=True, check=False).returncode
     )
@@ -370,7 +370,7 @@ LIBRDKAFKA_BUILD_TIMEOUT_S = 1800
 def built_librdkafka_tests(node_folder: Path) -> Path:
     """Build librdkafka's own test program and return its folder; Confluent's npm package has its sources.
 
-    It takes ten minutes, once.
+    It takes minutes, once.
 
     Raises:
         ToolchainMissingError: no compiler, or the sources could not be fetched or built.
@@ -378,7 +378,16 @@ def built_librdkafka_tests(node_folder: Path) -> Path:
     program = installed_node(node_folder, "confluent")
     package = program.parent / "node_modules" / "@confluentinc" / "kafka-javascript"
     sources = (package / "deps" / "librdkafka").resolve()
-    digest = hashlib.sha256(str(sources).encode()).hexdigest()[:12]
+    if not has_header("rapidjson/rapidjson.h"):  # some tests would silently be left out
+        raise ToolchainMissingError("librdkafka's tests need RapidJSON: apt-get install rapidjson-dev")
+    configure = [
+        "./configure",
+        "--disable-curl",
+        "--disable-gssapi",
+        "--disable-ssl",
+        "--disable-optimization",
+    ]
+    digest = hashlib.sha256(f"{sources}{configure}".encode()).hexdigest()[:12]
     target = cache_dir() / f"librdkafka-tests-{digest}"
     with _locked("librdkafka-tests"):
         if target.is_dir():
@@ -387,7 +396,7 @@ def built_librdkafka_tests(node_folder: Path) -> Path:
         shutil.rmtree(partial, ignore_errors=True)
         shutil.copytree(sources, partial, symlinks=True)
         for command in (
-            ["./configure", "--disable-curl", "--disable-gssapi", "--disable-ssl", "--disable-zstd"],
+            configure,
             ["make", "-j2", "-C", "src"],
             ["make", "-j2", "-C", "src-cpp"],
             ["make", "-j2", "-C", "tests", "build"],

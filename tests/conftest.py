@@ -33,8 +33,8 @@ ORACLE_FILES = ("_oracle", "_takeover")
 """Files of tests/interop that end so mostly wait for Apache Kafka: a group of their own."""
 
 LONGEST_FIRST = (
-    "clients", "interop", "oracle", "transactions", "groups", "crash", "net", "golden", "compaction",
-    "power_loss",
+    "clients", "interop", "cluster-faults", "oracle", "transactions", "groups", "crash", "net", "golden",
+    "compaction", "power_loss",
 )  # fmt: skip
 """Groups of half a minute and more begin first, files of unit tests last: so workers end together."""
 

@@ -36,6 +36,7 @@ DEBIAN_PACKAGES = {
     "pkg-config": "pkg-config",
     "zlib.h": "zlib1g-dev",
     "zstd.h": "libzstd-dev",
+    "rapidjson/rapidjson.h": "rapidjson-dev",
     "openssl/ssl.h": "libssl-dev",
 }
 """Program or C header -> the package that provides it."""

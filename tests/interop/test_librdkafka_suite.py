@@ -113,12 +113,12 @@ PARTS_SKIPPED = ("0022", "0045", "0102")
 MISSING = {
     "TLS, which this build leaves out": ("0064",),
     "an authorizer": ("0081", "0115", "0119"),
-    "minutes each, for share groups": ("0170", "0172", "0173", "0174", "0177", "0180", "0184", "0185"),
+    "minutes each, for share groups": (
+        "0170", "0171", "0172", "0173", "0174", "0177", "0180", "0184", "0185",
+    ),
     "partitions on different brokers": ("0179",),
-    "zstd, which this build leaves out": ("0171",),
-    "RapidJSON, which this build leaves out": ("0098",),
     "compaction": ("0077",),
-    "Apache Kafka's shell scripts": ("0052", "0107"),
+    "Apache Kafka's shell scripts": ("0052", "0098", "0107"),
     "message formats that Apache Kafka 4 dropped": ("0092",),
 }  # fmt: skip
 """What is missing -> the tests that need it."""
