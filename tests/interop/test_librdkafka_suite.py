@@ -165,7 +165,7 @@ def run_test(number: str, program: Path, bootstrap: str, tmp_path: Path) -> None
     libraries = f"{program.parent / 'src'}:{program.parent / 'src-cpp'}"
     environment = {**os.environ, "TESTS": number, "LD_LIBRARY_PATH": libraries}
     options = [] if number in WHOLE else ["-Q"]
-    if is_share := PASSING[number].startswith("share"):
+    if is_share := PASSING.get(number, "").startswith("share"):
         environment["TEST_KAFKA_VERSION"], options = "4.4.0", ["-L"]  # -L skips the mock cluster's parts
     done = subprocess.run(
         [program / "test-runner", "-p1", *options],
