@@ -112,6 +112,7 @@ class Consumer:
         self._fetch_bytes = fetch_bytes
         self._partition_bytes = partition_bytes
         self._asked: dict[int, set[int]] = {}
+        self._failing: set[int] = set()
         self._patience = cluster.retry.patience()
 
     def unassign(self, partition: int) -> None:
@@ -150,12 +151,17 @@ class Consumer:
                     continue
                 if answer.error_code:
                     failure = self._failure(answer)
+                    self._failing.add(answer.partition_index)
                     continue
+                # A failing remote read gives empty responses between its errors, which are no recovery.
+                end = answer.last_stable_offset if self._read_committed else answer.high_watermark
+                if answer.records or self.positions[answer.partition_index] >= end:
+                    self._failing.discard(answer.partition_index)
                 yield from self._records(answer)
-        if failure is None:
-            self._patience.progress()
-        else:
+        if failure is not None:
             self._retry_later(failure)
+        elif self._failing.isdisjoint(self.positions):
+            self._patience.progress()
 
     def _idle_by_leader(self) -> dict[int, list[int]]:
         """Return the partitions that no fetch in flight asks for, by their leader."""

@@ -1,5 +1,6 @@
 """What a consumer makes of fetched bytes."""
 
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -88,6 +89,8 @@ class OneFetch:
         answer = messages.FetchResponsePartitionData(
             partition_index=0,
             error_code=code,
+            high_watermark=9,
+            last_stable_offset=5,
             records=records,
             aborted_transactions=[
                 messages.FetchResponseAbortedTransaction(first_offset=first, producer_id=producer_id)
@@ -201,3 +204,16 @@ def test_giving_up_names_the_cause() -> None:
 
     with pytest.raises(BrokerError, match="NOT_LEADER_OR_FOLLOWER"):
         poll_forever()
+
+
+@pytest.mark.parametrize(
+    ("at", "read_committed", "records", "recovers"),
+    [(5, False, b"", False), (5, True, b"", True), (9, False, b"", True), (0, False, batch(0, b"a"), True)],
+)
+def test_only_records_or_the_log_end_reset_the_timeout(at, read_committed, records, recovers):
+    cluster = OneFetch(*[(ErrorCode.KAFKA_STORAGE_ERROR, b"", []), (0, records, [])] * 50)
+    consumer = Consumer(cluster, "t", {0: at}, read_committed=read_committed)
+    with suppress(BrokerError):
+        for _ in range(100):
+            offsets(consumer)
+    assert (len(cluster.requests) == 100) == recovers
