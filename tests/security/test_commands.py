@@ -86,6 +86,23 @@ def test_consume_shares_a_group_with_librdkafka(secured):
     assert (ours.stdout.readline(), theirs.poll(60).value()) == (b"0\n", b"1")
 
 
+@pytest.mark.parametrize("option", ["--group", "--share-group"])
+def test_consume_leaves_its_group_on_sigterm(secured, option):
+    secured.admin.make_topic("t")
+    secured.admin.produce_values("t", [b"a"])
+    share = "--share" if option == "--share-group" else ""
+    secured.cli(f"groups reset-offsets g {share} --topic t --to-earliest --execute")
+    line = ["consume", "t", option, "g", "-b", f"127.0.0.1:{secured.running.port}"]
+    member = secured.enter_context(
+        subprocess.Popen([sys.executable, "-m", "barnabas", *line], stdout=subprocess.PIPE)
+    )
+    secured.callback(member.kill)
+    assert member.stdout.readline() == b"a\n"
+    member.terminate()
+    assert member.wait(60) == 130
+    assert json.loads(secured.cli("groups describe g -o json"))[0]["members"] == []
+
+
 def test_quotas_are_set_listed_and_deleted(secured):
     secured.cli("quotas set --user User:a --default-client-id producer_byte_rate=1e6 request_percentage=2.5")
     secured.cli("quotas set --ip ::1 connection_creation_rate=5")

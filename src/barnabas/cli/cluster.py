@@ -2,7 +2,6 @@
 
 import os
 import shlex
-import signal
 import tempfile
 import time
 from contextlib import nullcontext, suppress
@@ -16,6 +15,7 @@ from barnabas.base.entropy import SystemEntropy
 from barnabas.cli.options import Bootstrap, KeyValue, TopicName, bootstrap_option, connect, output_option
 from barnabas.cli.output import Cell, Column, counted, print_json, print_line, print_notice, print_table
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.address import address_text, parse_address
 from barnabas.client.replication import ClusterStatus, describe_cluster
 from barnabas.config.definitions import broker_definition
@@ -85,9 +85,7 @@ def up(
             raise click.UsageError(
                 f"--override {name}: {'differs for each node' if name in _PER_NODE else unknown_reason(name)}"
             )
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, signal.default_int_handler)
+    click.get_current_context().with_resource(termination_as_interrupt())
     try:
         if controller == "embedded":
             print_notice("the embedded controller is for tests and development, not for production")

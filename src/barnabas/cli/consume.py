@@ -24,6 +24,7 @@ from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template, record_to_json
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import DEFAULT_FETCH_BYTES, ConsumedRecord, Consumer
@@ -210,6 +211,8 @@ def command(
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
     render = _renderer(output, template, null)
+    if group is not None or share_group is not None:  # to leave the group
+        click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
         _check_share_options(exits_at_end=follow is False)
         with connect(bootstrap_server, timeout) as cluster:

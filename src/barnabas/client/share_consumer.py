@@ -99,6 +99,7 @@ class ShareConsumer:
     def close(self) -> None:
         """Release what is not acknowledged and leave the group, if the coordinator can be reached."""
         self._end_sessions()
+        self._cluster.close()  # an interrupt may have left a heartbeat in flight
         if self._member_epoch:
             self._member_epoch = -1
             with suppress(ClientError):
