@@ -1,5 +1,6 @@
 """What the protocol assumes of a store, checked against each kind."""
 
+import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -70,6 +71,17 @@ def test_an_unusable_store_is_not_mistaken_for_an_empty_one(s3, tmp_path):
         for call in (store.get, store.children, store.delete):
             with pytest.raises(StoreError, match=message):
                 call("a/")
+
+
+def test_a_failed_connection_names_its_cause(s3):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        for endpoint, cause in (
+            (f"http://127.0.0.1:{closed.getsockname()[1]}", "Connection refused"),
+            (s3.options["endpoint"].replace("http:", "https:"), "TLS: InvalidMessage"),
+        ):
+            with pytest.raises(StoreError, match=cause):
+                CloudStore("s3://tiered", s3.options | {"endpoint": endpoint}).get("a")
 
 
 def test_the_missing_extra_is_named(s3, monkeypatch):

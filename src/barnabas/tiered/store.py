@@ -155,7 +155,7 @@ class CloudStore:
             yield
         except (kinds.BaseError, OSError, ValueError) as error:
             # A failed listing is a GenericError whatever the status, so the text has to decide.
-            text = " ".join(str(error).partition("Debug source")[0].split())
+            text, _, details = " ".join(str(error).split()).partition(" Debug source")
             code = found[1] if (found := re.search(r"<Code>(\w+)</Code>", text)) else ""
             refused = isinstance(error, kinds.PermissionDeniedError | kinds.UnauthenticatedError)
             if code in ("NoSuchBucket", "ContainerNotFound"):
@@ -166,6 +166,11 @@ class CloudStore:
                 raise MissingObjectError(f"{where} is missing") from None
             if isinstance(error, kinds.AlreadyExistsError | kinds.PreconditionError):
                 raise ObjectExistsError(f"{where} already exists") from None
+            # The summary says only "error sending request" for network, DNS and TLS failures alike.
+            if cause := re.search(
+                r'(?:message|error): "([^"]+)"|(Invalid\w+)\( (?:Other\w*\( )*(\w+)', details
+            ):
+                text += f" ({cause[1] or f'TLS: {cause[2]}, {cause[3]}'})"
             raise StoreError(f"{self._url}: {text}") from None
         except BaseException as error:
             if type(error).__name__ != "PanicException":  # from Rust; it would end the worker thread
