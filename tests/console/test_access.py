@@ -88,6 +88,7 @@ def test_parked_fetches_hide_topics_that_the_user_may_not_describe(broker):
     wait_until(lambda: "payroll-0 at 1" in logged_in(broker.url, "admin")("/fetches")[1], "the fetch", 60)
     text = logged_in(broker.url, "operator")("/fetches")[1]
     assert "1 waiting" in text
+    assert "Lists leave out what your ACLs" in text
     assert "payroll" not in text
 
 

@@ -212,9 +212,8 @@ def _requests(requests: list[Mapping[str, Any]], times: Times, recent: Times) ->
         version = str(entry["api_version"])
         counts[BY_KEY[entry["api_key"]].name, version] += entry["requests"]
         if entry["api_key"] == _FETCH:
-            counts["FetchFollower" if entry.get("from_followers") else "FetchConsumer", version] += entry[
-                "requests"
-            ]
+            kind = "FetchFollower" if entry.get("from_followers") else "FetchConsumer"
+            counts[kind, version] += entry["requests"]
     yield labelled("kafka_network_requestmetrics_requests", counts, "request", "version")
     for phase in PHASES:
         made = family(f"kafka_network_requestmetrics_{_PHASE_NAMES[phase]}")
