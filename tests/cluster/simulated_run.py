@@ -1,6 +1,6 @@
 """One seed: producers, transactions, offset commits and consumers under random faults, then the checker.
 
-A client is a generator. It yields a pause in milliseconds, or a broker and a request to get the response.
+A client is a generator. It yields a pause in milliseconds, or a broker and requests to get their results.
 It stays with a broker until that fails it, so deposed leaders keep receiving requests.
 """
 
@@ -56,7 +56,15 @@ class Run:
             if isinstance(wanted, int):
                 self.world.client.call_later(wanted, resume)
             else:
-                channels[wanted[0]].send(("localhost", wanted[0]), wanted[1], resume, 600)
+                node_id, *pipelined = wanted
+                collect = partial(arrived, [], len(pipelined))
+                for request in pipelined:
+                    channels[node_id].send(("localhost", node_id), request, collect, 600)
+
+        def arrived(results, expected, response):
+            results.append(requests.result(response))
+            if len(results) == expected:
+                resume(results)
 
         self.clients.add(client)
         resume()
@@ -66,37 +74,52 @@ class Run:
     def rounds(self):
         return takewhile(lambda _: not self.is_over, count())
 
-    def once(self, partition, request):
-        found = requests.result((yield self.leaders.get(partition, 1), request))
-        if found is None or found.error_code in RETRIABLE:
-            self.leaders[partition] = self.world.image.partition(*partition).leader
-            return None
-        if found.error_code:
-            raise RefusedError(E(found.error_code))
-        return found
+    def once(self, partition, *pipelined):
+        """Return the results up to the first request that has to be repeated."""
+        results = yield self.leaders.get(partition, 1), *pipelined
+        for number, found in enumerate(results):
+            if found is None or found.error_code in RETRIABLE:
+                self.leaders[partition] = self.world.image.partition(*partition).leader
+                return results[:number]
+            if found.error_code:
+                raise RefusedError(E(found.error_code))
+        return results
 
     def call(self, partition, request):
-        while (found := (yield from self.once(partition, request))) is None:
+        while not (results := (yield from self.once(partition, request))):
             yield 100
-        return found
+        return results[0]
 
-    def write(self, partition, value, producer, sequence, transactional_id=None):
-        batch = build_batch(
-            [value],
-            timestamp=self.world.clock.wall_ms(),
-            producer_id=producer.producer_id,
-            producer_epoch=producer.producer_epoch,
-            base_sequence=sequence,
-            is_transactional=bool(transactional_id),
-        )
-        request = requests.produce(self.topic_id, partition, batch, transactional_id=transactional_id)
-        found = yield from self.call((TOPIC, partition), request)
-        self.history.acknowledged.add((partition, found.base_offset, value))
+    def write(self, partition, values, producer, first_sequence, transactional_id=None):
+        """Send one request per value, all in flight together."""
+        pending = {}
+        for sequence, value in enumerate(values, first_sequence):
+            batch = build_batch(
+                [value],
+                timestamp=self.world.clock.wall_ms(),
+                producer_id=producer.producer_id,
+                producer_epoch=producer.producer_epoch,
+                base_sequence=sequence,
+                is_transactional=bool(transactional_id),
+            )
+            pending[value] = requests.produce(
+                self.topic_id, partition, batch, transactional_id=transactional_id
+            )
+        while pending:
+            results = yield from self.once((TOPIC, partition), *pending.values())
+            for value, found in zip(list(pending), results, strict=False):
+                self.history.acknowledged.add((partition, found.base_offset, value))
+                del pending[value]
+            if pending:
+                yield 100
 
     def idempotent_producer(self, partition):
         producer = yield from self.call((TOPIC, partition), m.InitProducerIdRequest(transactional_id=None))
-        for number in self.rounds():
-            yield from self.write(partition, b"plain-%d:%d" % (partition, number), producer, number)
+        numbers = range(1)  # alone, because a broker accepts any sequence from a producer it does not know
+        for _ in self.rounds():
+            values = [b"plain-%d:%d" % (partition, number) for number in numbers]
+            yield from self.write(partition, values, producer, numbers.start)
+            numbers = range(numbers.stop, numbers.stop + self.random.choice([1, 1, 2, 5]))
             yield self.random.randrange(500)
 
     def transactional_producer(self):
@@ -112,7 +135,7 @@ class Run:
             }
             try:
                 for partition, value in enumerate(one.values):
-                    yield from self.write(partition, value, producer, 0, "txn")
+                    yield from self.write(partition, [value], producer, 0, "txn")
                 yield from self.call(GROUPS, requests.commit_in_transaction(self.topic_id, one.group, **ids))
                 yield self.random.randrange(400)
                 commits = self.random.random() < 0.7
@@ -139,7 +162,7 @@ class Run:
             yield 80
             key = partition, isolation = self.random.randrange(PARTITIONS), self.random.randrange(2)
             request = requests.fetch(self.topic_id, partition, positions[key], isolation_level=isolation)
-            found = requests.result((yield self.random.randint(1, 3), request))
+            (found,) = yield self.random.randint(1, 3), request
             if found is None or not found.records:
                 continue
             aborted = {one.first_offset for one in found.aborted_transactions or ()}

@@ -178,9 +178,10 @@ class Link:
 
 
 class Served(MemoryConnection):
-    """The accepting side: one request at a time."""
+    """The accepting side: one request at a time, unless the handler asks for the next."""
 
-    sasl = None
+    sasl = pipeline = None
+    requests_ahead = 0
 
     def __init__(self, loop, responses):
         super().__init__("simulated", None)
@@ -193,11 +194,18 @@ class Served(MemoryConnection):
             self.close("the peer left")
             return
         self.frames.append(frame)
-        if self.request_in_hand:
-            self.loop.handler.request_waiting(self, memoryview(frame))
         self._next()
 
+    def show_waiting(self):
+        self.loop.call_soon(self._next)
+
+    def deliver_ahead(self):
+        self.requests_ahead += 1
+        self.deliver(self.loop.handler, self.frames.popleft())
+
     def _next(self):
+        if self.frames and self.is_open and self.request_in_hand:
+            self.loop.handler.request_waiting(self, memoryview(self.frames[0]))
         if self.frames and self.is_open and not self.request_in_hand:
             self.request_in_hand, self.api_key = True, int.from_bytes(self.frames[0][:2])
             self.deliver(self.loop.handler, self.frames.popleft())
@@ -207,7 +215,7 @@ class Served(MemoryConnection):
 
     def respond(self, parts, _when_sent=None):
         assert self.request_in_hand, "a second response"
-        self.request_in_hand = False
+        self.request_in_hand, self.requests_ahead = self.requests_ahead > 0, max(0, self.requests_ahead - 1)
         self.responses.send(b"".join(map(_content, parts)), self.api_key)
         self.loop.call_soon(self._next)
 

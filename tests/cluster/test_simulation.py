@@ -1,6 +1,7 @@
 """Seeded runs of a simulated cluster, and proof that the checker notices a broken rule."""
 
 import re
+from unittest import mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from barnabas.replica.partition import Partition
 from barnabas.replica.replica_set import ReplicaSet
 from tests.cluster.history import ViolationError
 from tests.cluster.simulated_run import RefusedError, simulate
+from tests.cluster.simulator import Served
 
 SEEDS = [*range(20), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(20, 1000))]
 
@@ -16,6 +18,12 @@ SEEDS = [*range(20), *(pytest.param(seed, marks=pytest.mark.slow) for seed in ra
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nothing_acknowledged_is_lost(seed):
     assert simulate(seed).acknowledged
+
+
+def test_produce_requests_overlap():
+    with mock.patch.object(Served, "deliver_ahead", autospec=True, side_effect=Served.deliver_ahead) as ahead:
+        simulate(0)
+    assert ahead.call_count > 10
 
 
 def keep_diverged_records(partition, _epoch, _end_offset):
