@@ -106,3 +106,29 @@ def test_kills_and_outages(tmp_path, s3, proxy, value_bytes, per_segment, cycles
         )
         assert not s3.names(f"{tmp_path.name}/{cluster}/")
     assert "Traceback" not in broker.log_path.read_text()
+
+
+def test_a_kill_during_delete_records_past_the_last_upload_leaves_no_gap(tmp_path, proxy):
+    trigger, script = tmp_path / "trigger", str(Path(__file__).with_name("dying_broker.py"))
+    batch = build_batch([bytes(2000)])
+    with tiered_broker(tmp_path, proxy.s3, {}, script, str(trigger)) as broker:
+        with TieredWire(broker.port, 60) as wire:
+            wire.make_topic("t", **TIERED | {"internal_segment_bytes": "2100"})
+            for _ in range(3):
+                wire.append("t", batch)
+            wait_until(lambda: wire.lookup("t", EARLIEST_LOCAL).offset == 2, "the uploads")
+            proxy.is_down = True
+            wait_until(lambda: statistics(broker)["partitions"][0]["error"], "the outage to be noticed")
+            for _ in range(4):
+                wire.append("t", batch)
+            trigger.with_suffix(".new").write_text(r"rename .*/t-0/.*3\.log")
+            trigger.with_suffix(".new").rename(trigger)
+            with pytest.raises((OSError, ClosedError)):
+                wire.delete_records("t", 5)
+        broker.kill()
+        trigger.unlink()
+        proxy.is_down = False
+        broker.start()
+        with TieredWire(broker.port, 60) as wire:
+            assert wire.lookup("t", EARLIEST).offset == 5
+            assert list(wire.scan("t", 5)) == [batch[16:]] * 2

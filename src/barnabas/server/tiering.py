@@ -122,6 +122,7 @@ class Tiering:
             ),
             lookups=cache(capacity=_LOOKUP_CACHE_BYTES, entries_max=4096),
             store_chunk=lambda content, log_dir: CachedChunk(content, cache_dir or log_dir, page_cache),
+            checkpoint_log_starts=self._services.logs.registry.checkpoints.when_log_starts_are_written,
             trusts_future_timestamps=self._services.logs.registry.config.trusts_future_timestamps,
         )
 

@@ -799,19 +799,23 @@ class Log:
             self._find_first_unstable()
         self.delete_segments_before_start()
 
-    def delete_segments_before_start(self) -> int:
+    def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
         """Drop the segments that end before the log's start, never the active one; return how many.
 
-        While the log is cleaned they stay.
+        While the log is cleaned they stay. A tiered log's first segment does not show its start, so it drops
+        them only below a `checkpointed_start`; after a crash their offsets would otherwise look lost.
         """
         if self.cleaning is not None:
             return 0
-        gone = []
+        gone, start = [], min(self.log_start_offset, checkpointed_start or self.log_start_offset)
         for segment in self.segments:
             higher = self.segments.higher(segment.base_offset)
-            if higher is None or higher.base_offset > self.log_start_offset:
+            if higher is None or higher.base_offset > start:
                 break
             gone.append(segment)
+        if gone and self.remote is not None and checkpointed_start is None:
+            self.remote.after_checkpoint(lambda: self.delete_segments_before_start(start))
+            return 0
         try:
             for segment in gone:
                 self._take_away(segment, snapshot=True)

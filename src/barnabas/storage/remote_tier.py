@@ -48,7 +48,10 @@ class RemoteTier(Protocol):
         """Return a test for whether a lookup that starts now has timed out; 0 uses the broker's timeout."""
 
     def expire_before(self, offset: int) -> None:
-        """Advance the log start once the store has it. After a crash, deleted offsets would look lost."""
+        """Advance the log start once the store has it, so that nothing expires during an outage."""
+
+    def after_checkpoint(self, then: Callable[[], object]) -> None:
+        """Call back once the current log start is on disk, if the partition is still online."""
 
     def restore(self, done: Callable[[bool], None]) -> None:
         """Restart a follower's log where the remote tier ends, and report whether that succeeded."""

@@ -7,6 +7,7 @@ from typing import Protocol
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.storage.log import Log
+from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.disk import Buffer
@@ -62,6 +63,7 @@ class TieredContext:
     chunks: DownloadCache
     lookups: DownloadCache
     store_chunk: Callable[[Buffer, str], CachedChunk]
+    checkpoint_log_starts: Callable[[list[LogDirectory], Callable[[], None]], None]
     trusts_future_timestamps: bool = True
     lookup_timeout_ms: int = 30_000
     counters: Counters = field(default_factory=Counters)

@@ -2,6 +2,7 @@
 
 from bisect import bisect_right
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -250,6 +251,14 @@ class RemoteLog:
 
     def expire_before(self, offset: int) -> None:
         self.task.expire_before(offset)
+
+    def after_checkpoint(self, then: Callable[[], object]) -> None:
+        def written() -> None:
+            if self.task.is_online() and self._log.directory.online:
+                with suppress(ApiError):  # the directory has logged its failure and is offline
+                    then()
+
+        self._context.checkpoint_log_starts([self._log.directory], written)
 
     def restore(self, done: Callable[[bool], None]) -> None:
         self._context.tasks.run(self.task.restore(done))

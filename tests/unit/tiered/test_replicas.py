@@ -97,7 +97,7 @@ class Node:
         self.context = TieredContext(
             **shared, entropy=SeededEntropy(world.random), tasks=self.steps, copies=self.steps,
             copy_quota=MoveQuota(world.clock), chunks=cache(on_evicted=chunks.CachedChunk.close),
-            lookups=cache(),
+            lookups=cache(), checkpoint_log_starts=lambda _, then: then(),
             store_chunk=lambda content, _: chunks.CachedChunk(content, world.cache_dir, PageCache()),
         )  # fmt: skip
         objects = PartitionObjects(world, "p/")
