@@ -87,20 +87,24 @@ def test_consume_shares_a_group_with_librdkafka(secured):
 
 
 @pytest.mark.parametrize("option", ["--group", "--share-group"])
-def test_consume_leaves_its_group_on_sigterm(secured, option):
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_consume_leaves_its_group_on_sigterm(secured, option, is_reachable):
     secured.admin.make_topic("t")
     secured.admin.produce_values("t", [b"a"])
     share = "--share" if option == "--share-group" else ""
     secured.cli(f"groups reset-offsets g {share} --topic t --to-earliest --execute")
-    line = ["consume", "t", option, "g", "-b", f"127.0.0.1:{secured.running.port}"]
+    line = ["consume", "t", option, "g", "--timeout=600", "-b", f"127.0.0.1:{secured.running.port}"]
     member = secured.enter_context(
         subprocess.Popen([sys.executable, "-m", "barnabas", *line], stdout=subprocess.PIPE)
     )
     secured.callback(member.kill)
     assert member.stdout.readline() == b"a\n"
+    if not is_reachable:
+        secured.running.stop()
     member.terminate()
-    assert member.wait(60) == 130
-    assert json.loads(secured.cli("groups describe g -o json"))[0]["members"] == []
+    assert member.wait(60) in ([130] if is_reachable else [130, 1])  # 1: the offset was not committed yet
+    if is_reachable:
+        assert json.loads(secured.cli("groups describe g -o json"))[0]["members"] == []
 
 
 def test_quotas_are_set_listed_and_deleted(secured):

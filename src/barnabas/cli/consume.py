@@ -234,7 +234,7 @@ def command(
         member = None if group is None else Membership(connect(bootstrap_server, timeout), group, topic)
         cleanup.callback(progress.finish)
         if member is not None:
-            cleanup.callback(member.leave)
+            cleanup.push(lambda raised, *_: member.leave(interrupted=raised is not None))
         while True:
             committed = dict.fromkeys(wanted) if member is None else member.join()
             positions = start.resume(cluster, topic, committed, read_committed=read_committed)
@@ -313,7 +313,7 @@ def _consume(
             return False
         _drop_finished(consumer, ends)
         now = time.monotonic()
-        if progress.records > before:
+        if progress.records > before or consumer.is_failing:
             last_record_s = now
         elif idle_s is not None and now - last_record_s >= idle_s:
             break
@@ -355,7 +355,7 @@ def _consume_shared(
         while (left := (records_max or sys.maxsize) - progress.records) > 0:
             before = progress.records
             member.poll(process, min(left, _SHARE_RECORDS_MAX))
-            if progress.records > before or not member.partitions:
+            if progress.records > before or member.is_failing or not member.partitions:
                 active_s = time.monotonic()
             elif idle_s is not None and time.monotonic() - active_s >= idle_s:
                 return

@@ -16,6 +16,7 @@ from barnabas.protocol import messages
 from barnabas.security.client_config import ClientSecurity
 
 METADATA = 3
+_SHUTDOWN_TIMEOUT_S = 4.0
 _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _REQUEST_TIMEOUT_S_MAX = 1_000_000  # requests carry their timeout as 32-bit milliseconds
@@ -78,7 +79,8 @@ class Patience:
         now = self._now_s()
         if self._began is None:
             self._began = now
-        if not is_retriable(error) or now + self._pause > self._began + self._timeout_s:
+        if error.is_final or not is_retriable(error) or now + self._pause > self._began + self._timeout_s:
+            error.is_final = True
             raise error
         if self._on_retry is not None:
             self._on_retry(error)
@@ -171,6 +173,12 @@ class Cluster:
             connection.close()
         self._connections.clear()
         self._any = None
+
+    def begin_shutdown(self) -> None:
+        """Abandon the requests in flight, and give the remaining ones only a few seconds."""
+        self.close()
+        self.timeout_s = min(self.timeout_s, _SHUTDOWN_TIMEOUT_S)
+        self.retry = Retry(self.timeout_s)
 
     def drop(self, node_id: int) -> None:
         """Close the connection to a broker; the next use opens another."""
@@ -292,7 +300,7 @@ class Cluster:
     def _anyone(self) -> Connection:
         if self._any is None:
             failures = []
-            for host, port in [*self._bootstrap, *self._addresses.values()]:
+            for host, port in dict.fromkeys([*self._bootstrap, *self._addresses.values()]):
                 try:
                     self._any = self._connect(host, port)
                     break

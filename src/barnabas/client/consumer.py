@@ -115,6 +115,11 @@ class Consumer:
         self._failing: set[int] = set()
         self._patience = cluster.retry.patience()
 
+    @property
+    def is_failing(self) -> bool:
+        """Whether a partition has had a storage error and has not recovered."""
+        return not self._failing.isdisjoint(self.positions)
+
     def unassign(self, partition: int) -> None:
         """Stop reading a partition; what a fetch in flight brings of it is dropped."""
         self.positions.pop(partition, None)
@@ -151,7 +156,6 @@ class Consumer:
                     continue
                 if answer.error_code:
                     failure = self._failure(answer)
-                    self._failing.add(answer.partition_index)
                     continue
                 # A failing remote read gives empty responses between its errors, which are no recovery.
                 end = answer.last_stable_offset if self._read_committed else answer.high_watermark
@@ -160,7 +164,7 @@ class Consumer:
                 yield from self._records(answer)
         if failure is not None:
             self._retry_later(failure)
-        elif self._failing.isdisjoint(self.positions):
+        elif not self.is_failing:
             self._patience.progress()
 
     def _idle_by_leader(self) -> dict[int, list[int]]:
@@ -223,6 +227,8 @@ class Consumer:
         partition = answer.partition_index
         if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             return OffsetGoneError(self._topic, partition, self.positions[partition])
+        if answer.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
+            self._failing.add(partition)
         soon = True if answer.error_code in _STALE_METADATA else None
         return BrokerError(answer.error_code, f"{self._topic}-{partition}", retriable=soon)
 

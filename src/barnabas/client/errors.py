@@ -63,6 +63,9 @@ _OWN_WORDS: Final[dict[int, str]] = {
 class ClientError(Exception):
     """Base of all; its text is meant to be shown as it is."""
 
+    is_final = False
+    """A retry loop has given up on it, so an enclosing loop must not start the timeout again."""
+
 
 class ConnectionLostError(ClientError):
     """The broker could not be reached, closed the connection, or stayed silent too long."""

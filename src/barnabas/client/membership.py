@@ -3,6 +3,7 @@
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from barnabas.base.errors import DecodeError, ErrorCode
@@ -79,13 +80,15 @@ class Membership:
             self._partition_count(topic) != count for topic, count in self._assigned_counts.items()
         )
 
-    def leave(self) -> None:
-        """Commit, leave the group and close the connections."""
-        self._cluster.close()  # an interrupt may have left a request in flight
+    def leave(self, *, interrupted: bool = False) -> None:
+        """Commit, leave the group and close the connections. Only a failed commit is an error."""
+        if interrupted:
+            self._cluster.begin_shutdown()
         self._commit()
         if self._member_id:
             member = m.LeaveGroupRequestMemberIdentity(member_id=self._member_id)
-            self._request(m.LeaveGroupRequest(group_id=self._group_id, members=[member]))
+            with suppress(ClientError):
+                self._request(m.LeaveGroupRequest(group_id=self._group_id, members=[member]))
         self._cluster.close()
 
     def _identity(self) -> dict[str, Any]:

@@ -40,6 +40,7 @@ class ShareConsumer:
 
     Attributes:
         partitions: assigned to this member.
+        is_failing: the last poll failed and will be retried.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class ShareConsumer:
         self._session_epochs: dict[int, int] = {}
         self._patience = cluster.retry.patience()
         self._polls = 0
+        self.is_failing = False
         self.partitions: list[int] = []
 
     def poll(self, process: Callable[[list[ConsumedRecord]], Acknowledge], max_records: int = 500) -> None:
@@ -91,15 +93,17 @@ class ShareConsumer:
                 )
             for entry in fetched:
                 self._check(entry)
+            self.is_failing = False
             self._patience.progress()
         except ClientError as error:
+            self.is_failing = True
             self._end_sessions()
             self._patience.failed(error)
 
     def close(self) -> None:
         """Release what is not acknowledged and leave the group, if the coordinator can be reached."""
         self._end_sessions()
-        self._cluster.close()  # an interrupt may have left a heartbeat in flight
+        self._cluster.begin_shutdown()
         if self._member_epoch:
             self._member_epoch = -1
             with suppress(ClientError):

@@ -71,3 +71,11 @@ def test_progress_starts_the_time_anew() -> None:
         patience.failed(ConnectionLostError("gone"))
         patience.progress()
     assert time.pauses == [0.05] * 20
+
+
+def test_nested_retries_share_one_timeout():
+    time = Time()
+    retry, attempt = time.retry(30), attempt_of([ConnectionLostError("gone") for _ in range(200)])
+    with pytest.raises(ConnectionLostError):
+        retry.run(lambda: retry.run(attempt, lambda: None), lambda: None)
+    assert 29 <= time.now <= 30
