@@ -207,6 +207,27 @@ def test_tools_know_both_tiers(broker, wire):
     assert values["barnabas_log_local_start_offset"] == 18
 
 
+def test_tools_report_an_unavailable_store(tmp_path):
+    with tiered_broker(tmp_path) as broker:
+        with connect(broker) as wire:
+            fill(wire, "t")
+        (tmp_path / "store").rename(tmp_path / "unmounted")
+        wait_until(lambda: statistics(broker)["partitions"][0]["error"], "the outage to be noticed")
+        assert (
+            "store does not exist"
+            in cli("explain", "fetch", "t", 0, 7, "-ojson", "-b", broker.bootstrap).output
+        )
+        broker.kill()
+        broker.start()
+        wait_until(
+            lambda: any(one["error"] for one in statistics(broker)["partitions"]), "the outage to be noticed"
+        )
+        options = ("-b", broker.bootstrap, "--timeout=2")
+        assert "last tiered offset is unknown" in cli("topics", "describe", "t", *options).stderr
+        consumed = cli("consume", "t", "--from-beginning", "--idle-exit=0", *options)
+        assert (consumed.exit_code, "KAFKA_STORAGE_ERROR" in consumed.stderr) == (1, True)
+
+
 def test_corrupt_and_missing_objects_are_errors_until_they_are_restored(tmp_path):
     with tiered_broker(tmp_path) as broker, connect(broker) as wire:
         fill(wire, "t")

@@ -7,7 +7,7 @@ import click
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.cli.options import Bootstrap, KeyValue, TopicName, bootstrap_option, connect, output_option
-from barnabas.cli.output import Column, counted, print_json, print_line, print_table
+from barnabas.cli.output import Column, counted, print_json, print_line, print_notice, print_table
 from barnabas.client import admin, configs
 from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
@@ -200,7 +200,8 @@ def _describe(cluster: Cluster, topic: TopicInfo) -> dict[str, Any]:
         for key, (timestamp, _) in _TIER_OFFSETS.items():
             try:
                 tiers[key] = admin.list_offsets(cluster, topic.name, led, timestamp)
-            except ClientError:  # an older broker, or one that cannot reach its store
+            except ClientError as error:  # an older broker, or one that cannot reach its store
+                print_notice(f"warning: the {key.replace('_', ' ')} is unknown: {error}")
                 tiers[key] = {}
     return {
         "name": topic.name,

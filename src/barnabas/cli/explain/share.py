@@ -42,6 +42,7 @@ def explain_share(*, offset: int | None, bootstrap_server: Bootstrap | None, out
         print_line(
             "No member of {group} is fetching {topic}-{partition}, so no record is held.".format(**key)
         )
+        print_line("Record states and delivery counts are shown while a member fetches.")
         print_line("`barnabas groups describe` shows whether the group exists and what it is assigned.")
         return
     start, end = found["start_offset"], found["next_offset"]

@@ -219,6 +219,8 @@ def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
         outcome = f"{facts['object']} is in the disk cache"
     else:
         outcome = f"{facts['object'] or 'the manifest'} must be downloaded first"
+        if facts["error"]:
+            outcome += f"; the store last failed with: {facts['error']}"
     text = f"offset {offset} is below the local log start {start}, in tiered storage: {outcome}"
     return ExplainStep(name="remote", rule="F18", text=text, facts={"local_start_offset": start, **facts})
 
