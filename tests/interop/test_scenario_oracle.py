@@ -11,11 +11,16 @@ pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.slow, pytest.ma
 
 @pytest.fixture(scope="module")
 def played(tmp_path_factory):
-    return cache(lambda suite, **broker: suite.run(tmp_path_factory.mktemp(suite.name), **broker))
+    return cache(lambda suite, _attempt=1, **broker: suite.run(tmp_path_factory.mktemp(suite.name), **broker))
 
 
 @pytest.mark.parametrize(("suite", "name"), SCENARIOS.values(), ids=list(SCENARIOS))
 def test_kafka_matches_the_recording_and_barnabas(suite, name, played):
     theirs = played(suite, on_kafka=True)[name].result()
-    suite.assert_same(name, suite.recording[name], theirs, suite.volatile)
+    try:
+        suite.assert_same(name, suite.recording[name], theirs, suite.volatile)
+    except AssertionError:
+        # Kafka's threads race: a coordinator can miss a topic that Metadata lists. Barnabas gets one run.
+        theirs = played(suite, 2, on_kafka=True)[name].result()
+        suite.assert_same(name, suite.recording[name], theirs, suite.volatile)
     suite.assert_same(name, theirs, played(suite)[name].result(), suite.allowed)
