@@ -114,7 +114,7 @@ def test_the_end_of_a_decided_transaction(*, commit: bool) -> None:
     prepare = S.PREPARE_COMMIT if commit else S.PREPARE_ABORT
     complete = S.COMPLETE_COMMIT if commit else S.COMPLETE_ABORT
     assert end(metadata(prepare), (7, 3), commit=commit, version=0) == "CONCURRENT_TRANSACTIONS"
-    assert end(metadata(prepare), (7, 3), commit=OTHER[commit], version=0) == "INVALID_TXN_STATE"
+    assert end(metadata(prepare), (7, 3), commit=OTHER[commit], version=0) == "CONCURRENT_TRANSACTIONS"
     assert end(metadata(complete), (7, 3), commit=commit, version=0) == "done before"
     assert end(metadata(complete), (7, 3), commit=OTHER[commit], version=0) == "INVALID_TXN_STATE"
 
@@ -148,10 +148,10 @@ def test_an_older_clients_transaction_keeps_the_epoch() -> None:
         (S.EMPTY, 3, True, "INVALID_TXN_STATE"),
         (S.EMPTY, 2, False, "PRODUCER_FENCED"),
         (S.PREPARE_COMMIT, 2, True, "CONCURRENT_TRANSACTIONS"),
-        (S.PREPARE_COMMIT, 2, False, "INVALID_TXN_STATE"),
-        (S.PREPARE_COMMIT, 3, True, "PRODUCER_FENCED"),
+        (S.PREPARE_COMMIT, 2, False, "CONCURRENT_TRANSACTIONS"),
+        (S.PREPARE_COMMIT, 3, True, "CONCURRENT_TRANSACTIONS"),
         (S.PREPARE_ABORT, 2, False, "CONCURRENT_TRANSACTIONS"),
-        (S.PREPARE_ABORT, 2, True, "INVALID_TXN_STATE"),
+        (S.PREPARE_ABORT, 2, True, "CONCURRENT_TRANSACTIONS"),
         (S.COMPLETE_COMMIT, 2, True, "done before"),
         (S.COMPLETE_COMMIT, 2, False, "INVALID_TXN_STATE"),
         (S.COMPLETE_COMMIT, 3, True, "INVALID_TXN_STATE"),

@@ -5,8 +5,8 @@ partitions it will write to. Since then (transaction.version 2) each end gives i
 nothing late of one transaction can be taken for a part of the next one. Which of the two a producer follows
 shows in the versions of its requests.
 
-Order and codes of the checks are Apache Kafka's. It also remembers a change on its way to the log, and
-answers CONCURRENT_TRANSACTIONS meanwhile. Here the append comes before the change, and nothing is between.
+The order and codes of the checks are Apache Kafka's. It also returns CONCURRENT_TRANSACTIONS while any change
+is being appended. Here appending is immediate, so only a decided transaction makes requests wait.
 """
 
 from __future__ import annotations
@@ -114,6 +114,14 @@ def check_producer(metadata: TransactionMetadata, producer: ProducerIdAndEpoch) 
         raise ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     if metadata.producer_epoch != producer.producer_epoch:
         raise ApiError(ErrorCode.PRODUCER_FENCED)
+    check_not_ending(metadata)
+
+
+def check_not_ending(metadata: TransactionMetadata) -> None:
+    """Raise CONCURRENT_TRANSACTIONS while markers are being written.
+
+    Under KIP-890 this check comes first: the client already has its next epoch, or even its next producer id.
+    """
     if metadata.state in PREPARED:
         raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
 
@@ -147,10 +155,7 @@ def is_end_due(
     """
     if client_version >= FIRST_WITH_EPOCH_BUMPS:
         return _is_bumping_end_due(metadata, producer, commit=commit)
-    if metadata.producer_id != producer.producer_id:
-        raise ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
-    if metadata.producer_epoch != producer.producer_epoch:
-        raise ApiError(ErrorCode.PRODUCER_FENCED)
+    check_producer(metadata, producer)
     if metadata.state is TransactionState.ONGOING:
         return True
     _check_same_decision(metadata, commit=commit)
@@ -159,6 +164,7 @@ def is_end_due(
 
 def _is_bumping_end_due(metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool) -> bool:
     """Check an EndTxn that gives the next epoch; by its epoch, one asked again differs from the next one."""
+    check_not_ending(metadata)
     state = metadata.state
     is_same_epoch = producer.producer_epoch == metadata.producer_epoch
     is_over_new_id = (
@@ -169,17 +175,11 @@ def _is_bumping_end_due(metadata: TransactionMetadata, producer: ProducerIdAndEp
     is_asked_again = producer.producer_epoch + 1 == metadata.producer_epoch
     if metadata.producer_id != producer.producer_id and not is_over_new_id:
         raise ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
-    if state in PREPARED:
-        is_known = is_asked_again
-    elif state in COMPLETED:
-        is_known = is_asked_again or is_over_new_id or is_same_epoch
-    else:
-        is_known = is_same_epoch
-    if not is_known:
+    if not (is_same_epoch or (state in COMPLETED and (is_asked_again or is_over_new_id))):
         raise ApiError(ErrorCode.PRODUCER_FENCED)
     if state is TransactionState.ONGOING:
         return True
-    if state in PREPARED or is_asked_again or is_over_new_id:
+    if is_asked_again or is_over_new_id:
         _check_same_decision(metadata, commit=commit)
         return False
     if commit:
@@ -189,13 +189,7 @@ def _is_bumping_end_due(metadata: TransactionMetadata, producer: ProducerIdAndEp
 
 
 def _check_same_decision(metadata: TransactionMetadata, *, commit: bool) -> None:
-    prepared, completed = (
-        (TransactionState.PREPARE_COMMIT, TransactionState.COMPLETE_COMMIT)
-        if commit
-        else (TransactionState.PREPARE_ABORT, TransactionState.COMPLETE_ABORT)
-    )
-    if metadata.state is prepared:
-        raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
+    completed = TransactionState.COMPLETE_COMMIT if commit else TransactionState.COMPLETE_ABORT
     if metadata.state is not completed:
         raise _invalid_state(metadata, commit=commit)
 

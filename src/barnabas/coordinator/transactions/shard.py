@@ -93,9 +93,8 @@ class TransactionShard:
                 timeout_ms=timeout_ms,
                 updated_ms=now_ms,
             )
+        changes.check_not_ending(metadata)
         changes.check_expected_producer(metadata, expected)
-        if metadata.state in PREPARED:
-            raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
         if metadata.state is TransactionState.ONGOING:
             return self._fence(metadata, now_ms, ErrorCode.CONCURRENT_TRANSACTIONS)
         changed = changes.next_producer(
@@ -117,6 +116,7 @@ class TransactionShard:
             ApiError: INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """
         metadata = self._known(transactional_id)
+        changes.check_not_ending(metadata)
         changes.check_producer(metadata, producer)
         if metadata.state is TransactionState.ONGOING and partitions <= metadata.partitions:
             return Outcome(response=ErrorCode.NONE)

@@ -1,0 +1,58 @@
+"""Requests that arrive between a transaction's decision and its last marker, compared with Apache Kafka."""
+
+from itertools import product
+
+import pytest
+
+from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol import messages as m
+from barnabas.replica.produce import TRANSACTION_TOPIC
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.wire import Wire
+
+
+def add(wire, verify_only=False, **ids):
+    topics = [m.AddPartitionsToTxnRequestAddPartitionsToTxnTopic(name="t", partitions=[0])]
+    one = m.AddPartitionsToTxnRequestAddPartitionsToTxnTransaction(
+        topics=topics, verify_only=verify_only, **ids
+    )
+    (found,) = wire.ask(m.AddPartitionsToTxnRequest(transactions=[one]), 5).results_by_transaction
+    return found.topic_results[0].results_by_partition[0].partition_error_code
+
+
+def init(wire, **ids):
+    return wire.ask(m.InitProducerIdRequest(transaction_timeout_ms=600_000, **ids), 5)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    "kind", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.interop])]
+)
+def test_requests_are_told_to_retry(tmp_path, kind):
+    with Cluster(tmp_path, [kind, BARNABAS]) as cluster, Wire(cluster.brokers[1].port, 60) as wire:
+        cluster.create_topic(TRANSACTION_TOPIC, [[1]] * 3, cleanup_policy="compact")
+        cluster.create_topic("t", [[2]])
+        cluster.brokers[2].kill()
+        given = eventually(
+            lambda: not (one := init(wire, transactional_id="x")).error_code and one, "a producer id"
+        )
+        ids = {
+            "transactional_id": "x",
+            "producer_id": given.producer_id,
+            "producer_epoch": given.producer_epoch,
+        }
+        assert add(wire, **ids) == E.NONE
+        assert wire.ask(m.EndTxnRequest(committed=True, **ids), 5).error_code == E.NONE
+
+        for other_id, step in product((0, 1), (0, 1, 2)):  # the current producer is one epoch on
+            ids |= {
+                "producer_id": given.producer_id + other_id,
+                "producer_epoch": given.producer_epoch + step,
+            }
+            retry = E.CONCURRENT_TRANSACTIONS
+            strict = E.INVALID_PRODUCER_ID_MAPPING if other_id else retry if step == 1 else E.PRODUCER_FENCED
+            assert (init(wire, **ids).error_code, add(wire, **ids)) == (retry, retry)
+            assert add(wire, verify_only=True, **ids) == strict
+            for commit in (True, False):
+                end = m.EndTxnRequest(committed=commit, **ids)
+                assert [wire.ask(end, version).error_code for version in (4, 5)] == [strict, retry]
