@@ -6,6 +6,7 @@ librdkafka's mock cluster and of its internals never reach a broker.
 """
 
 import os
+import shlex
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +17,7 @@ from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.cluster import KAFKA, Cluster
+from harness.security import AUTHORIZER
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(2400)]
 
@@ -104,7 +106,20 @@ PASSING = {
 }
 """Test -> what it is about."""
 
-WHOLE = ("0018", "0019", "0026", "0050", "0089", "0116", "0122", "0130", "0132")
+ON_THREE_BROKERS = {
+    "0052": "timestamp types",
+    "0077": "compaction",
+    "0081": "the admin client",
+    "0098": "consumers of a Java producer's transactions",
+    "0101": "fetch from follower",
+    "0103": "transactions",
+    "0115": "producers without permission",
+    "0119": "consumers without permission",
+    "0179": "share partitions on several brokers",
+}
+"""Tests that need a cluster, Apache Kafka's shell scripts or an authorizer."""
+
+WHOLE = ("0018", "0019", "0026", "0050", "0089", "0098", "0116", "0122", "0130", "0132")
 """Tests of which the quick mode leaves out nearly all."""
 
 PARTS_SKIPPED = ("0022", "0045", "0102")
@@ -112,18 +127,15 @@ PARTS_SKIPPED = ("0022", "0045", "0102")
 
 MISSING = {
     "TLS, which this build leaves out": ("0064",),
-    "an authorizer": ("0081", "0115", "0119"),
     "minutes each, for share groups": (
         "0170", "0171", "0172", "0173", "0174", "0177", "0180", "0184", "0185",
     ),
-    "partitions on different brokers": ("0179",),
-    "compaction": ("0077",),
-    "Apache Kafka's shell scripts": ("0052", "0098", "0107"),
+    "the runner's noautocreate scenario": ("0107",),
     "message formats that Apache Kafka 4 dropped": ("0092",),
 }  # fmt: skip
 """What is missing -> the tests that need it."""
 
-TEST_TIMEOUT_S = 180
+TEST_TIMEOUT_S = 400
 
 
 @pytest.fixture(scope="module")
@@ -149,23 +161,45 @@ def test_librdkafkas_own_test_passes(
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("number", ["0101", "0103"], ids=["0101 fetch from follower", "0103 transactions"])
+@pytest.mark.parametrize(
+    "number", ON_THREE_BROKERS, ids=lambda number: f"{number} {ON_THREE_BROKERS[number]}"
+)
 def test_librdkafkas_own_test_passes_on_three_brokers(number: str, program: Path, tmp_path: Path) -> None:
     overrides = {"num.partitions": "4", "replica.selector.class": RACK_AWARE_SELECTOR}
+    overrides["group.share.min.record.lock.duration.ms"] = "1000"
+    overrides |= AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
+    write_scripts(program, tmp_path)
     cluster = Cluster(tmp_path, controllers=[KAFKA], overrides=overrides)
     for node in cluster.brokers.values():
         node.properties["broker.rack"] = f"RACK{node.node_id}"
     with cluster:
-        run_test(number, program, cluster.bootstrap, tmp_path)
+        variables = {"KAFKA_PATH": str(tmp_path), "BROKERS": cluster.bootstrap, "TEST_KAFKA_VERSION": "4.4.0"}
+        run_test(number, program, cluster.bootstrap, tmp_path, **variables)
 
 
-def run_test(number: str, program: Path, bootstrap: str, tmp_path: Path) -> None:
+def write_scripts(program, directory):
+    """Provide the scripts of a Kafka distribution that the tests call."""
+    classpath = f"{toolchain.kafka_classpath()}:{toolchain.compiled_java(program / 'java')}"
+    java = shlex.join([toolchain.java_command(), "-XX:TieredStopAtLevel=1", "-cp", classpath])
+    for name, command in {
+        "bin/kafka-topics.sh": f"exec {java} org.apache.kafka.tools.TopicCommand",
+        "bin/kafka-acls.sh": f"exec {java} org.apache.kafka.tools.AclCommand",
+        "java/run-class.sh": f"exec {java}",
+    }.items():
+        (script := directory / name).parent.mkdir(exist_ok=True)
+        script.write_text(f'#!/bin/sh\n{command} "$@"\n')
+        script.chmod(0o755)
+
+
+def run_test(number: str, program: Path, bootstrap: str, tmp_path: Path, **variables: str) -> None:
     # The test program reads test.conf where it runs.
-    (tmp_path / "test.conf").write_text(f"metadata.broker.list={bootstrap}\n")
+    (tmp_path / "test.conf").write_text(
+        f"metadata.broker.list={bootstrap}\ntest.timeout.multiplier={3 if variables else 1}\n"
+    )
     libraries = f"{program.parent / 'src'}:{program.parent / 'src-cpp'}"
-    environment = {**os.environ, "TESTS": number, "LD_LIBRARY_PATH": libraries}
+    environment = {**os.environ, **variables, "TESTS": number, "LD_LIBRARY_PATH": libraries}
     options = [] if number in WHOLE else ["-Q"]
-    if is_share := PASSING.get(number, "").startswith("share"):
+    if is_share := (PASSING | ON_THREE_BROKERS).get(number, "").startswith("share"):
         environment["TEST_KAFKA_VERSION"], options = "4.4.0", ["-L"]  # -L skips the mock cluster's parts
     done = subprocess.run(
         [program / "test-runner", "-p1", *options],
@@ -178,6 +212,7 @@ def run_test(number: str, program: Path, bootstrap: str, tmp_path: Path) -> None
         timeout=TEST_TIMEOUT_S,
     )
     said = done.stdout + done.stderr
+    (tmp_path / "output.log").write_text(said)
     assert done.returncode == 0, said[-4000:]
     assert "PASSED" in said
     if is_share:
