@@ -23,13 +23,19 @@ def test_f2_p2_c_and_python_give_the_same_results_and_errors(extension):
     assert 0.2 < compare(4000, seed=0) < 0.8
 
 
-def test_no_object_is_leaked(extension):
+def leaked_blocks():
     blocks = []
     for _ in range(2):
         compare(1000, seed=1)
         gc.collect()
         blocks.append(sys.getallocatedblocks())
-    assert blocks[1] - blocks[0] < 100
+    return blocks[1] - blocks[0]
+
+
+def test_no_object_is_leaked(extension):
+    # The count covers the whole process, and a test worker has other threads.
+    program = "from tests.fuzz.test_native import leaked_blocks; print(leaked_blocks())"
+    assert int(subprocess.check_output([sys.executable, "-c", program], cwd=toolchain.TESTS.parent)) < 100
 
 
 def test_ordinary_requests_need_no_fallback(extension):
