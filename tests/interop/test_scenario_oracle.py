@@ -20,7 +20,7 @@ def test_kafka_matches_the_recording_and_barnabas(suite, name, played):
     try:
         suite.assert_same(name, suite.recording[name], theirs, suite.volatile)
     except AssertionError:
-        # Kafka's threads race: a coordinator can miss a topic that Metadata lists. Barnabas gets one run.
+        # On a busy machine Kafka's threads race, as with the error for a late Produce. Barnabas gets one run.
         theirs = played(suite, 2, on_kafka=True)[name].result()
         suite.assert_same(name, suite.recording[name], theirs, suite.volatile)
     suite.assert_same(name, theirs, played(suite)[name].result(), suite.allowed)

@@ -8,6 +8,7 @@ what is to be compared is made of the frames afterwards (recorded.py).
 import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
+from uuid import uuid4
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -199,8 +200,23 @@ class Talk:
             return len(found.partitions) == partitions and all(p.leader_id >= 0 for p in found.partitions)
 
         self.until(is_led, f"{full} has leaders")
+        self._wait_for_coordinator()
         self.learn_topics()
         return full
+
+    def _wait_for_coordinator(self):
+        """Kafka's coordinator gets a metadata change after clients see it, but before they see the next."""
+        resource = {"resource_type": 32, "resource_name": f"unused-{uuid4()}"}
+        config = m.IncrementalAlterConfigsRequestAlterableConfig(
+            name="consumer.session.timeout.ms", value="50000"
+        )
+        change = m.IncrementalAlterConfigsRequestAlterConfigsResource(configs=[config], **resource)
+        self.aside(m.IncrementalAlterConfigsRequest(resources=[change]), 1)
+        wanted = m.DescribeConfigsRequestDescribeConfigsResource(configuration_keys=[config.name], **resource)
+        request = m.DescribeConfigsRequest(resources=[wanted])
+        self.until(
+            lambda: self.aside(request, 4).results[0].configs[0].value == config.value, "the next change"
+        )
 
     def add_partitions(self, topic: str, count: int) -> None:
         """Raise the number of a topic's partitions."""
@@ -220,6 +236,7 @@ class Talk:
             return bool(self.aside(asked, 9).topics[0].error_code == 3)
 
         self.until(is_gone, f"{topic} is gone")
+        self._wait_for_coordinator()
 
     def configure_group(self, **configs: object) -> None:
         """Set configs of the group; names with _ for dots."""
@@ -234,6 +251,7 @@ class Talk:
         )
         answer = self.aside(m.IncrementalAlterConfigsRequest(resources=[resource]), 1)
         assert answer.responses[0].error_code == 0, answer
+        self._wait_for_coordinator()
 
     # Members of classic groups -----------------------------------------------------------------------
 
