@@ -212,9 +212,10 @@ def test_tools_report_an_unavailable_store(tmp_path):
         with connect(broker) as wire:
             fill(wire, "t")
         (tmp_path / "store").rename(tmp_path / "unmounted")
-        wait_until(lambda: statistics(broker)["partitions"][0]["error"], "the outage to be noticed")
+        error = f"the directory {tmp_path / 'store'} does not exist"
+        wait_until(lambda: statistics(broker)["partitions"][0]["error"] == error, "the outage to be noticed")
         assert (
-            "store does not exist"
+            f"last failed with: {error}"
             in cli("explain", "fetch", "t", 0, 7, "-ojson", "-b", broker.bootstrap).output
         )
         broker.kill()
