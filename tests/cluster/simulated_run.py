@@ -77,9 +77,7 @@ class Run:
     def once(self, partition, *pipelined):
         """Return the results up to the first request that has to be repeated."""
         results = yield self.leaders.get(partition, 1), *pipelined
-        for number, own in enumerate(results):
-            # After a restart only the last batch is known as a duplicate, as in Kafka. It implies the others.
-            found = results[-1] if own and own.error_code == E.OUT_OF_ORDER_SEQUENCE_NUMBER else own
+        for number, found in enumerate(results):
             if found is None or found.error_code in RETRIABLE:
                 self.leaders[partition] = self.world.image.partition(*partition).leader
                 return results[:number]
@@ -110,9 +108,7 @@ class Run:
         while pending:
             results = yield from self.once((TOPIC, partition), *pending.values())
             for value, found in zip(list(pending), results, strict=False):
-                self.history.acknowledged.add(
-                    (partition, None if found.error_code else found.base_offset, value)
-                )
+                self.history.acknowledged.add((partition, found.base_offset, value))
                 del pending[value]
             if pending:
                 yield 100

@@ -47,5 +47,6 @@ def _check_partition(disk: MemoryDisk, path: str, log: Any) -> None:
         is_segment = dot + suffix in _SEGMENT_SUFFIXES and stem.isdigit() and int(stem) in bases
         is_snapshot = dot + suffix == _SNAPSHOT_SUFFIX
         snapshots += is_snapshot
+        is_snapshot |= suffix == "batches" and disk.exists(f"{path}/{stem}{_SNAPSHOT_SUFFIX}")
         expect(is_segment or is_snapshot, f"{path}/{name} is left")
     expect(snapshots <= len(bases) + 2, f"{path} has {snapshots} snapshots for {len(bases)} segments")

@@ -14,7 +14,7 @@ from barnabas.cluster.metadata_observer import MetadataObserver
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.settings import Settings
 from barnabas.controller.node_records import NodeIdentity
-from barnabas.metadata.features import SUPPORTED_FEATURES
+from barnabas.metadata.features import DURABLE_BATCHES, SUPPORTED_FEATURES
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.metadata.snapshot_records import CORDONED_SINCE
 from barnabas.net.contracts import Timer
@@ -101,7 +101,7 @@ class Membership:
                     m.BrokerRegistrationRequestFeature(
                         name=name, min_supported_version=low, max_supported_version=high
                     )
-                    for name, (low, high) in SUPPORTED_FEATURES.items()
+                    for name, (low, high) in (SUPPORTED_FEATURES | {DURABLE_BATCHES: (0, 1)}).items()
                 ],
                 rack=node.rack,
                 log_dirs=list(node.log_dirs),

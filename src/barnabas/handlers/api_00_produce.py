@@ -25,6 +25,7 @@ from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.brokers import NamedLeaders
 from barnabas.handlers.produce_encoding import DIRECT_VERSIONS, FIRST_WITH_TOPIC_IDS, encode_response
 from barnabas.handlers.request import RequestContext
+from barnabas.metadata.features import DURABLE_BATCHES
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CODEC_MASK, HEADER_BYTES, TRANSACTIONAL_BIT
 from barnabas.replica.produce import AppendOutcome, AppendPartition, AppendPartitionResult
@@ -36,6 +37,7 @@ from barnabas.timing.steps import Steps, in_thread
 _NONE = ErrorCode.NONE
 _NOTHING_REFUSED: Mapping[int, AppendPartitionResult] = MappingProxyType({})
 _LOW_ATTRIBUTES_POSITION = ATTRIBUTES_POSITION + 1
+_PRODUCER_ID_POSITION = 43
 _FIRST_WITH_CURRENT_LEADER = 10
 
 
@@ -114,6 +116,25 @@ def _admit(pending: _PendingProduce) -> None:
     from barnabas.handlers.transactional_produce import admit  # noqa: PLC0415
 
     admit(context, request.transactional_id, pending.known, pending.transactional, pending.append)
+
+
+def _has_producer_id(records: Buffer | None) -> bool:
+    return records is not None and len(records) >= HEADER_BYTES and records[_PRODUCER_ID_POSITION] < 0x80
+
+
+def _survive_failover(context: RequestContext, batches: list[AppendPartition]) -> bool:
+    """Return whether every replica would still know five batches of a producer after a restart."""
+    image = context.services.image
+    forgetful = {
+        broker.broker_id
+        for broker in image.brokers.values()
+        if DURABLE_BATCHES not in broker.features and broker.broker_id != context.services.node_id
+    }
+    return not forgetful or all(
+        forgetful.isdisjoint(known.replicas)
+        for one in batches
+        if (known := image.partition(one.topic, one.partition))
+    )
 
 
 def error_response(
@@ -197,8 +218,11 @@ class _PendingProduce:
             owner=context.connection,
             request_version=context.api_version,
         )
-        if not self.is_complete:
-            context.allow_pipelining()
+        if self.is_complete:
+            return
+        idempotent = [one for one in partitions if _has_producer_id(one.records)]
+        if not context.is_whole or _survive_failover(context, idempotent):
+            context.allow_pipelining(is_idempotent=bool(idempotent))
 
     def respond(self, outcome: AppendOutcome) -> None:
         """Answer, or with acks=0 only tell of errors by hanging up (P1)."""

@@ -125,7 +125,7 @@ class _ChunkContext(RequestContext):
             yield from joined.add(response, depth, is_large)
         yield None
 
-    def allow_pipelining(self) -> None:
+    def allow_pipelining(self, **_: bool) -> None:
         if self._resume:
             self._resume.pop()(None)
 

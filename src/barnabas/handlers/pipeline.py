@@ -2,10 +2,15 @@
 
 The next request starts only after all earlier ones have appended, and responses keep the request order. A
 producer with several requests in flight then needs one round of follower fetches, or one sync, for them all.
+
+Batches that are appended but not acknowledged must be recognized when they are retried. So no more than five
+requests of an idempotent producer overlap, and none if a broker that may forget them could become the leader.
 """
 
 from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Final
+
+from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 
 if TYPE_CHECKING:
     from barnabas.net.connection import Connection
@@ -18,20 +23,25 @@ BYTES_MAX: Final = 1024 * 1024
 class Pipeline:
     """The requests of one connection that only wait, oldest first. It exists while there is one."""
 
-    __slots__ = ("_connection", "_responses")
+    __slots__ = ("_connection", "_requests_max", "_responses")
 
     def __init__(self, connection: "Connection") -> None:
         self._connection = connection
+        self._requests_max = REQUESTS_MAX
         self._responses: dict[Hashable, Callable[[], None] | None] = {}
 
-    def add(self, request: Hashable) -> None:
+    def add(self, request: Hashable, *, is_idempotent: bool = False) -> None:
         """Note that the newest request has appended and now waits."""
         self._responses[request] = None
+        if is_idempotent:
+            self._requests_max = BATCHES_REMEMBERED
 
     def admits(self, size_bytes: int) -> bool:
         """Return whether another Produce request may start."""
         count = len(self._responses)
-        return self._connection.requests_ahead < count < REQUESTS_MAX and count * size_bytes <= BYTES_MAX
+        return (
+            self._connection.requests_ahead < count < self._requests_max and count * size_bytes <= BYTES_MAX
+        )
 
     def complete(self, request: Hashable, respond: Callable[[], None]) -> None:
         """Call `respond` once all earlier requests are complete. One that was not added is the newest."""

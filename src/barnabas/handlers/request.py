@@ -249,13 +249,13 @@ class RequestContext:
         self.connection.complete_without_response()
         self._ended(self.responded_us)
 
-    def allow_pipelining(self) -> None:
+    def allow_pipelining(self, *, is_idempotent: bool = False) -> None:
         """Let the next Produce request start: this one has had all its effects and only waits."""
         connection = self.connection
         if self.is_whole and hasattr(connection, "pipeline"):
             if connection.pipeline is None:
                 connection.pipeline = Pipeline(connection)
-            connection.pipeline.add(self)
+            connection.pipeline.add(self, is_idempotent=is_idempotent)
             connection.show_waiting()
 
     def leader_endpoints(self, node_ids: Sequence[int]) -> "list[messages.FetchResponseNodeEndpoint]":

@@ -25,6 +25,10 @@ SUPPORTED_FEATURES: Final[dict[str, tuple[int, int]]] = {
 }
 """Feature -> lowest and highest level, as a broker of Apache Kafka 4.4 registers them."""
 
+# A broker in a cluster also registers these. They are never finalized; other brokers look for their presence.
+DURABLE_BATCHES: Final = "barnabas.durable.producer.batches"
+"""It keeps each producer's last five batches across a restart and a truncation."""
+
 DEFAULT_FEATURES: Final[dict[str, int]] = {
     METADATA_VERSION: METADATA_VERSION_MAX,
     "eligible.leader.replicas.version": 1,

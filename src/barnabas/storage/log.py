@@ -56,6 +56,7 @@ from barnabas.storage.producer_state.states import (
 from barnabas.storage.remote_tier import RemoteTier
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
+from barnabas.storage.segment_files import sync_files
 from barnabas.storage.segment_replacement import NewSegment, SegmentReplacement, rename_segment
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import SWAP_SUFFIX
@@ -617,7 +618,7 @@ class Log:
         self.is_idle = False
         end = self.log_end_offset_metadata.message_offset
         base_offset = max(first_offset, end)
-        active = self.segments.active
+        active, is_synced = self.segments.active, False
         if active.base_offset == base_offset:
             # Only an empty segment can have the log's end as its base: its settings are what is stale.
             assert active.size == 0, active
@@ -625,13 +626,16 @@ class Log:
         else:
             self._factory.trim(active)
             active.seal()
-            self.durability.sealed(active, end)
+            is_synced = self.durability.sealed(active, end)
         segment = self._factory.new(base_offset, self.config)
         self.durability.names_unsynced = True
         self.segments.add(segment)
         self.log_end_offset_metadata = LogOffsetMetadata(end, base_offset, 0)
         self.producers.map_end_offset = base_offset
         self.producers.take_snapshot()
+        if is_synced and self.producers.producers:  # recovery will not replay the sealed segment
+            sync_files(self.directory.disk, self.producers.paths(base_offset))
+            self.directory.disk.sync_dir(self.path)
         return segment
 
     # Truncating and deleting ---------------------------------------------------------------------
@@ -734,11 +738,13 @@ class Log:
         except OSError as error:
             raise self.directory.failed(error, f"truncating {self.name}") from error
 
-    def restart_after_remote(self, offset: int, epochs: Sequence[tuple[int, int]], snapshot: bytes) -> None:
+    def restart_after_remote(
+        self, offset: int, epochs: Sequence[tuple[int, int]], snapshot: bytes, batches: bytes = b""
+    ) -> None:
         """Drop all segments and continue at `offset`, keeping the log start: the rest is in the remote tier.
 
         Args:
-            epochs, snapshot: the leader epochs and the producer snapshot as of `offset`.
+            epochs, snapshot, batches: the leader epochs and the two producer state files as of `offset`.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -752,6 +758,8 @@ class Log:
             self.leader_epochs.truncate_from_start(self.log_start_offset)
             self.leader_epochs.persist(disk, offset)
             self._take_away(self.segments.active, snapshot=True)
+            if batches:
+                write_file_durably(disk, self.producers.batches_path(offset), batches)
             write_file_durably(disk, self.producers.path(offset), snapshot)
             self.segments.add(self._factory.new(offset, self.config))
             self.log_end_offset_metadata = LogOffsetMetadata(offset, offset, 0)
@@ -1080,7 +1088,7 @@ class Log:
         work = self.begin_flush(replacements=replacements)
         assert work is not None
         work.add_file_paths(self.segments.active.index_paths())
-        work.add_file_paths([self.producers.path(self.log_end_offset_metadata.message_offset)])
+        work.add_file_paths(self.producers.paths(self.log_end_offset))
         return work
 
     def _write_idle(self) -> None:

@@ -20,6 +20,7 @@ MANIFEST_NAME: Final = re.compile(r"([0-9]{20})\.json")
 SEGMENT_NAME: Final = re.compile(r"[0-9]{20}-([0-9]{1,20})-[0-9a-f]{16}/")
 INDEX_NAME: Final = "index.json"
 SNAPSHOT_NAME: Final = "producers.snapshot"
+BATCHES_NAME: Final = "producers.batches"
 
 
 def topic_prefix(cluster_id: str, topic_id: bytes) -> str:

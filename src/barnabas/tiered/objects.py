@@ -9,6 +9,7 @@ will be, so anybody may delete it, however late the request arrives.
 from barnabas.protocol.checksum import crc32c
 from barnabas.system.disk import Buffer
 from barnabas.tiered.layout import (
+    BATCHES_NAME,
     INDEX_NAME,
     MANIFEST_NAME,
     SEGMENT_NAME,
@@ -16,7 +17,13 @@ from barnabas.tiered.layout import (
     RemoteSegment,
     SegmentIndex,
 )
-from barnabas.tiered.store import CorruptObjectError, ObjectExistsError, ObjectStore, StoreError
+from barnabas.tiered.store import (
+    CorruptObjectError,
+    MissingObjectError,
+    ObjectExistsError,
+    ObjectStore,
+    StoreError,
+)
 
 _MANIFESTS_KEPT = 3
 """So that a reader can still get the one it has just listed."""
@@ -40,6 +47,13 @@ class PartitionObjects:
         if crc32c(content, 0) != checksum:
             raise CorruptObjectError(f"{self.key(segment, name)} is corrupt: checksum mismatch")
         return content
+
+    def recent_batches(self, segment: RemoteSegment) -> bytes:
+        """Return what accompanies a segment's producer snapshot, if anything. It has its own checksum."""
+        try:
+            return bytes(self._store.get(self.key(segment, BATCHES_NAME)))
+        except MissingObjectError:
+            return b""
 
     def index(self, segment: RemoteSegment) -> SegmentIndex:
         content = self.get(segment, INDEX_NAME, segment.index_crc32c)

@@ -315,10 +315,11 @@ class PartitionTask:
                 snapshot = yield from in_thread(
                     partial(self.objects.get, last, SNAPSHOT_NAME, last.snapshot_crc32c)
                 )
+                batches = yield from in_thread(partial(self.objects.recent_batches, last))
                 end = last.end_offset
                 if state == self._state() and self.is_online() and end > log.log_end_offset:
                     log.restart_after_remote(
-                        end, [e for e in manifest.epochs if e.start_offset < end], bytes(snapshot)
+                        end, [e for e in manifest.epochs if e.start_offset < end], bytes(snapshot), batches
                     )
                     self.history, restored = history, True
                     _log.info(

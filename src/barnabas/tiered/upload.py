@@ -14,7 +14,7 @@ from barnabas.system.disk import Disk, DiskFile
 from barnabas.tiered.cache import sleep
 from barnabas.tiered.chunks import cut_chunk
 from barnabas.tiered.context import TieredContext
-from barnabas.tiered.layout import INDEX_NAME, SNAPSHOT_NAME, Chunk, RemoteSegment, SegmentIndex
+from barnabas.tiered.layout import BATCHES_NAME, INDEX_NAME, SNAPSHOT_NAME, Chunk, RemoteSegment, SegmentIndex
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
 
@@ -77,9 +77,8 @@ def upload(
                 puts.clear()
         index = yield from in_thread(SegmentIndex(tuple(chunks), tuple(aborted)).encode)
         puts.append(partial(objects.put, segment, INDEX_NAME, index))
-        puts.append(
-            partial(_put_snapshot, objects, segment, log.directory.disk, log.producers.path(offsets.stop))
-        )
+        for name, path in zip((BATCHES_NAME, SNAPSHOT_NAME), log.producers.paths(offsets.stop), strict=True):
+            puts.append(partial(_put_snapshot, objects, segment, name, log.directory.disk, path))
         *_, snapshot_crc32c = yield from _run_all(context.copies, puts)
     finally:
         leased.release()
@@ -102,14 +101,14 @@ def _put_chunk(
     objects.put(segment, chunk.name, content)
 
 
-def _put_snapshot(objects: PartitionObjects, segment: RemoteSegment, disk: Disk, path: str) -> int:
+def _put_snapshot(objects: PartitionObjects, segment: RemoteSegment, name: str, disk: Disk, path: str) -> int:
     """Return the checksum, or -1 without a usable snapshot: new followers then start at another segment."""
     try:
         content = bytes(read_entries(disk, path))
         snapshots.decode(content)
     except (FileNotFoundError, snapshots.SnapshotError):
         return -1
-    objects.put(segment, SNAPSHOT_NAME, content)
+    objects.put(segment, name, content)
     return crc32c(content, 0)
 
 

@@ -83,6 +83,7 @@ class Node:
             remote_storage_enable=True, segment_bytes=segment_bytes, local_retention_bytes=1, retention_ms=-1
         )
         self.storage = LogHarness(config=config)
+        self.storage.disk.sync_dir("/")
         self.log = self.storage.open()
         self.partition = Partition("t", bytes(16), 0, local_id=1, log=self.log)
         self.steps = StepRunner(
@@ -277,6 +278,17 @@ def test_a_new_follower_takes_epochs_and_producers_from_the_store(world):
         assert log.first_unstable_offset.message_offset == 7
     log.truncate_to(8)
     assert (log.log_start_offset, log.log_end_offset) == (0, 0)
+
+
+def test_a_new_follower_takes_five_batches_of_a_producer_from_the_store(world):
+    leader, follower = Node(world).become(0), Node(world).become(0, leader=False)
+    batches = [batch(producer_id=9, producer_epoch=0, base_sequence=number) for number in range(11)]
+    leader.append(*batches)
+    leader.settle()
+    follower.log.remote.restore(lambda _: None)
+    world.run()
+    retried = [follower.log.append([one], leader_epoch=1) for one in batches[5:10]]
+    assert [(one.duplicate, one.first_offset) for one in retried] == [(True, n) for n in range(5, 10)]
 
 
 def test_a_corrupt_local_segment_is_neither_copied_nor_deleted(world):

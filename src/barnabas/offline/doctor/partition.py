@@ -109,7 +109,7 @@ def _sort_out(disk: Disk, question: PartitionQuestion, report: PartitionReport) 
         elif suffix in SEGMENT_SUFFIXES and is_offset(stem):
             if stem + LOG_SUFFIX not in files.names:
                 report.add(_leftover(question, name, "belongs to no segment; startup deletes it"))
-        elif name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE) or (
+        elif name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX) or (
             question.topic == METADATA_TOPIC and _OTHERS_OF_METADATA.fullmatch(name)
         ):
             continue

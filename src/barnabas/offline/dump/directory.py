@@ -125,7 +125,7 @@ def _dump_state(name: str, file: DiskFile) -> Findings:
         yield Problem(text=f"{size} bytes are too many for this kind of file")
         return
     data = file.read_at(0, size)
-    if name.endswith(".snapshot"):
+    if name.endswith((".snapshot", ".batches")):
         yield from dump_producer_snapshot(data)
     elif name == "leader-epoch-checkpoint":
         yield from dump_checkpoint(data, ("epoch", "start_offset"))

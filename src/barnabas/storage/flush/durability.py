@@ -109,8 +109,8 @@ class Durability:
         self._names_synced = self._names_changed
         self._root_unsynced = False
 
-    def sealed(self, segment: LogSegment, end_offset: int) -> None:
-        """Note that a segment was sealed; `end_offset` is the log's end.
+    def sealed(self, segment: LogSegment, end_offset: int) -> bool:
+        """Note that a segment was sealed at the log end offset; return whether no flush will cover it.
 
         Raises:
             OSError: the disk refuses.
@@ -120,9 +120,10 @@ class Durability:
             # synced here.
             segment.leased.file.sync()
             segment.sync_indexes()
-        else:
-            self.recovery_point = min(self.recovery_point, end_offset - 1)
-            self._indexes_unsynced.add(segment.base_offset)
+            return True
+        self.recovery_point = min(self.recovery_point, end_offset - 1)
+        self._indexes_unsynced.add(segment.base_offset)
+        return False
 
     def forget(self, segment: LogSegment) -> None:
         """Note that a segment is gone or not sealed any more."""
@@ -171,7 +172,7 @@ class Durability:
             first = self._segments.first.base_offset
             if first in producers.snapshot_offsets:
                 # All that tells of producers whose records were deleted, perhaps before they were synced.
-                work.add_file_paths([producers.path(first)])
+                work.add_file_paths(producers.paths(first))
             work.add_directory(self._factory.path)
         if self._root_unsynced:
             work.add_directory(self._root)
@@ -183,7 +184,7 @@ class Durability:
         work.add_file_paths(segment.index_paths())
         higher = self._segments.higher(segment.base_offset)
         if higher is not None and higher.base_offset in producers.snapshot_offsets:
-            work.add_file_paths([producers.path(higher.base_offset)])
+            work.add_file_paths(producers.paths(higher.base_offset))
         work.sealed.append(segment.base_offset)
 
     def finish(self, work: FlushWork) -> bool:

@@ -254,6 +254,12 @@ class OpeningLog:
         for name in names:
             stem, dot, suffix = name.partition(".")
             suffix = dot + suffix
+            if (
+                suffix == snapshots.BATCHES_SUFFIX
+                and is_offset(stem)
+                and stem + snapshots.SUFFIX not in present
+            ):
+                self._disk.unlink(f"{self._path}/{name}")  # Apache Kafka deletes only the snapshot
             if suffix not in SEGMENT_SUFFIXES or not is_offset(stem):
                 continue
             if suffix != LOG_SUFFIX:

@@ -263,10 +263,10 @@ class FutureLog:
     def _copy_snapshots(self, step: CopyStep, offsets: set[int]) -> None:
         producers = self.source.producers
         for offset in sorted(offsets - self._snapshots):
-            source = producers.path(offset)
-            target = f"{self.path}/{source.rpartition('/')[2]}"
-            step.copy_file(source, target)
-            self._unsynced[target] = None
+            for source in producers.paths(offset):
+                target = f"{self.path}/{source.rpartition('/')[2]}"
+                step.copy_file(source, target)
+                self._unsynced[target] = None
             self._snapshots.add(offset)
 
     def _sync(self, step: CopyStep) -> None:

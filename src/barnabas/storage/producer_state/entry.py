@@ -1,6 +1,7 @@
 """What a log remembers of one producer."""
 
 from collections import deque
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from barnabas.storage.batch_scan import BatchHead
@@ -71,6 +72,26 @@ class ProducerState:
                 if batch.last_sequence == last_sequence and batch.first_sequence == head.base_sequence:
                     return batch
         return None
+
+    def batch_entries(self) -> list[SnapshotEntry]:
+        """Return the remembered batches, or none if `snapshot` has all that can be retried."""
+        if len(self.batches) < 2 or self.last_sequence < 0:
+            return []
+        return [
+            SnapshotEntry(self.producer_id, self.epoch, *batch, -1, snapshots.NO_OFFSET)
+            for batch in self.batches
+        ]
+
+    def restore_batches(self, entries: Sequence[SnapshotEntry]) -> None:
+        """Load `batch_entries`, unless they end elsewhere: Apache Kafka may have replaced the snapshot."""
+        batches = [
+            BatchMetadata(e.last_sequence, e.last_offset, e.offset_delta, e.timestamp) for e in entries
+        ]
+        if self.batches and (entries[-1].producer_epoch, batches[-1][:3]) == (
+            self.epoch,
+            self.batches[-1][:3],
+        ):
+            self.batches = deque(batches, maxlen=BATCHES_REMEMBERED)
 
     def snapshot(self) -> SnapshotEntry:
         last = self.batches[-1] if self.batches else None

@@ -1,8 +1,10 @@
 """Producer state on disk: `<offset>.snapshot` (KIP-98).
 
 Version i16, CRC-32C over everything behind it, count i32, then 46 bytes per producer. Only a producer's
-last batch is kept, so right after a restart one batch back is recognised as a duplicate instead of five.
-A file that does not add up is refused as a whole and an older one is used.
+last batch is kept. A corrupt file is refused as a whole and an older one is used.
+
+That is enough for Apache Kafka, which appends one request of a connection at a time. We overlap them, so
+`<offset>.batches` has all remembered batches in the same encoding, oldest first. Kafka ignores that file.
 """
 
 from collections.abc import Iterable
@@ -13,6 +15,7 @@ from barnabas.protocol.checksum import crc32c
 
 VERSION = 1
 SUFFIX = ".snapshot"
+BATCHES_SUFFIX = ".batches"
 _HEADER = Struct(">hI")
 _COUNT = Struct(">i")
 _ENTRY = Struct(">qhiqiqiq")

@@ -9,14 +9,17 @@ takes a producer with an open transaction.
 
 import logging
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from enum import Enum
+from itertools import groupby
+from operator import attrgetter
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.protocol.control_records import ControlType, parse_control_type, parse_end_txn_marker
 from barnabas.protocol.record_batch import CONTROL_BIT, TRANSACTIONAL_BIT, parse_header, parse_records
 from barnabas.storage.batch_scan import BatchHead
+from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.entry import NO_EPOCH, SEQUENCE_MAX, BatchMetadata, ProducerState
@@ -362,6 +365,14 @@ class ProducerStates:
         """Return the path of the snapshot at an offset."""
         return file_stem(self._directory, offset) + snapshots.SUFFIX
 
+    def batches_path(self, offset: int) -> str:
+        """Return the path of the recent batches that accompany a snapshot; it need not exist."""
+        return file_stem(self._directory, offset) + snapshots.BATCHES_SUFFIX
+
+    def paths(self, offset: int) -> list[str]:
+        """Return both files of the state at an offset."""
+        return [self.batches_path(offset), self.path(offset)]
+
     def move(self, directory: str) -> None:
         """Follow a renamed partition directory."""
         self._directory = directory
@@ -374,15 +385,17 @@ class ProducerStates:
         """Write the state as of `map_end_offset`, not synced, unless it is not new."""
         if self.map_end_offset <= self._last_snapshot_offset:
             return
-        file = self._disk.open(self.path(self.map_end_offset), create=True)
-        try:
-            # Ordered, so that one state is one content however it came about.
-            content = snapshots.encode([self._producers[pid].snapshot() for pid in sorted(self._producers)])
-            rewrite(file, content)
-        finally:
-            file.close()
+        # Sorted, so that equal states give equal files.
+        states = [self._producers[producer_id] for producer_id in sorted(self._producers)]
+        if batches := [entry for state in states for entry in state.batch_entries()]:
+            self._write(self.batches_path(self.map_end_offset), batches)  # first, in case of a kill
+        self._write(self.path(self.map_end_offset), [state.snapshot() for state in states])
         self._snapshots.add(self.map_end_offset)
         self._last_snapshot_offset = self.map_end_offset
+
+    def _write(self, path: str, entries: list[SnapshotEntry]) -> None:
+        with closing(self._disk.open(path, create=True)) as file:
+            rewrite(file, snapshots.encode(entries))
 
     def earlier(self, first_offset: int, offset: int, now_ms: int) -> "ProducerStates":
         """Return a separate state from the newest snapshot in a range. Both share new snapshots."""
@@ -397,8 +410,9 @@ class ProducerStates:
     def drop_snapshot(self, offset: int) -> None:
         """Delete one snapshot; a missing one is fine."""
         self._snapshots.discard(offset)
-        with suppress(FileNotFoundError):
-            self._disk.unlink(self.path(offset))
+        for path in reversed(self.paths(offset)):
+            with suppress(FileNotFoundError):
+                self._disk.unlink(path)
 
     def drop_stray_snapshots(self, base_offsets: Iterable[int]) -> None:
         """Delete snapshots that belong to no segment, but for the newest beyond the last base offset."""
@@ -421,22 +435,32 @@ class ProducerStates:
         self._last_snapshot_offset = first_offset
         for offset in sorted(self._snapshots, reverse=True):
             try:
-                entries = self._read_snapshot(offset)
+                entries = self._read(self.path(offset))
             except snapshots.SnapshotError as error:
                 log.warning("%s is dropped: %s", self.path(offset), error)
                 self.drop_snapshot(offset)
                 continue
             for entry in entries:
                 self._load_entry(entry, now_ms)
+            if self._producers:
+                self._load_batches(offset)
             self.map_end_offset = self._last_snapshot_offset = offset
             break
 
-    def _read_snapshot(self, offset: int) -> list[SnapshotEntry]:
-        file = self._disk.open_readonly(self.path(offset))
+    def _read(self, path: str) -> list[SnapshotEntry]:
+        return snapshots.decode(bytes(read_entries(self._disk, path)))
+
+    def _load_batches(self, offset: int) -> None:
         try:
-            return snapshots.decode(file.read_at(0, file.size()))
-        finally:
-            file.close()
+            entries = self._read(self.batches_path(offset))
+        except FileNotFoundError:
+            return
+        except snapshots.SnapshotError as error:
+            log.warning("%s is ignored: %s", self.batches_path(offset), error)
+            return
+        for producer_id, own in groupby(entries, attrgetter("producer_id")):
+            if producer_id in self._producers:
+                self._producers[producer_id].restore_batches(list(own))
 
     def _load_entry(self, entry: SnapshotEntry, now_ms: int) -> None:
         state = ProducerState(entry.producer_id)

@@ -171,7 +171,7 @@ def test_the_oldest_open_transaction_tells_when_its_producer_last_wrote(log: Log
     assert log.producers.oldest_open_timestamp() is None
 
 
-def test_a_restart_keeps_the_last_batch_the_epoch_and_the_open_transaction() -> None:
+def test_a_restart_keeps_the_last_batches_the_epoch_and_the_open_transaction() -> None:
     harness = LogHarness()
     log = harness.open()
     for number in range(3):
@@ -180,7 +180,7 @@ def test_a_restart_keeps_the_last_batch_the_epoch_and_the_open_transaction() -> 
     log = harness.open(clean=True)
     assert log.first_unstable_offset == log.offset_metadata(2)
     assert produce(log, 2, epoch=4, transactional=True) == (2, 2, True)
-    refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 1, epoch=4, transactional=True)
+    assert produce(log, 1, epoch=4) == (1, 1, True)
     refused(log, ErrorCode.INVALID_PRODUCER_EPOCH, 3, epoch=3, transactional=True)
     assert produce(log, 3, epoch=4, transactional=True) == (3, 3, False)
 

@@ -1,0 +1,78 @@
+"""A producer's last five batches are stored beside the snapshot, which keeps Apache Kafka's format."""
+
+import random
+
+import pytest
+
+from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.storage.log_config import LogConfig
+from barnabas.storage.producer_state import snapshots
+from barnabas.system.disk import write_file_durably
+from tests.support.storage_setup import LogHarness, batch
+
+STEM = f"{7:020d}"
+
+
+def append(log, sequence, epoch=0):
+    return log.append([batch(producer_id=1, producer_epoch=epoch, base_sequence=sequence)], leader_epoch=0)
+
+
+def written(config=None):
+    harness = LogHarness(config=config)
+    harness.disk.sync_dir("/")
+    log = harness.open()
+    for sequence in range(7):
+        append(log, sequence)
+    return harness, log
+
+
+def recognized(log):
+    found = []
+    for sequence in range(7):
+        try:
+            info = append(log, sequence)
+        except ApiError as error:
+            assert error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER  # noqa: PT017
+        else:
+            assert info.duplicate
+            found.append(info.first_offset)
+    return found
+
+
+def test_the_snapshot_has_one_entry_and_five_batches_are_recognized():
+    harness, log = written()
+    log.close()
+    assert [entry.last_sequence for entry in snapshots.decode(harness.content(f"{STEM}.snapshot"))] == [6]
+    assert recognized(harness.open(clean=True)) == [2, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("is_checkpointed", [False, True])
+def test_synced_batches_are_recognized_after_a_roll_and_a_power_loss(seed, is_checkpointed):
+    harness, log = written(LogConfig(flush_messages=1))
+    log.durability.checkpointed_point = 7 * is_checkpointed
+    log.roll()
+    if not is_checkpointed:
+        log.flush()
+    harness.disk.crash(random.Random(seed))
+    assert recognized(harness.open(recovery_point=7)) == [2, 3, 4, 5, 6]
+
+
+def test_a_corrupt_file_costs_only_the_earlier_batches(caplog):
+    harness, log = written()
+    log.close()
+    write_file_durably(harness.disk, f"{harness.path}/{STEM}.batches", b"not a snapshot")
+    assert recognized(harness.open(clean=True)) == [6]
+    assert f"{STEM}.batches is ignored" in caplog.text
+
+
+def test_what_another_broker_has_replaced_or_deleted_is_not_used():
+    harness, log = written()
+    log.close()
+    (entry,) = snapshots.decode(harness.content(f"{STEM}.snapshot"))
+    replaced = snapshots.encode([entry._replace(producer_epoch=1)])
+    write_file_durably(harness.disk, f"{harness.path}/{STEM}.snapshot", replaced)
+    assert len(harness.open(clean=True).producers.producers[1].batches) == 1
+    harness.disk.unlink(f"{harness.path}/{STEM}.snapshot")
+    harness.open(clean=True)
+    assert f"{STEM}.batches" not in harness.names()
