@@ -7,6 +7,7 @@ Behaviour
 - An unknown topic is created when client (v4) and `auto.create.topics.enable` both allow it. The answer
   already names its leader, where Apache Kafka's says UNKNOWN_TOPIC_OR_PARTITION once and has the client
   come back. Internal topics are never created this way.
+- A standalone broker names no leader for a partition that it has yet to open; see new_partitions.
 - Brokers are told with the address of the listener the request came in on.
 - Topics are joined from cached bytes; see metadata_bytes.
 Versions
@@ -16,6 +17,7 @@ Versions
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 from itertools import compress
 
@@ -25,6 +27,7 @@ from barnabas.base.uuids import NULL_UUID
 from barnabas.controller.topic_changes import PARTITIONS_PER_REQUEST_MAX, TopicCreation
 from barnabas.handlers.brokers import known_brokers
 from barnabas.handlers.metadata_bytes import encode_response, encode_topic
+from barnabas.handlers.new_partitions import open_created, unopened
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import (
     OPERATIONS_NOT_ASKED,
@@ -42,6 +45,7 @@ from barnabas.timing.steps import Steps, in_thread, map_in_steps
 _FIRST_WITH_NULL_FOR_ALL = 1
 _FIRST_WITH_TOPIC_IDS_ASKED = 12
 _CREATIONS_PER_STEP = 32
+_OPENING_MS_MAX = 5000  # the request has no timeout of its own
 _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
@@ -181,6 +185,7 @@ def _create_missing(
         creations = [TopicCreation(name=name) for name in batch]
         errors |= {result.name: result.error for result in services.controller.create_topics(creations)}
         yield None
+        yield from open_created(context, batch, context.received_us // 1000 + _OPENING_MS_MAX)
     return errors
 
 
@@ -209,17 +214,20 @@ def _encoded(
         brokers_version = image.brokers_version
         made = topic.encoded.get(key) if topic.encoded_for == brokers_version else None
         if made is None:
-            made = yield from _encode(context, topic, key[2])
-            if image.brokers_version == brokers_version:
+            leaderless = frozenset(unopened(context, topic.topic_id))
+            made = yield from _encode(context, topic, key[2], leaderless)
+            if image.brokers_version == brokers_version and not leaderless:
                 image.encoded_topic(topic, key, lambda _, made=made: made)  # type: ignore[misc]
             yield None
         topics.append(made)
     return topics
 
 
-def _encode(context: RequestContext, topic: TopicImage, operations: int) -> Steps[bytes]:
+def _encode(
+    context: RequestContext, topic: TopicImage, operations: int, leaderless: Collection[int]
+) -> Steps[bytes]:
     partitions = yield from map_in_steps(
-        partial(_describe_partition, context), list(topic.partitions.values())
+        partial(_describe_partition, context, leaderless), list(topic.partitions.values())
     )
     described = messages.MetadataResponseMetadataResponseTopic(
         name=topic.name,
@@ -241,12 +249,13 @@ def _topic_operations(context: RequestContext, request: messages.MetadataRequest
 
 
 def _describe_partition(
-    context: RequestContext, partition: PartitionImage
+    context: RequestContext, leaderless: Collection[int], partition: PartitionImage
 ) -> messages.MetadataResponseMetadataResponsePartition:
+    leader = NO_LEADER if partition.partition in leaderless else partition.leader
     return messages.MetadataResponseMetadataResponsePartition(
-        error_code=ErrorCode.LEADER_NOT_AVAILABLE if partition.leader == NO_LEADER else ErrorCode.NONE,
+        error_code=ErrorCode.LEADER_NOT_AVAILABLE if leader == NO_LEADER else ErrorCode.NONE,
         partition_index=partition.partition,
-        leader_id=partition.leader,
+        leader_id=leader,
         leader_epoch=partition.leader_epoch,
         replica_nodes=list(partition.replicas),
         isr_nodes=list(partition.isr),

@@ -6,6 +6,7 @@ Behaviour
 - A name given twice fails with INVALID_REQUEST, the others go on.
 - validate_only answers what would happen.
 - The answer carries partitions, replication factor and effective configs (v5, KIP-525).
+- A standalone broker responds when the partitions are usable; see new_partitions.
 Versions
 - 5 result details; 7 topic ids (KIP-516)
 """
@@ -16,11 +17,12 @@ from collections import Counter
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import TopicCreation, TopicCreationResult
+from barnabas.handlers.new_partitions import respond_when_open
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
 
-def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> messages.CreateTopicsResponse:
+def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> None:
     """Hand what is asked once to the controller."""
     named = Counter(topic.name for topic in request.topics)
     twice = [name for name, count in named.items() if count > 1]
@@ -49,7 +51,8 @@ def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> me
     response.topics += [
         _failed(name, ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")) for name in twice
     ]
-    return response
+    created = [result.name for result in results if result.error is ErrorCode.NONE]
+    context.run(request, respond_when_open(context, created, request.timeout_ms, response))
 
 
 def check_whole(context: RequestContext, request: messages.CreateTopicsRequest) -> None:

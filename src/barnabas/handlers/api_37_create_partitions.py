@@ -5,7 +5,7 @@ Grows topics; new partitions are durable and led when they are answered (KIP-195
 Behaviour
 - A topic named twice fails with INVALID_REQUEST, the others go on.
 - validate_only answers what would happen.
-- The answer never waits: one node needs no election.
+- A standalone broker responds when the partitions are usable; see new_partitions.
 """
 
 from __future__ import annotations
@@ -14,14 +14,13 @@ from collections import Counter
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import PartitionsCreation
+from barnabas.handlers.new_partitions import respond_when_open
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource
 
 
-def handle(
-    context: RequestContext, request: messages.CreatePartitionsRequest
-) -> messages.CreatePartitionsResponse:
+def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
     """Hand what is asked once to the controller."""
     named = Counter(topic.name for topic in request.topics)
     growths = [_growth(topic) for topic in request.topics if named[topic.name] == 1]
@@ -31,7 +30,8 @@ def handle(
     )
     twice = ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
     response.results += [_result(name, twice) for name, count in named.items() if count > 1]
-    return response
+    grown = [result.name for result in results if result.error is ErrorCode.NONE]
+    context.run(request, respond_when_open(context, grown, request.timeout_ms, response))
 
 
 def check_whole(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:

@@ -8,18 +8,22 @@ Behaviour
   least one. The cursor names what comes next, and is where the next request begins.
 - A cursor that names a topic that was not asked for, or a negative partition, fails the whole request.
 - Operations are told without being asked for.
+- A standalone broker names no leader for a partition that it has yet to open; see new_partitions.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.handlers.new_partitions import unopened
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import (
     OPERATIONS_NOT_ASKED,
     is_internal,
     topic_operations,
 )
-from barnabas.metadata.image import PartitionImage
+from barnabas.metadata.image import NO_LEADER, PartitionImage
 from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource
@@ -112,21 +116,22 @@ def _describe(
         return unknown, None
     numbers = [number for number in sorted(topic.partitions) if number >= first_partition]
     told = numbers[:count_max]
+    leaderless = unopened(context, topic.topic_id)
     described = _Topic(
         name=name,
         topic_id=topic.topic_id,
         is_internal=is_internal(name),
-        partitions=[_partition(context, topic.partitions[number]) for number in told],
+        partitions=[_partition(context, topic.partitions[number], leaderless) for number in told],
         topic_authorized_operations=topic_operations(context, name),
     )
     return described, numbers[count_max] if len(numbers) > count_max else None
 
 
-def _partition(context: RequestContext, partition: PartitionImage) -> _Partition:
+def _partition(context: RequestContext, partition: PartitionImage, leaderless: Collection[int]) -> _Partition:
     return _Partition(
         error_code=ErrorCode.NONE,  # as Apache Kafka has it: the leader alone tells that there is none
         partition_index=partition.partition,
-        leader_id=partition.leader,
+        leader_id=NO_LEADER if partition.partition in leaderless else partition.leader,
         leader_epoch=partition.leader_epoch,
         replica_nodes=list(partition.replicas),
         isr_nodes=list(partition.isr),

@@ -8,11 +8,10 @@ would cost a second look-up for each partition of each fetch.
 One request may create ten thousand partitions, and their files take seconds to make. So a change opens some
 at once and the rest in later turns of the loop, with everybody else's requests in between. Until then a
 partition answers NOT_LEADER_OR_FOLLOWER, as Apache Kafka's do for a moment after they were created, and
-clients try again.
+clients try again. Whoever has just created a topic opens it ahead of the queue with `open_waiting`.
 """
 
 import logging
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Protocol
@@ -35,6 +34,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.timing.steps import Steps
 
 logger = logging.getLogger(__name__)
 
@@ -119,6 +119,7 @@ class HostedPartitions:
     __slots__ = (
         "_call_soon",
         "_image",
+        "_is_opening",
         "_local_id",
         "_log_config_for",
         "_log_manager",
@@ -158,7 +159,8 @@ class HostedPartitions:
         self.retired_traffic = PartitionTraffic()
         # Hosted by the image's word, but their log could not be opened.
         self._unopened: set[tuple[str, int]] = set()
-        self._waiting: deque[tuple[bytes, int]] = deque()  # to be opened, by topic id and number
+        self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
+        self._is_opening = False  # whether `_open_some` is scheduled
         self._to_delete: dict[tuple[str, int], None] = {}  # logs of partitions that are gone, in order
         self.directory_ids: Collection[bytes] | None = None
         self.deleted_topic_ids: Collection[bytes] = ()
@@ -199,9 +201,26 @@ class HostedPartitions:
         return found
 
     def leader_of(self, topic: str, partition: int) -> tuple[int, int]:
-        """Return a partition's leader and its epoch as the metadata has them, (-1, -1) when unknown."""
+        """Return a partition's leader and its epoch as the metadata has them, (-1, -1) when unknown.
+
+        This broker does not name itself for a partition that it has yet to open.
+        """
         known = self._image.partition(topic, partition)
-        return (-1, -1) if known is None else (known.leader, known.leader_epoch)
+        if known is None or (
+            known.leader == self._local_id and partition in self.waiting(self._image.topics[topic].topic_id)
+        ):
+            return -1, -1
+        return known.leader, known.leader_epoch
+
+    def waiting(self, topic_id: bytes) -> Collection[int]:
+        """Return the partitions of a topic that are queued to be opened."""
+        return self._waiting.get(topic_id, ())
+
+    def open_waiting(self, topic_id: bytes, until_ms: int) -> Steps[None]:
+        """Open a topic's queued partitions ahead of all others, until the monotonic time `until_ms`."""
+        while topic_id in self._waiting and self._now_ms() < until_ms:
+            self._report_opened(self._open_next(topic_id))
+            yield None
 
     def load(self) -> None:
         """Open every partition the image gives this broker: at start, once the logs are loaded.
@@ -232,7 +251,7 @@ class HostedPartitions:
             for number in topic.partitions:
                 self._remove(topic.name, number, PartitionState.DELETED, touched)
         config: tuple[str, LogConfig] | None = None  # of the last topic: partitions come topic by topic
-        room, begun = OPENED_PER_TURN, len(self._waiting)
+        room, begun = OPENED_PER_TURN, self._is_opening
         if len(delta.partitions_changed) > 32 * OPENED_PER_TURN:
             room = 0  # committing them has used up this iteration
         until_ms = self._now_ms() + FIRST_TURN_MS
@@ -248,8 +267,9 @@ class HostedPartitions:
             if is_new:
                 room -= 1
                 if self._call_soon is not None and (room < 0 or begun or self._now_ms() >= until_ms):
-                    self._waiting.append((topic_id, number))
+                    self._waiting.setdefault(topic_id, {})[number] = None
                     continue
+            self._stop_waiting(topic_id, number)
             if config is None or config[0] != topic_now.name:
                 config = topic_now.name, self._log_config_for(topic_now.name)
             changed = self._apply_partition(topic_now, number, partition_now, config[1], is_new=is_new)
@@ -258,29 +278,44 @@ class HostedPartitions:
         if self._to_delete and not deleting:
             self._delete_some()
         self._apply_configs(delta)
-        if self._waiting and not begun:
-            self._continue_opening()
+        self._continue_opening()
         return touched
 
     def _continue_opening(self) -> None:
-        assert self._call_soon is not None
-        self._call_soon(self._open_waiting)
+        if self._waiting and not self._is_opening:
+            assert self._call_soon is not None
+            self._is_opening = True
+            self._call_soon(self._open_some)
 
-    def _open_waiting(self) -> None:
+    def _open_some(self) -> None:
+        self._is_opening = False
         opened = []
         until_ms = self._now_ms() + TURN_MS
-        for _ in range(min(OPENED_PER_TURN, len(self._waiting))):
-            topic_id, number = self._waiting.popleft()
-            # It may be gone by now, or a later change of it has opened it.
-            topic = self._image.topics_by_id.get(topic_id)
-            partition = None if topic is None else topic.partitions.get(number)
-            if topic is not None and partition is not None and (topic.name, number) not in self.by_name:
-                self._apply_partition(topic, number, partition, self._log_config_for(topic.name), is_new=True)
-                opened.append((topic_id, number))
-                if self._now_ms() >= until_ms:
-                    break
-        if self._waiting:
-            self._continue_opening()
+        for _ in range(OPENED_PER_TURN):
+            if not self._waiting or self._now_ms() >= until_ms:
+                break
+            opened += self._open_next(next(iter(self._waiting)))
+        self._continue_opening()
+        self._report_opened(opened)
+
+    def _open_next(self, topic_id: bytes) -> list[tuple[bytes, int]]:
+        """Open the first queued partition of a topic and return it, unless it is gone by now."""
+        number = next(iter(self._waiting[topic_id]))
+        self._stop_waiting(topic_id, number)
+        topic = self._image.topics_by_id.get(topic_id)
+        if topic is None or number not in topic.partitions:
+            return []
+        config = self._log_config_for(topic.name)
+        self._apply_partition(topic, number, topic.partitions[number], config, is_new=True)
+        return [(topic_id, number)]
+
+    def _stop_waiting(self, topic_id: bytes, number: int) -> None:
+        if (numbers := self._waiting.get(topic_id)) is not None:
+            numbers.pop(number, None)
+            if not numbers:
+                del self._waiting[topic_id]
+
+    def _report_opened(self, opened: list[tuple[bytes, int]]) -> None:
         if opened and self.on_opened is not None:
             self.on_opened(opened)
 

@@ -16,7 +16,7 @@ class FakeReplicas:
         self.calls: list[tuple[str, Any]] = []
         self.fetch_outcome: Any = None
         self.append_outcome: Any = None
-        self.partitions = SimpleNamespace(by_name={})
+        self.partitions = SimpleNamespace(by_name={}, waiting=lambda _: ())
         self.list_offsets_results: list[Any] = []
         self.selects_replicas = False
 

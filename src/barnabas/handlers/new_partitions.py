@@ -1,0 +1,38 @@
+"""Keeps a standalone broker from reporting partitions that it has yet to open.
+
+Logs of new partitions are opened from a queue, a few per event loop iteration. A request that creates
+partitions opens its own ahead of that queue before it responds. Other requests do not wait: they report a
+queued partition without a leader. In a cluster the metadata is reported as it is, as Apache Kafka does,
+because a broker cannot know which logs the others have opened.
+"""
+
+from collections.abc import Collection, Iterable
+
+from barnabas.handlers.request import RequestContext
+from barnabas.protocol.structures import Message
+from barnabas.timing.steps import Steps
+
+
+def _is_standalone(context: RequestContext) -> bool:
+    return context.services.peers is None and context.services.replicas is not None  # a controller has none
+
+
+def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
+    """Return the partitions of a topic that must be reported without a leader."""
+    return context.services.replicas.partitions.waiting(topic_id) if _is_standalone(context) else ()
+
+
+def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -> Steps[None]:
+    """Open the queued partitions of topics, at most until the monotonic time `until_ms`."""
+    for name in names:
+        topic = context.services.image.topics.get(name)
+        if topic is not None and unopened(context, topic.topic_id):
+            yield from context.services.replicas.partitions.open_waiting(topic.topic_id, until_ms)
+
+
+def respond_when_open(
+    context: RequestContext, names: Iterable[str], timeout_ms: int, response: Message
+) -> Steps[None]:
+    """Respond once the topics are usable, or after half the timeout so that the client still listens."""
+    yield from open_created(context, names, context.received_us // 1000 + timeout_ms // 2)
+    context.respond(response)
