@@ -13,6 +13,8 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
+from barnabas.server.broker import StartError
+from barnabas.sim.disk import MemoryDisk
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
@@ -36,7 +38,7 @@ class Run:
     def __init__(self, world):
         self.world, self.random, self.history = world, world.random, History()
         self.leaders, self.clients, self.is_over = {}, set(), False
-        self.has_crashed = False
+        self.has_crashed, self.backups = False, {}
         flush = self.random.choice(["1", "1000000", "1000000"])
         request = topic_request(TOPIC, ASSIGNMENT, flush_messages=flush, segment_ms="2000")
         self.topic_id = world.ask(1, request).topics[0].topic_id
@@ -211,6 +213,32 @@ class Run:
         self.world.run_for(down_ms)
         self.world.start(victim)
 
+    def mistake(self):
+        """Kill every node and bring one back with the wrong data; undo that if a broker refuses to start."""
+        world, nodes = self.world, [1, 2, 3, CONTROLLER]
+        world.run_until(world.is_in_sync, every_ms=100)  # only then may a replica lose its disk
+        for node_id in self.random.sample(nodes, 4):
+            world.kill(node_id)
+            world.run_for(self.random.choice([0, 0, 300, 1200]))
+        victim, self.has_crashed = self.random.choice(nodes), True
+        right, older = world.disks[victim], self.backups.get(victim)
+        self.backups = {node_id: world.backup(node_id) for node_id in nodes}
+        swapped = world.backup(victim % 3 + 1) if victim != CONTROLLER else None
+        world.disks[victim] = self.random.choice(
+            [right, MemoryDisk(world.clock), *filter(None, [older, swapped])]
+        )
+        world.start(CONTROLLER)
+        for node_id in self.random.sample([1, 2, 3], 3):
+            try:
+                world.start(node_id)
+            except StartError:
+                assert world.disks[victim] is not right, "a broker refuses the right data"
+                if victim == CONTROLLER:
+                    world.kill(CONTROLLER)
+                world.disks[victim] = right
+                for one in dict.fromkeys([victim, node_id]):
+                    world.start(one)
+
     def has_offset(self, group):
         found = requests.result(
             self.world.ask(self.world.image.partition(*GROUPS).leader, requests.offsets_of(group))
@@ -219,7 +247,7 @@ class Run:
         return bool(found.topics)
 
 
-def simulate(seed):
+def simulate(seed, *, mistakes=False):
     """Return the history of a run that kept every guarantee."""
     with World(
         seed, metadata_log_max_record_bytes_between_snapshots=2000, metadata_max_retention_bytes=1
@@ -229,8 +257,11 @@ def simulate(seed):
         for client in (*clients, *map(run.idempotent_producer, range(PARTITIONS))):
             run.spawn(client)
         world.loss, world.stalls = world.random.choice([(0, 0), (0.002, 0.005), (0.01, 0.02)])
-        for _ in range(FAULTS_PER_SEED):
-            run.fault()
+        for number in range(FAULTS_PER_SEED):
+            if mistakes and number % 2:
+                run.mistake()
+            else:
+                run.fault()
         run.is_over, world.loss, world.stalls = True, 0, 0
         world.run_for(2500)
         with suppress(TimeoutError):  # reported after what the checker finds

@@ -8,6 +8,7 @@ import logging
 import random
 from collections import deque
 from contextlib import ExitStack, contextmanager
+from copy import deepcopy
 from functools import partial
 from types import SimpleNamespace
 from unittest import mock
@@ -23,6 +24,7 @@ from barnabas.sim.disk import MemoryDisk
 from barnabas.system.region import FileSlice
 from barnabas.system.worker import run_inline
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.cluster import CLUSTER_ID
 from tests.support.seeded_entropy import SeededEntropy
 
 CLIENT, CONTROLLER = 0, 101
@@ -299,10 +301,11 @@ class World(ExitStack):
         role, listener = ("controller", "CONTROLLER") if node_id == CONTROLLER else ("broker", "PLAINTEXT")
         own = {"node.id": node_id, "process.roles": role, "listeners": f"{listener}://localhost:{node_id}"}
         own |= {"broker.rack": f"rack-{node_id}"} | {k.replace("_", "."): v for k, v in overrides.items()}
-        settings = load_settings(
-            overrides=[f"{name}={value}" for name, value in (self.settings | own).items()]
-        )
         disk = self.disks.setdefault(node_id, MemoryDisk(self.clock))
+        settings = load_settings(
+            overrides=[f"{name}={value}" for name, value in (self.settings | own).items()],
+            environ={"CLUSTER_ID": CLUSTER_ID} if node_id == CONTROLLER and not disk.exists("/data") else {},
+        )
         parts = {"clock": self.clock, "disk": disk, "entropy": SeededEntropy(self.random)}
         if node_id == CONTROLLER:
             loop = Loop(self, node_id, TimerWheel(self.now_ms))
@@ -325,6 +328,12 @@ class World(ExitStack):
         self.loops[node_id].close()
         self.brokers.pop(node_id, None)
         self.disks[node_id].crash(self.random, keep_all=not power)
+
+    def backup(self, node_id):
+        """Return a copy of a node's disk as it is now."""
+        disk = deepcopy(self.disks[node_id], {id(self.clock): self.clock})
+        disk.crash(self.random, keep_all=True)
+        return disk
 
     @contextmanager
     def holding(self, source=None, target=None, api_key=None):

@@ -127,8 +127,8 @@ def test_r7_a_cleanly_stopped_replica_is_elected_when_the_last_leader_loses_its_
     assert stage.stop(2)
     stage.kill(1)
     del stage.disks[1]
-    for node_id in (1, 3):
-        stage.start(node_id)
+    stage.start(1, unsafe_accept_data_loss="true")
+    stage.start(3)
     assert (stage.state.leader, stage.state.eligible_leader_replicas) == (-1, (2,))
     stage.start(2)
     stage.wait_for_isr(1, 2, 3)

@@ -20,6 +20,11 @@ def test_nothing_acknowledged_is_lost(seed):
     assert simulate(seed).acknowledged
 
 
+@pytest.mark.parametrize("seed", SEEDS[:10] + SEEDS[20:300])
+def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
+    assert simulate(seed, mistakes=True).acknowledged
+
+
 def test_produce_requests_overlap():
     with mock.patch.object(Served, "deliver_ahead", autospec=True, side_effect=Served.deliver_ahead) as ahead:
         simulate(0)

@@ -147,7 +147,7 @@ def describe(
     timeout: float,
     output: str,
 ) -> None:
-    """Show the brokers, and each partition's leader, ISR and follower lag in records.
+    """Show the brokers, and each partition's leader, ISR, follower lag in records and failed replicas.
 
     \b
     Examples:
@@ -156,7 +156,7 @@ def describe(
     """
     with connect(bootstrap_server, timeout) as cluster:
         status = describe_cluster(cluster, list(topics) or None)
-    degraded = [one for one in status.partitions if len(one.isr) < len(one.replicas)]
+    degraded = [one for one in status.partitions if len(one.isr) < len(one.replicas) or one.problems]
     shown = degraded if under_replicated else status.partitions
     if output == "json":
         print_json(asdict(replace(status, partitions=shown)))
@@ -184,6 +184,11 @@ def describe(
             [Column(heading=name) for name in ("Topic", "Partition", "Leader", "Replicas", "ISR", "Lag")],
             rows,
         )
+    for one in shown:
+        for replica, problem in one.problems.items():
+            print_line(
+                f"{one.topic}-{one.partition} is {problem} on broker {replica}; its log has the reason"
+            )
 
 
 def _print_brokers(status: ClusterStatus) -> None:

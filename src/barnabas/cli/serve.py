@@ -199,11 +199,12 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         data_dir = (os.path.abspath(options.data_dir), SettingSource("--data-dir"))
     metrics = [] if options.metrics is None else [f"metrics.listener={options.metrics}"]
     console = [] if options.console is None else [f"console.listener={options.console}"]
+    unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
     try:
         return load_settings(
             files=[] if options.config is None else [options.config],
             environ=os.environ,
-            overrides=[*metrics, *console, *options.overrides],
+            overrides=[*metrics, *console, *unsafe, *options.overrides],
             listen=None
             if options.listen is None
             else address_text(*bind_address("--listen", options.listen)),

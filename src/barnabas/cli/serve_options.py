@@ -24,6 +24,7 @@ class ServeOptions:
         ephemeral: keep everything in a temporary directory that is removed at the end.
         testing: allow what is meant for tests only.
         topics: NAME[:PARTITIONS] to create at startup.
+        accept_data_loss: sets `unsafe.accept.data.loss`.
     """
 
     data_dir: str | None = None
@@ -35,6 +36,7 @@ class ServeOptions:
     ephemeral: bool = False
     testing: bool = False
     topics: tuple[str, ...] = ()
+    accept_data_loss: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +112,13 @@ SERVE_OPTIONS = (
         metavar="NAME[:PARTITIONS]",
         help="Create a topic at startup, unless it exists. May be repeated.",
         repeatable=True,
+    ),
+    OptionSpec(
+        flag="--accept-data-loss",
+        field="accept_data_loss",
+        metavar=None,
+        help="Join the cluster although this broker or the controllers have lost data. Other replicas then "
+        "discard the records that this broker lacks. Use it for one startup only.",
     ),
 )
 

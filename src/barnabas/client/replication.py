@@ -2,9 +2,10 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, field
+from typing import Any, Final
 
+from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.protocol import messages as m
@@ -12,6 +13,11 @@ from barnabas.protocol.api_keys import ApiKey
 
 _ANY_REPLICA: Final = -2
 """As the replica id of ListOffsets: followers respond too, with their log end offset."""
+
+_PROBLEMS: Final[dict[int, str]] = {
+    ErrorCode.KAFKA_STORAGE_ERROR: "offline",
+    ErrorCode.REPLICA_NOT_AVAILABLE: "stuck",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,7 +33,12 @@ class BrokerStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionStatus:
-    """`lag` is the records each follower lacks; None if it or the leader did not respond."""
+    """One partition.
+
+    Attributes:
+        lag: the records each follower lacks; None if it or the leader did not respond.
+        problems: for each replica on an active broker that cannot work: offline, or stuck as a follower.
+    """
 
     topic: str
     partition: int
@@ -35,6 +46,7 @@ class PartitionStatus:
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
     lag: dict[int, int | None]
+    problems: dict[int, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +81,17 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
 
     def lag(one: PartitionInfo, replica: int) -> int | None:
         ahead, behind = (ends.get((node, one.topic, one.partition)) for node in (one.leader, replica))
-        return None if ahead is None or behind is None else max(0, ahead - behind)
+        if ahead is None or behind is None or min(ahead.offset, behind.offset) < 0:
+            return None
+        return max(0, int(ahead.offset - behind.offset))
+
+    def problems(one: PartitionInfo) -> dict[int, str]:
+        found = {replica: ends.get((replica, one.topic, one.partition)) for replica in one.replicas}
+        return {
+            node: _PROBLEMS[end.error_code]
+            for node, end in found.items()
+            if end and end.error_code in _PROBLEMS
+        }
 
     statuses = [
         PartitionStatus(
@@ -79,6 +101,7 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
             replicas=one.replicas,
             isr=one.isr,
             lag={replica: lag(one, replica) for replica in one.replicas if replica != one.leader},
+            problems=problems(one),
         )
         for one in partitions
     ]
@@ -87,7 +110,7 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
 
 def _log_end_offsets(
     cluster: Cluster, node: int, partitions: Sequence[PartitionInfo]
-) -> dict[tuple[int, str, int], int]:
+) -> dict[tuple[int, str, int], Any]:
     hosted = defaultdict(list)
     for one in partitions:
         if node in one.replicas:
@@ -101,8 +124,5 @@ def _log_end_offsets(
         ApiKey.LIST_OFFSETS, m.ListOffsetsRequest(replica_id=_ANY_REPLICA, topics=topics)
     )
     return {
-        (node, topic.name, one.partition_index): one.offset
-        for topic in response.topics
-        for one in topic.partitions
-        if not one.error_code
+        (node, topic.name, one.partition_index): one for topic in response.topics for one in topic.partitions
     }

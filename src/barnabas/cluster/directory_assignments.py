@@ -9,14 +9,21 @@ from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.cluster.quorum import Quorum
-from barnabas.metadata.image import MetadataImage
+from barnabas.controller.directory_changes import directory_of
+from barnabas.metadata.image import DIRECTORY_LOST, MetadataImage
 from barnabas.protocol import messages as m
 
 _PER_REQUEST_MAX: Final = 2000
 
 
 class DirectoryAssignments:
-    """Sends one request at a time. An outdated report changes the image, which triggers another."""
+    """Sends one request at a time. An outdated report changes the image, which triggers another.
+
+    Attributes:
+        is_offline: whether this broker cannot serve a partition. That replica is reported as lost, so the
+            controller takes it out of the ISR and elects another.
+        is_busy: whether the controller has yet to confirm a report.
+    """
 
     def __init__(
         self, quorum: Quorum, image: MetadataImage, node_id: int, broker_epoch: Callable[[], int]
@@ -26,20 +33,28 @@ class DirectoryAssignments:
         self._node_id = node_id
         self._broker_epoch = broker_epoch
         self._unsent: dict[tuple[bytes, int], bytes] = {}
-        self._is_busy = False
+        self.is_busy = False
+        self.is_offline: Callable[[tuple[str, int]], bool] = lambda _: False
 
     def report(self, placed: Mapping[tuple[bytes, int], bytes]) -> None:
         """Report (topic id, partition) -> directory id, except where the image already says so."""
         for (topic_id, number), directory in placed.items():
-            partition = self._image.topics_by_id[topic_id].partitions[number]
-            if self._node_id in partition.replicas and directory not in partition.directories:
+            topic = self._image.topics_by_id[topic_id]
+            partition = topic.partitions[number]
+            assigned = directory_of(partition, self._node_id)
+            if self.is_offline((topic.name, number)):
+                is_known_offline = assigned not in (None, *self._image.brokers[self._node_id].log_dirs)
+                directory = assigned if assigned and is_known_offline else DIRECTORY_LOST
+            elif directory == DIRECTORY_LOST:
+                continue  # it has no log yet
+            if self._node_id in partition.replicas and directory != assigned:
                 self._unsent[topic_id, number] = directory
-        if not self._is_busy:
+        if not self.is_busy:
             self._send()
 
     def _send(self) -> None:
         sent = {key: self._unsent.pop(key) for key in list(islice(self._unsent, _PER_REQUEST_MAX))}
-        self._is_busy = bool(sent)
+        self.is_busy = bool(sent)
         if not sent:
             return
         nested: dict[bytes, dict[bytes, list[Any]]] = defaultdict(lambda: defaultdict(list))

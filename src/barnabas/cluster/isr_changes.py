@@ -98,6 +98,15 @@ class IsrChanges:
         if not partition.is_under_min_isr or self._is_caught_up(follower, partition.log.log_end_offset):
             self._propose(partition, (*replica_set.isr, follower.replica_id))
 
+    def leader_failed(self, partition: Partition, reason: str) -> None:
+        """Go offline if another replica can lead. The last one keeps serving what it can read."""
+
+        def resign() -> None:
+            if _leads(partition) and len(partition.replica_set.isr) > 1:
+                self._replicas.take_offline(partition, reason)
+
+        self._quorum.connector.call_later(0, resign)
+
     def _is_caught_up(self, follower: FollowerState, log_end_offset: int) -> bool:
         return follower.is_caught_up(log_end_offset, self._now_ms(), self._lag_max_ms)
 

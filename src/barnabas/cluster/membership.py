@@ -14,7 +14,7 @@ from barnabas.cluster.metadata_observer import MetadataObserver
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.settings import Settings
 from barnabas.controller.node_records import NodeIdentity
-from barnabas.metadata.features import DURABLE_BATCHES, SUPPORTED_FEATURES
+from barnabas.metadata.features import ACCEPTS_DATA_LOSS, DURABLE_BATCHES, SUPPORTED_FEATURES
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.metadata.snapshot_records import CORDONED_SINCE
 from barnabas.net.contracts import Timer
@@ -75,6 +75,13 @@ class Membership:
         """Whether the controller keeps leaderships away from this broker."""
         return not self.is_in_image or self._observer.image.brokers[self._node_id].fenced
 
+    def previous_session_has_ended(self) -> bool:
+        """Return whether no process is active under this node id; if one is, that is the obstacle."""
+        before = self._observer.image.brokers.get(self._node_id)
+        if before is not None and not before.fenced:
+            self._note_obstacle(ErrorCode.DUPLICATE_BROKER_REGISTRATION)
+        return before is None or before.fenced
+
     def register(self, node: NodeIdentity, incarnation_id: bytes, clean_epoch: int) -> None:
         """Register, fenced, and keep sending heartbeats.
 
@@ -89,6 +96,9 @@ class Membership:
                     f"unsupported feature level: the cluster has {name}={level}, supported are {low}-{high}"
                 )
                 return
+        markers = [DURABLE_BATCHES]
+        if self._settings.boolean("unsafe.accept.data.loss"):
+            markers.append(ACCEPTS_DATA_LOSS)
         before = image.brokers.get(self._node_id)
         has_all_dirs = before is not None and set(before.log_dirs) <= set(node.log_dirs)
         self._register(
@@ -101,7 +111,7 @@ class Membership:
                     m.BrokerRegistrationRequestFeature(
                         name=name, min_supported_version=low, max_supported_version=high
                     )
-                    for name, (low, high) in (SUPPORTED_FEATURES | {DURABLE_BATCHES: (0, 1)}).items()
+                    for name, (low, high) in (SUPPORTED_FEATURES | dict.fromkeys(markers, (0, 1))).items()
                 ],
                 rack=node.rack,
                 log_dirs=list(node.log_dirs),

@@ -16,6 +16,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.client.address import address_text
 from barnabas.client.errors import error_name
+from barnabas.cluster.last_run import MetadataPosition
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.settings import Settings
 from barnabas.metadata.batches import LogRecord, read_records
@@ -42,6 +43,10 @@ class MetadataObserver:
 
     Attributes:
         end_offset: everything below it is in the image.
+        position: the last record in the image.
+        expected: a record that an earlier run has applied; see `has_expected`.
+        unclean_elections: the leader epoch of each partition's last unclean election, as far as the log
+            shows it. The controller's own fallback to the last known leader does not count.
         is_caught_up: whether the image has reached the high watermark at least once.
         failures: why each controller did not serve metadata; empty while one does.
     """
@@ -58,6 +63,9 @@ class MetadataObserver:
         self.cluster_id: str | None = None
         self.kraft_version = 0
         self.end_offset = 0
+        self.position = self.expected = MetadataPosition()
+        self.unclean_elections: dict[tuple[bytes, int], int] = {}
+        self._has_diverged = False
         self.leader_epoch = 0
         self.is_caught_up = False
         self.failures: dict[str, str] = {}
@@ -72,6 +80,11 @@ class MetadataObserver:
         self._uncommitted: deque[LogRecord] = deque()
         self._backoff_ms = 0
         self._waiting: dict[Callable[[], None], int] = {}
+
+    @property
+    def has_expected(self) -> bool:
+        """Whether the image includes `expected`. Inside a snapshot only its offset can be checked."""
+        return self.end_offset > self.expected.offset and not self._has_diverged
 
     def start(self, cluster_id: str | None) -> None:
         """Begin to follow the cluster with this id; None accepts the id that the controllers report."""
@@ -192,9 +205,7 @@ class MetadataObserver:
         elif self._uncommitted:
             self._uncommitted.clear()
         else:
-            raise MetadataError(
-                f"the controllers have lost committed metadata below offset {self.end_offset}"
-            )
+            raise self._lost_metadata()
         self._fetch()
 
     def _redirected(self, data: m.FetchResponsePartitionData) -> None:
@@ -219,6 +230,9 @@ class MetadataObserver:
             entry = uncommitted.popleft()
             self._replay(entry, self.image, delta)
             self.end_offset, self._last_epoch = entry.offset + 1, entry.epoch
+            self.position = MetadataPosition(entry.offset, entry.timestamp)
+            if entry.offset == self.expected.offset:
+                self._has_diverged = self.expected.timestamp not in (-1, entry.timestamp)
         if delta.record_count:
             self._publish(delta)
         self.is_caught_up |= self.end_offset >= data.high_watermark > 0 and bool(self.image.features)
@@ -227,6 +241,8 @@ class MetadataObserver:
 
     def _replay(self, entry: LogRecord, image: MetadataImage, delta: MetadataDelta) -> None:
         if entry.record is not None:
+            if entry.record.type_name == "PartitionChangeRecord":
+                self._note_election(entry.record.message, image)
             if entry.record.type_name != "NoOpRecord":  # two a second on an idle cluster
                 image.replay(entry.record, delta)
         elif entry.control is ControlType.KRAFT_VERSION:
@@ -238,6 +254,21 @@ class MetadataObserver:
                 for endpoint in voter.endpoints
                 if endpoint.name == self._quorum.connector.listener
             }
+
+    def _note_election(self, change: Any, image: MetadataImage) -> None:
+        topic = image.topics_by_id.get(change.topic_id)
+        before = None if topic is None else topic.partitions.get(change.partition_id)
+        if before and change.leader_recovery_state > 0 and change.leader not in before.last_known_elr:
+            self.unclean_elections[bytes(change.topic_id), change.partition_id] = before.leader_epoch + 1
+
+    def _check_continues(self, loaded: MetadataImage, end_offset: int) -> None:
+        """Refuse a snapshot of controllers that were reset or restored."""
+        own, now = (image.brokers.get(self._settings.node_id) for image in (self.image, loaded))
+        if end_offset < self.end_offset or (own and (now is None or now.broker_epoch < own.broker_epoch)):
+            raise self._lost_metadata()
+
+    def _lost_metadata(self) -> MetadataError:
+        return MetadataError(f"the controllers have lost committed metadata below offset {self.end_offset}")
 
     def _fetch_snapshot(self, end_offset: int, epoch: int, content: bytearray) -> None:
         def received(response: Any) -> None:
@@ -252,8 +283,10 @@ class MetadataObserver:
             loaded, ignored = MetadataImage(), MetadataDelta()
             for entry in read_records(content, where="the metadata snapshot"):
                 self._replay(entry, loaded, ignored)
+            self._check_continues(loaded, end_offset)
             self._uncommitted.clear()
             self.end_offset, self._last_epoch = end_offset, epoch
+            self.position = MetadataPosition(end_offset - 1)
             self._publish(swap_image(self.image, loaded))
             self._fetch()
 

@@ -48,9 +48,10 @@ class RemoteController:
         self.membership = Membership(quorum, self.observer, settings, fail)
         self.cordon = self.membership.cordon
         self.directories_offline = self.membership.directories_offline
-        self.assign_directories = DirectoryAssignments(
+        self.assignments = DirectoryAssignments(
             quorum, self.image, settings.node_id, lambda: self.broker_epoch
-        ).report
+        )
+        self.assign_directories = self.assignments.report
         self.check_listeners: Callable[[BrokerConfigs], None] | None = None
         self.deleted_topic_ids: set[bytes] = set()
         self._settings = settings

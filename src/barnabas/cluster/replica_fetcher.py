@@ -23,6 +23,7 @@ from barnabas.fetch.session import INITIAL_EPOCH, next_session_epoch
 from barnabas.protocol import messages as m
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.replica.truncation import truncate
 from barnabas.storage.offset_lookup import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from barnabas.timing.steps import Steps, wait_for
 
@@ -51,7 +52,7 @@ class Following:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: records between the log end offset and the leader's high watermark.
         is_restoring: its state is being downloaded from tiered storage.
-        problem: why it does not advance, if that needs an operator's attention.
+        failing_since_ms: when the current series of failures began.
     """
 
     partition: Partition
@@ -62,11 +63,19 @@ class Following:
     backoff_ms: int = 0
     is_paused: bool = False
     is_restoring: bool = False
-    problem: str | None = None
+    failing_since_ms: int | None = None
+
+    @property
+    def problem(self) -> str | None:
+        """Why it does not advance, if that needs an operator's attention."""
+        return self.partition.problem
 
 
 class ReplicaFetcher:
     """Keeps one Fetch in flight to a leader.
+
+    Args:
+        accepts_loss: whether a partition's committed records may be truncated (R21).
 
     Attributes:
         following: by topic id and partition.
@@ -82,11 +91,13 @@ class ReplicaFetcher:
         broker_epoch: int,
         count_bytes: Callable[[Partition, int], None],
         throttle: ReplicationThrottle,
+        accepts_loss: Callable[[Partition], bool] = lambda _: False,
     ) -> None:
         self.following: dict[Key, Following] = {}
         self._leader_id = leader_id
         self._peers = peers
         self._throttle = throttle
+        self._accepts_loss = accepts_loss
         self._replicas = replicas
         self._settings = settings
         self._count_bytes = count_bytes
@@ -103,6 +114,7 @@ class ReplicaFetcher:
         )
         self._partition_max_bytes = settings.integer("replica.fetch.max.bytes")
         self._timeout_ms = settings.integer("replica.socket.timeout.ms")
+        self._lag_max_ms = settings.integer("replica.lag.time.max.ms")
         self._changed: dict[Key, None] = {}  # to be named or forgotten by the next request
         self._is_running = False
         self._backoff_ms = 0
@@ -112,6 +124,7 @@ class ReplicaFetcher:
         key = partition.topic_id, partition.partition
         known = self.following.get(key)
         if known is None or known.leader_epoch != partition.leader_epoch:
+            partition.problem = None
             self.following[key] = Following(partition, key, partition.leader_epoch)
             self._resume([self.following[key]])
 
@@ -119,6 +132,7 @@ class ReplicaFetcher:
         """Stop following a partition; what is in flight for it is discarded."""
         key = partition.topic_id, partition.partition
         del self.following[key]
+        partition.problem = None
         self._changed[key] = None
 
     def close(self) -> None:
@@ -201,11 +215,16 @@ class ReplicaFetcher:
     def _received(self, response: Any) -> None:
         request = self._request
         if response is None or response.error_code:
-            if (
-                self._backoff_ms == _FIRST_BACKOFF_MS and self.following
-            ):  # once, when the first retry fails too
-                why = self._channel.failure if response is None else error_name(response.error_code)
+            why = self._channel.failure if response is None else error_name(response.error_code)
+            if self._backoff_ms == _FIRST_BACKOFF_MS and self.following:  # when the first retry fails too
                 _log.warning("cannot fetch from broker %d: %s; retrying", self._leader_id, why)
+            stuck = [one for one in self.following.values() if self._keeps_failing(one) and not one.problem]
+            for one in stuck:
+                one.partition.problem = why
+            if stuck:
+                _log.error(
+                    "%d partitions cannot be replicated from broker %d: %s", len(stuck), self._leader_id, why
+                )
             request.session_epoch = INITIAL_EPOCH
             self._backoff_ms = self._longer(self._backoff_ms)
             self._call_later(self._backoff_ms, self._fetch)
@@ -232,9 +251,8 @@ class ReplicaFetcher:
                     if data.error_code:
                         yield from self._recover(one, data.error_code)
                     elif (diverging := data.diverging_epoch).end_offset >= 0:
-                        yield from self._truncate(
-                            one, one.partition.divergence(diverging.epoch, diverging.end_offset)
-                        )
+                        offset = one.partition.divergence(diverging.epoch, diverging.end_offset)
+                        yield from self._truncate(one, offset, diverging.end_offset)
                     else:
                         self._apply(one, data)
                 except Exception as error:
@@ -249,21 +267,36 @@ class ReplicaFetcher:
         partition = one.partition
         log = partition.log
         if data.records:
-            self._count_bytes(partition, partition.append_as_follower(data.records))
+            if not (size_bytes := partition.append_as_follower(data.records)):
+                raise ApiError(
+                    ErrorCode.UNKNOWN_LEADER_EPOCH, "the next batch is partial or of a later epoch"
+                )
+            self._count_bytes(partition, size_bytes)
             self._changed[one.key] = None
         elif data.log_start_offset > log.log_start_offset:
             self._changed[one.key] = None
         if partition.follow_watermarks(data.high_watermark, data.log_start_offset):
             self._replicas.bounds_moved(partition)
         one.lag = max(0, data.high_watermark - log.log_end_offset)
-        one.backoff_ms, one.problem = 0, None
+        one.backoff_ms, one.failing_since_ms, partition.problem = 0, None, None
 
-    def _truncate(self, one: Following, offset: int) -> Steps[None]:
-        for _ in one.partition.log.prepare_truncation(offset):
-            yield None
-            if self.following.get(one.key) is not one:
-                return
-        one.partition.truncate_to(offset)
+    def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
+        """Cut the log, unless the leader lacks committed records and nobody has accepted that (R21)."""
+        partition, leader = one.partition, self._leader_id
+        # Compaction can remove a whole epoch from the leader, which moves the cut but loses nothing.
+        lost_from = leader_end_offset if partition.log.config.compact else offset
+        if lost_from < partition.high_watermark:
+            lost = f"the committed offsets {lost_from} to {partition.high_watermark - 1}"
+            if not self._accepts_loss(partition):
+                raise ApiError(
+                    ErrorCode.OFFSET_OUT_OF_RANGE,
+                    f"the leader lacks {lost}. To keep them, stop broker {leader} and "
+                    "run an unclean leader election; to discard them, restart it with --accept-data-loss",
+                )
+            _log.warning("%s: discarding %s, which broker %d lacks", partition.log.name, lost, leader)
+        yield from truncate(
+            partition, offset, self._replicas.logs, lambda: self.following.get(one.key) is one
+        )
         self._truncated(one)
 
     def _truncated(self, one: Following) -> None:
@@ -289,7 +322,7 @@ class ReplicaFetcher:
         if code != ErrorCode.OFFSET_OUT_OF_RANGE:
             raise ApiError(ErrorCode(code))
         if (end := (yield from self._leader_offset(one, LATEST_TIMESTAMP))) < one.requested:
-            yield from self._truncate(one, end)
+            yield from self._truncate(one, end, end)
         elif (start := (yield from self._leader_offset(one, EARLIEST_TIMESTAMP))) > one.requested:
             one.partition.restart_at(start)
             self._truncated(one)
@@ -316,12 +349,22 @@ class ReplicaFetcher:
             raise ApiError(ErrorCode(found.error_code))
         return int(found.offset)
 
+    def _keeps_failing(self, one: Following) -> bool:
+        """Note a failure; return whether they have lasted long enough to cost a place in the ISR."""
+        now_ms = self._replicas.clock.monotonic_ms()
+        if one.failing_since_ms is None:
+            one.failing_since_ms = now_ms
+        return now_ms - one.failing_since_ms > self._lag_max_ms
+
     def _pause(self, one: Following, error: Exception) -> None:
         one.is_paused, one.requested, one.backoff_ms = True, -1, self._longer(one.backoff_ms)
         self._changed[one.key] = None
         code = error.code if isinstance(error, ApiError) else None
-        if code not in _METADATA_IN_TRANSIT and not one.is_restoring and str(error) != one.problem:
-            one.problem = str(error)
+        is_normal = code in _METADATA_IN_TRANSIT or one.is_restoring
+        if self.following.get(one.key) is not one or (is_normal and not self._keeps_failing(one)):
+            return
+        if str(error) != one.problem:
+            one.partition.problem = str(error)
             _log.error(
                 "%s cannot be replicated from broker %d: %s",
                 one.partition.log.name, self._leader_id, error, exc_info=code is None,

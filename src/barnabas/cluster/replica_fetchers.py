@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from zlib import crc32
 
 from barnabas.cluster.peers import Peers
@@ -28,10 +28,13 @@ class ReplicaFetchers:
         settings: Settings,
         broker_epoch: int,
         throttle: ReplicationThrottle,
+        *,
+        accepts_loss: Callable[[Partition], bool] = lambda _: False,
     ) -> None:
         self.bytes_in = 0
         self._peers = peers
         self._throttle = throttle
+        self._accepts_loss = accepts_loss
         self._replicas = replicas
         self._settings = settings
         self._broker_epoch = broker_epoch
@@ -64,6 +67,7 @@ class ReplicaFetchers:
                 self._fetchers[slot] = ReplicaFetcher(
                     slot[0], self._peers, self._replicas, self._settings,
                     broker_epoch=self._broker_epoch, count_bytes=self._count_bytes, throttle=self._throttle,
+                    accepts_loss=self._accepts_loss,
                 )  # fmt: skip
             self._slots[partition] = slot
             self._fetchers[slot].add(partition)

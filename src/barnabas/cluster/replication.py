@@ -9,6 +9,7 @@ from barnabas.cluster.remote_controller import RemoteController
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
+from barnabas.metadata.features import ACCEPTS_DATA_LOSS
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 
@@ -28,7 +29,9 @@ class Replication:
         self._replicas = replicas
         self.leader_throttle = ReplicationThrottle("leader", controller, settings, clock)
         throttle = ReplicationThrottle("follower", controller, settings, clock)
-        self.fetchers = ReplicaFetchers(peers, replicas, settings, controller.broker_epoch, throttle)
+        self.fetchers = ReplicaFetchers(
+            peers, replicas, settings, controller.broker_epoch, throttle, accepts_loss=self._accepts_loss
+        )
         self.isr_changes = IsrChanges(
             replicas,
             controller.image,
@@ -38,12 +41,25 @@ class Replication:
             lag_max_ms=settings.integer("replica.lag.time.max.ms"),
         )
         self.isr_changes.check_lag()
+        replicas.partitions.adopts_logs = False
+        controller.assignments.is_offline = replicas.partitions.is_offline
         replicas.partitions.on_changed = self._partition_changed
 
     def _partition_changed(self, partition: Partition) -> None:
         partition.replica_set.policy = self.isr_changes
         self.isr_changes.partition_changed(partition)
         self.fetchers.partition_changed(partition)
+
+    def _accepts_loss(self, partition: Partition) -> bool:
+        """Return whether an operator has allowed or requested that this leader replaces committed records."""
+        observer, log = self.controller.observer, partition.log
+        brokers = map(observer.image.brokers.get, (partition.leader_id, partition.local_id))
+        elected_in = observer.unclean_elections.get((partition.topic_id, partition.partition), -1)
+        return (
+            log.config.unclean_leader_election_enable
+            or elected_in > log.leader_epochs.latest_epoch
+            or any(broker is not None and ACCEPTS_DATA_LOSS in broker.features for broker in brokers)
+        )
 
     def problems(self) -> list[str]:
         """Return why the broker is not ready for clients."""

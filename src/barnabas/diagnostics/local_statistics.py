@@ -97,6 +97,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "fetch_verification": _plain(services.fetches.verifier.statistics)
         if services.fetches.verifier
         else None,
+        "unopened_partitions": services.replicas.partitions.unopened_count,
         "retired_traffic": _plain(services.replicas.partitions.retired_traffic),
         "waiting": _plain(services.replicas.waiting_statistics()),
         "fetch_sessions": _plain(services.fetch_sessions.statistics()),

@@ -27,7 +27,9 @@ SUPPORTED_FEATURES: Final[dict[str, tuple[int, int]]] = {
 
 # A broker in a cluster also registers these. They are never finalized; other brokers look for their presence.
 DURABLE_BATCHES: Final = "barnabas.durable.producer.batches"
-"""It keeps each producer's last five batches across a restart and a truncation."""
+"""It keeps each producer's last five batches across a restart and a truncation, and its last run."""
+ACCEPTS_DATA_LOSS: Final = "barnabas.accepts.data.loss"
+"""It was started with --accept-data-loss, so its followers may truncate committed records."""
 
 DEFAULT_FEATURES: Final[dict[str, int]] = {
     METADATA_VERSION: METADATA_VERSION_MAX,

@@ -17,8 +17,8 @@ def swap_image(live: MetadataImage, loaded: MetadataImage) -> MetadataDelta:
         brokers_changed=_changed(live.brokers, loaded.brokers),
         controllers_changed=_changed(live.controllers, loaded.controllers),
         topics_deleted={key: old for key, old in live.topics_by_id.items() if key not in loaded.topics_by_id},
+        is_snapshot=True,
     )
-    delta.topic_ids_deleted.update(delta.topics_deleted)
     for topic_id, topic in loaded.topics_by_id.items():
         old = live.topics_by_id.get(topic_id)
         if old is None:

@@ -140,6 +140,8 @@ class MetadataDelta:
     topics_deleted: dict[bytes, TopicImage] = field(default_factory=dict)
     topic_ids_deleted: set[bytes] = field(default_factory=set)
     """Of all topics that were deleted, those that the same run had created included."""
+    is_snapshot: bool = False
+    """A snapshot replaced the image. No record says why something is gone, so its data must be kept."""
     partitions_changed: dict[tuple[bytes, int], PartitionImage | None] = field(default_factory=dict)
     """(topic id, partition) -> what it was before; None when it is new. What it is now: the image."""
     configs_changed: dict[ConfigResource, set[str]] = field(default_factory=dict)

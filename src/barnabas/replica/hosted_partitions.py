@@ -88,6 +88,12 @@ class LogStore(Protocol):
             ApiError: KAFKA_STORAGE_ERROR.
         """
 
+    def lower_recovery_point(self, changed: Log, offset: int, then: Callable[[None], None]) -> None:
+        """Call back once the checkpoint allows a truncation to `offset`."""
+
+    def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
+        """Sync a truncation on a worker thread and call back."""
+
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
         """Write the replication-offset-checkpoint of every directory."""
 
@@ -108,10 +114,12 @@ class HostedPartitions:
     Attributes:
         directory_ids: of `log.dirs`; a partition that lies in none of them is offline instead of made anew,
             empty. None where that is not known.
+        adopts_logs: whether a log with offsets but no topic id counts as its partition's. In a cluster it
+            could contradict the other replicas.
         deleted_topic_ids: topics that the metadata log says were deleted; their logs that `load` finds are
             what a crash has left of the deletion.
         on_changed: called with each partition whose leader, replicas or state may have changed.
-        on_opened: told (topic id, number) of partitions that were opened in a later turn than they were made.
+        on_opened: told (topic id, number) of partitions that were opened or went offline between changes.
         removals: how many partitions have left `by_name`.
         retired_traffic: the sum of what partitions that are gone had counted.
     """
@@ -128,6 +136,7 @@ class HostedPartitions:
         "_to_delete",
         "_unopened",
         "_waiting",
+        "adopts_logs",
         "by_name",
         "deleted_topic_ids",
         "directory_ids",
@@ -161,8 +170,9 @@ class HostedPartitions:
         self._unopened: set[tuple[str, int]] = set()
         self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
         self._is_opening = False  # whether `_open_some` is scheduled
-        self._to_delete: dict[tuple[str, int], None] = {}  # logs of partitions that are gone, in order
+        self._to_delete: dict[tuple[str, int], bool] = {}  # in order; False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
+        self.adopts_logs = True
         self.deleted_topic_ids: Collection[bytes] = ()
         self.on_changed: Callable[[Partition], None] = lambda _: None
         self.on_opened: Callable[[list[tuple[bytes, int]]], None] | None = None
@@ -178,6 +188,16 @@ class HostedPartitions:
         """Partitions that cannot be served: their directory failed, or their log could not be opened."""
         offline = sum(partition.state is PartitionState.OFFLINE for partition in self.by_name.values())
         return offline + len(self._unopened)
+
+    @property
+    def unopened_count(self) -> int:
+        """Partitions whose log could not be opened; they are not in `by_name`."""
+        return len(self._unopened)
+
+    def is_offline(self, name: tuple[str, int]) -> bool:
+        """Return whether this broker should host a partition, but cannot."""
+        partition = self.by_name.get(name)
+        return name in self._unopened or (partition is not None and partition.state is PartitionState.OFFLINE)
 
     def missing_error(self, topic: str, partition: int) -> ErrorCode:
         """Return why a partition is not in `by_name`: 56, 6 when others host it, 3 when nobody does (F10)."""
@@ -249,7 +269,7 @@ class HostedPartitions:
         deleting = bool(self._to_delete)
         for topic in delta.topics_deleted.values():
             for number in topic.partitions:
-                self._remove(topic.name, number, PartitionState.DELETED, touched)
+                self._remove(topic.name, number, PartitionState.DELETED, touched, delta)
         config: tuple[str, LogConfig] | None = None  # of the last topic: partitions come topic by topic
         room, begun = OPENED_PER_TURN, self._is_opening
         if len(delta.partitions_changed) > 32 * OPENED_PER_TURN:
@@ -261,7 +281,7 @@ class HostedPartitions:
                 continue
             partition_now = topic_now.partitions.get(number)
             if partition_now is None or self._local_id not in partition_now.replicas:
-                self._remove(topic_now.name, number, PartitionState.REMOVED, touched)
+                self._remove(topic_now.name, number, PartitionState.REMOVED, touched, delta)
                 continue
             is_new = before is None or self._local_id not in before.replicas
             if is_new:
@@ -331,6 +351,13 @@ class HostedPartitions:
             self.on_changed(partition)
         return failed
 
+    def take_offline(self, partition: Partition, reason: str) -> None:
+        """Stop serving one replica. Its log stays as it is."""
+        logger.error("%s is offline: %s", partition.log.name, reason)
+        partition.become(PartitionState.OFFLINE)
+        self.on_changed(partition)
+        self._report_opened([(partition.topic_id, partition.partition)])
+
     def high_watermark(self, name: tuple[str, int]) -> int | None:
         """Return a partition's high watermark, which bounds retention; None when it is not hosted."""
         partition = self.by_name.get(name)
@@ -378,7 +405,8 @@ class HostedPartitions:
         except ApiError as error:
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
                 raise
-            logger.warning("%s-%d is offline: %s", *name, error)
+            if name not in self._unopened:
+                logger.error("%s-%d is offline: %s", *name, error)
             self._unopened.add(name)
             return None
         self._unopened.discard(name)
@@ -411,6 +439,11 @@ class HostedPartitions:
         )
 
     def _open_log(self, topic: TopicImage, number: int, config: LogConfig, *, is_new: bool) -> Log:
+        found = self._log_manager.logs.get(TopicPartition(topic.name, number))
+        if found is not None and found.topic_id is None and found.log_end_offset:
+            logger.warning("%s has offsets but no topic id in partition.metadata", found.name)
+            if not self.adopts_logs:
+                self._log_manager.set_aside(topic.name, number)
         try:
             return self._log_manager.get_or_create(topic.name, number, topic.topic_id, config, is_new=is_new)
         except ApiError as error:
@@ -430,7 +463,9 @@ class HostedPartitions:
         self._log_manager.set_aside(*name)
         return False
 
-    def _remove(self, topic: str, number: int, to: PartitionState, touched: list[Partition]) -> None:
+    def _remove(
+        self, topic: str, number: int, to: PartitionState, touched: list[Partition], delta: MetadataDelta
+    ) -> None:
         name = (topic, number)
         self._unopened.discard(name)
         partition = self.by_name.pop(name, None)
@@ -441,7 +476,7 @@ class HostedPartitions:
             partition.traffic.fetches = partition.fetches
             self.retired_traffic.add(partition.traffic)
             touched.append(partition)
-            self._to_delete[name] = None
+            self._to_delete[name] = not delta.is_snapshot
 
     def delete_waiting(self) -> None:
         """Take away all logs that wait for it: a stop must not leave them for the next start to wonder at."""
@@ -460,9 +495,9 @@ class HostedPartitions:
             self._call_soon(self._delete_some)
 
     def _delete_log(self, name: tuple[str, int]) -> None:
-        del self._to_delete[name]
+        remove = self._log_manager.delete if self._to_delete.pop(name) else self._log_manager.set_aside
         try:
-            self._log_manager.delete(*name)
+            remove(*name)
         except ApiError as error:
             # Its directory failed; the other partitions of this change must not suffer for it.
             logger.warning("the log of %s-%d was not deleted: %s", *name, error)

@@ -208,7 +208,9 @@ def list_offset(
     fetchable = _last_fetchable_offset(partition, params)
     if request.timestamp == LATEST_TIMESTAMP:
         _check_high_watermark_is_settled(partition, params)
-        return ListOffsetsResult(offset=fetchable, leader_epoch=partition.leader_epoch)
+        # Only tools can ask a follower. `cluster describe` learns from the error that it is stuck.
+        code = ErrorCode.NONE if partition.problem is None else ErrorCode.REPLICA_NOT_AVAILABLE
+        return ListOffsetsResult(error_code=code, offset=fetchable, leader_epoch=partition.leader_epoch)
     found = partition.log.offset_for_timestamp(request.timestamp, scan_bytes, progress)
     if found is None:
         return ListOffsetsResult()

@@ -55,6 +55,9 @@ class Partition:
         local_id: this broker's node id.
         log: open; stays the log manager's to close.
         high_watermark: from the checkpoint; brought into the log's range.
+
+    Attributes:
+        problem: why this follower does not catch up, if that needs an operator's attention.
     """
 
     __slots__ = (
@@ -68,6 +71,7 @@ class Partition:
         "log",
         "partition",
         "partition_epoch",
+        "problem",
         "quiet_readers",
         "replica_set",
         "state",
@@ -96,6 +100,7 @@ class Partition:
         self.leader_epoch = NO_LEADER_EPOCH
         self.leader_epoch_start_offset = 0
         self.partition_epoch = -1
+        self.problem: str | None = None
         self.replica_set = ReplicaSet()
         self._high_watermark = LogOffsetMetadata(
             min(max(high_watermark, log.local_log_start_offset), log.log_end_offset)
@@ -173,6 +178,11 @@ class Partition:
     def is_under_min_isr(self) -> bool:
         """Whether fewer replicas are in sync than acks=-1 needs; asked with every append."""
         return not self.replica_set.all_in_sync and len(self.replica_set.isr) < self.min_insync_replicas
+
+    def give_way(self, reason: str) -> None:
+        """Report that this leader cannot serve all its records, so that another replica may take over."""
+        if self.replica_set.policy is not None and self.is_leader:
+            self.replica_set.policy.leader_failed(self, reason)
 
     def check_leader_epoch(self, current_leader_epoch: int) -> ErrorCode:
         """Compare the epoch a client believes in with ours; -1 is not compared (F11)."""
@@ -270,8 +280,14 @@ class Partition:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
-        self.log.truncate_to(offset)
+        while self.truncate_step(offset):
+            self.log.sync_cut()
+
+    def truncate_step(self, offset: int) -> bool:
+        """As `Log.truncate_step`."""
+        has_cut = self.log.truncate_step(offset)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
+        return has_cut
 
     def _set_high_watermark(self, offset: int) -> None:
         """Its position is looked up when a consumer needs it."""
@@ -329,14 +345,18 @@ class Partition:
         )
         bound_offset = bound.message_offset
         if fetch_offset < bound_offset:
-            data = log.read(
-                fetch_offset,
-                bound,
-                max_bytes,
-                min_one_message=min_one_message,
-                include_aborted=isolation is _TXN_COMMITTED,
-                may_wait=params.may_wait,
-            )
+            try:
+                data = log.read(
+                    fetch_offset,
+                    bound,
+                    max_bytes,
+                    min_one_message=min_one_message,
+                    include_aborted=isolation is _TXN_COMMITTED,
+                    may_wait=params.may_wait,
+                )
+            except ApiError as failure:
+                self._read_failed(failure, fetch_offset)
+                raise
             result.offset_metadata = data.offset_metadata
             if data.first_entry_incomplete and data.records is not None:
                 # A part of a batch is of no use to anybody, and some clients take it for too large a record.
@@ -349,6 +369,11 @@ class Partition:
         if isolation is _TXN_COMMITTED:
             result.aborted_transactions = ()
         return result
+
+    def _read_failed(self, failure: ApiError, offset: int) -> None:
+        is_local = offset >= self.log.local_log_start_offset  # all replicas share the remote tier
+        if failure.code is ErrorCode.CORRUPT_MESSAGE and is_local:
+            self.give_way(str(failure))
 
     def diverging_epoch(self, last_fetched_epoch: int, fetch_offset: int) -> tuple[int, int] | None:
         """Return where a reader's history parts from ours, None when it does not (F16).

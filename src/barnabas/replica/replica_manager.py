@@ -87,8 +87,8 @@ class ReplicaManager:
     ) -> None:
         self.steps = steps or StepRunner()
         self.local_id = local_id
-        self._clock = clock
-        self._log_manager = log_manager
+        self.clock = clock
+        self.logs = log_manager
         self._image = image
         self.cold_lookups = ColdLookups(cold_reads)
         self.partitions = HostedPartitions(
@@ -126,13 +126,18 @@ class ReplicaManager:
         """Take a directory's partitions offline; parked requests hear KAFKA_STORAGE_ERROR (F43)."""
         self._wake_all(self.partitions.directory_failed(directory))
 
+    def take_offline(self, partition: Partition, reason: str) -> None:
+        """Stop serving one replica until the next startup."""
+        self.partitions.take_offline(partition, reason)
+        self._wake(partition, True)
+
     def bounds_moved(self, partition: Partition) -> None:
         """Wake readers after a change that came from outside: LSO up at a transaction's end, say (F29)."""
         self.fetch_purgatory.check_later(partition)
 
     def checkpoint_high_watermarks(self) -> None:
         """Write every log directory's replication-offset-checkpoint."""
-        self._log_manager.checkpoint_high_watermarks(self.partitions.high_watermarks())
+        self.logs.checkpoint_high_watermarks(self.partitions.high_watermarks())
 
     def shutdown(self) -> None:
         """Answer what is parked, then checkpoint. Logs are closed by their manager."""
@@ -188,11 +193,11 @@ class ReplicaManager:
         """Call back when the high watermark has reached the present log end offset, or with an error."""
         result = AppendPartitionResult(_NONE)
         operation = DelayedProduce(
-            self._clock.monotonic_ms() + timeout_ms,
+            self.clock.monotonic_ms() + timeout_ms,
             [(result, partition, partition.log.log_end_offset)],
             [result],
             lambda _: then(result.error_code),
-            self._clock.monotonic_us,
+            self.clock.monotonic_us,
         )
         self._produces.try_complete_else_watch(operation, [partition], None)
 
@@ -231,7 +236,7 @@ class ReplicaManager:
 
         What is answered as deleted stays deleted, whatever happens: the new starts are on the disk by then.
         """
-        deadline_ms = self._clock.monotonic_ms() + timeout_ms
+        deadline_ms = self.clock.monotonic_ms() + timeout_ms
         results: list[DeleteRecordsResult] = []
         moved: list[tuple[DeleteRecordsResult, Partition, int]] = []
         for request in partitions:
@@ -260,7 +265,7 @@ class ReplicaManager:
             operation = DelayedDeleteRecords(deadline_ms, waiting, results, respond)
             self._deletions.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 
-        self._log_manager.when_log_starts_are_written(directories, persisted)
+        self.logs.when_log_starts_are_written(directories, persisted)
 
     # Wakes
 

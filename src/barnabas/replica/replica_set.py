@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class IsrPolicy(Protocol):
-    """What a leader needs from the cluster about the replicas outside the ISR."""
+    """What a leader needs from the cluster to change the ISR."""
 
     def is_alive(self, broker_id: int) -> bool:
         """Whether the broker is registered and not fenced."""
@@ -21,6 +21,9 @@ class IsrPolicy(Protocol):
 
     def outsider_fetched(self, partition: "Partition", follower: FollowerState) -> None:
         """A follower outside the ISR has fetched."""
+
+    def leader_failed(self, partition: "Partition", reason: str) -> None:
+        """The leader's log is corrupt."""
 
 
 class ReplicaSet:

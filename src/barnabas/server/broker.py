@@ -225,7 +225,11 @@ class Broker:
             from barnabas.server.cluster_member import ClusterMember  # noqa: PLC0415 - most brokers are alone
 
             self._cluster = ClusterMember(
-                settings, reactor=self._reactor, clock=self._clock, entropy=self._entropy
+                settings,
+                reactor=self._reactor,
+                clock=self._clock,
+                entropy=self._entropy,
+                run_blocking=self._threads.run,
             )
             self._routes |= self._cluster.routes
             progress = partial(self._cluster.keep_alive, progress)
@@ -284,6 +288,7 @@ class Broker:
             self._controller = self._cluster.controller
             plan = self._cluster.join(plan, node, directories, self._logs)
             directories.prepare(plan)
+            self._cluster.use(self._logs.directories)
             deleted_topic_ids = self._cluster.controller.deleted_topic_ids
         formatted = plan.log_dirs
         self._log_configs = LogConfigs(self._controller.broker_configs)
@@ -411,7 +416,8 @@ class Broker:
         for stop in (coordinators.stop, writes.stop, commits.stop, self._replicas.shutdown):
             self._reactor.add_stopping_hook(stop)
         if settings.boolean("remote.log.storage.system.enable"):
-            self._start_tiering(formatted.metadata_dir)
+            online = (directory.path for directory in self._logs.directories if directory.online)
+            self._start_tiering(formatted.metadata_dir or next(online))
         self._security.protect(self._dispatcher.services, self._listeners.values())
         self._listen_locally()
         self._schedule_chores()

@@ -1,21 +1,23 @@
 """Wires a broker into a cluster, and takes it through the startup of rule R1.
 
 Catch up with the metadata, register, load the logs, ask to be unfenced, serve. The steps that wait for the
-controller run the event loop themselves, with client connections refused. Nothing is written to disk before
-the registration is accepted.
+controller run the event loop themselves, with client connections refused. Nothing is formatted, loaded or
+renamed before the registration is accepted.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid
+from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
+from barnabas.cluster.last_run import LastRunWriter
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.remote_controller import RemoteController
@@ -39,10 +41,13 @@ from barnabas.server.peer_security import peer_security
 from barnabas.server.start_directories import StartDirectories
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
 from barnabas.storage.loading.scans import RecoveryProgress
+from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
-from barnabas.system.worker import run_inline
+from barnabas.system.worker import RunBlocking, run_inline
 
 _log = logging.getLogger(__name__)
+
+_ASSIGNMENT_POLL_MS = 10
 
 
 class ClusterMember:
@@ -53,12 +58,23 @@ class ClusterMember:
         failure: why the broker cannot stay in the cluster; None while it can.
     """
 
-    def __init__(self, settings: Settings, *, reactor: Reactor, clock: Clock, entropy: Entropy) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        reactor: Reactor,
+        clock: Clock,
+        entropy: Entropy,
+        run_blocking: RunBlocking = run_inline,
+    ) -> None:
+        self._run_blocking = run_blocking
         self._settings = settings
         self._reactor = reactor
         self._clock = clock
         self._entropy = entropy
         self._is_serving = False
+        self._incarnations: list[bytes] = []
+        self._last_run: LastRunWriter
         self._security: dict[tuple[str, str], ClientSecurity] = {}
         self.failure: str | None = None
         quorum = Quorum(
@@ -125,16 +141,64 @@ class ClusterMember:
         is_formatted = len(plan.log_dirs.formatted) < len(plan.log_dirs.directory_ids)
         if is_formatted:
             logs.lock_directories()  # else later, since that creates them
+        admission = Admission(observer.image, node.node_id, logs.directories, plan.log_dirs)
+        observer.expected = admission.position
         observer.start(plan.log_dirs.cluster_id if is_formatted else self._settings.cluster_id)
         self._run_until(lambda: observer.is_caught_up)
         directories.check(plan, observer.image)
+        has_all_records = self._admit(admission)
         epochs = {clean_marker_epoch(directory) for directory in logs.directories}
-        membership.register(node, random_uuid(self._entropy), epochs.pop() if len(epochs) == 1 else -1)
+        before = observer.image.brokers.get(node.node_id)
+        self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
+        self._last_run = LastRunWriter(logs.directories, self._run_blocking)
+        self._note_run(admission.formatted)
+        membership.register(
+            node, self._incarnations[0], epochs.pop() if has_all_records and len(epochs) == 1 else -1
+        )
         self._run_until(lambda: membership.is_in_image)
         self.controller.request_producer_ids()
         logs.lock_directories()
         assert observer.cluster_id is not None
         return replace(plan, log_dirs=replace(plan.log_dirs, cluster_id=observer.cluster_id))
+
+    def _admit(self, admission: Admission) -> bool:
+        """Refuse to join if that could lose data (R22); return whether the directories seem complete."""
+        self._unless_accepted(
+            admission.lost_metadata(
+                has_position=self.controller.observer.has_expected,
+                deleted_topic_ids=self.controller.deleted_topic_ids,
+            ),
+            "Put the controllers' data back, or start with --accept-data-loss to go on with what they have; "
+            "logs that they do not know are then renamed to -stray",
+        )
+        self._run_until(self.controller.membership.previous_session_has_ended)
+        lost = admission.lost_replicas()
+        self._unless_accepted(
+            admission.refusal(lost),
+            "Put the data back, or start the other replicas first; if they elect no leader, run an unclean "
+            "leader election. To give up the records instead, on all replicas, start with --accept-data-loss",
+        )
+        if self._settings.boolean("unsafe.accept.data.loss"):
+            _log.warning("--accept-data-loss turns off safety checks; restart without it when all is in sync")
+        return not lost
+
+    def _unless_accepted(self, loss: str | None, remedy: str) -> None:
+        if loss is not None:
+            if not self._settings.boolean("unsafe.accept.data.loss"):
+                raise MetadataError(f"{loss}. {remedy}")
+            _log.warning("accepting data loss: %s", loss)
+
+    def _note_run(self, now_in: Iterable[LogDirectory] | None = None) -> None:
+        observer = self.controller.observer
+        own = observer.image.brokers.get(self._settings.node_id)
+        self._last_run.write(
+            self._incarnations, own.broker_epoch if own else -1, observer.position, now_in=now_in
+        )
+
+    def use(self, directories: Iterable[LogDirectory]) -> None:
+        """Record this run in the directories, which are formatted now, and after each metadata change."""
+        self._note_run(directories)
+        self.controller.subscribe(lambda *_: self._note_run())
 
     def keep_alive(
         self, report: Callable[[RecoveryProgress], None] | None, progress: RecoveryProgress
@@ -154,10 +218,17 @@ class ClusterMember:
         """Admit clients and wait to be unfenced."""
         membership = self.controller.membership
         self._reactor.admit_connections(True)
-        membership.unfence()
+        # The controller elects no replica whose directory it takes for offline, and would not try again.
+        self._reactor.call_soon(self._unfence_when_assigned)
         self._run_until(lambda: not membership.is_fenced)
         self._is_serving = True
         _log.info("broker %d joined cluster %s", self._settings.node_id, self.controller.observer.cluster_id)
+
+    def _unfence_when_assigned(self) -> None:
+        if self.controller.assignments.is_busy:
+            self._reactor.call_later(_ASSIGNMENT_POLL_MS, self._unfence_when_assigned)
+        else:
+            self.controller.membership.unfence()
 
     def leave(self, stop: Callable[[], None]) -> None:
         """Call `stop` after the controlled shutdown."""

@@ -14,6 +14,7 @@ from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.config.settings import Settings
 from barnabas.controller.source import MetadataSource
+from barnabas.metadata.image import DIRECTORY_LOST
 from barnabas.net.reactor import Reactor
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.log import Log
@@ -132,7 +133,7 @@ class LogMoves:
         """Have the metadata say where logs lie, if there is more than one directory (KIP-858).
 
         Args:
-            partitions: (topic id, partition); those without a log are left out.
+            partitions: (topic id, partition); in a cluster, one without a log may be reported as lost.
         """
         if len(self._directory_ids) > 1 or self._is_clustered:  # there, a new disk has a new id
             which = list(partitions)
@@ -146,6 +147,8 @@ class LogMoves:
             log = None if topic is None else self._logs.registry.get(topic.name, number)
             if log is not None:
                 placed[topic_id, number] = self._directory_ids[log.directory.path]
+            elif topic is not None and self._is_clustered:
+                placed[topic_id, number] = DIRECTORY_LOST
         try:
             self._controller.assign_directories(placed)
         except ApiError as error:

@@ -85,6 +85,16 @@ class Tiering:
         except StoreError as error:
             raise ConfigError(f"remote.log.storage.url: {error}") from None
         self._topics = TieredTopics(disk, directory, self._store, services.cluster_id)
+        self._topics.note_deleted(
+            self._topics.recorded.intersection(services.replicas.partitions.deleted_topic_ids)
+        )
+        for topic_id in sorted(
+            self._topics.recorded - self._topics.deleted - set(services.image.topics_by_id)
+        ):
+            _log.warning(
+                "keeping the objects under %s: their topic is unknown, but its deletion was not seen",
+                topic_prefix(services.cluster_id, topic_id),
+            )
         self._interval_ms = settings.integer("remote.log.manager.task.interval.ms")
         self._backoff_ms = settings.integer("remote.log.manager.task.retry.backoff.ms")
         self._backoff_max_ms = settings.integer("remote.log.manager.task.retry.backoff.max.ms")
@@ -160,6 +170,8 @@ class Tiering:
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Follow topics, leadership and configs; call after the replica manager has."""
+        if delta.topic_ids_deleted:
+            self._topics.note_deleted(delta.topic_ids_deleted & (self._enabled | self._topics.recorded))
         if delta.configs_changed or delta.topics_deleted:
             self._configure()
         if delta.configs_changed or delta.topics_deleted or delta.partitions_changed:
@@ -199,10 +211,9 @@ class Tiering:
         for partition in [p for p in self._tasks if p.state is not PartitionState.ONLINE]:
             if not self._tasks[partition][1].is_running:
                 del self._tasks[partition]
-        known = self._services.image.topics_by_id  # a snapshot may have replaced it meanwhile
         in_use = {partition.topic_id for partition in self._tasks}
         added = in_use - topics.recorded
-        deleted = {topic_id for topic_id in topics.recorded - in_use if topic_id not in known}
+        deleted = topics.deleted - in_use
         schedule = self._topics_schedule
         if (
             (added or deleted or not topics.store_is_checked)
@@ -225,6 +236,8 @@ class Tiering:
         (task, schedule), log = self._tasks[partition], partition.log
         if log.config.remote_storage_enable:
             log.remote = log.remote or RemoteLog(task)
+        elif not log.config.remote_log_delete_on_disable:
+            return  # a config that is merely missing deletes nothing
         elif log.remote is not None:
             log.remote = None
             log.advance_log_start(log.local_log_start_offset)

@@ -513,6 +513,8 @@ class Log:
         try:
             if not self.topic_id_durable:
                 self._write_topic_id()
+            if self.durability.is_cut_unsynced:
+                self.sync_cut()
             segment = self.segments.active
             if roll_is_due(segment, self.config, self._factory.clock, incoming):
                 end = self.log_end_offset_metadata.message_offset
@@ -664,37 +666,52 @@ class Log:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
+        while self.truncate_step(offset):
+            self.sync_cut()
+
+    def sync_cut(self) -> None:
+        """Sync the last `truncate_step`, if no flush has. The recovery point stays. Raises as `flush`."""
+        if self.durability.is_cut_unsynced and (work := self.begin_flush(0, with_epochs=False)):
+            self.finish_flush(work, work.try_run())
+
+    def truncate_step(self, offset: int) -> bool:
+        """Do the next part of `truncate_to` without syncing it; return False if nothing was left to cut.
+
+        The log is consistent after each step. Unless the caller has flushed it by then, the next step or
+        append does: old batches that came back after new ones would pass every check.
+        """
         if offset < 0:
             raise ValueError(f"no log ends at offset {offset}")
         self.directory.check()
-        if offset >= self.log_end_offset_metadata.message_offset:
+        if offset >= self.log_end_offset:
             self.leader_epochs.truncate_from_end(self.log_end_offset)
-            return
+            return False
         self.end_cleaning()
         self.is_idle = False
-        first = self.segments.first.base_offset
-        if offset < first or offset == first <= self.log_start_offset:
+        self.sync_cut()
+        last = self.segments.floor(offset)
+        if last is None:
             # The log start must not rise: as a leader, this replica would delete the remote data below it.
             self.truncate_fully(min(offset, self.log_start_offset))
-            return
+            return True
         try:
-            self._truncate(offset)
+            self._truncate(last, offset)
         except OSError as error:
             raise self.directory.failed(error, f"truncating {self.name}") from error
+        return True
 
-    def _truncate(self, offset: int) -> None:
+    def _truncate(self, last: LogSegment, offset: int) -> None:
         self.watch.tell()
-        last = self.segments.floor(offset)
-        assert last is not None
         found = last.find(offset)
-        end = offset if found is None else last.base_offset_at(found[0])
+        end = offset if found is None else min(offset, last.base_offset_at(found[0]))
         self.durability.lower(end)
-        for segment in reversed(self.segments.at_or_above(last.base_offset + 1)):
-            # From the end, so that a crash in between leaves a log without a hole.
-            self._take_away(segment, snapshot=False)
-        # Names first: a file that is cut for certain below segments that come back would be a hole.
-        self.directory.disk.sync_dir(self.path)
-        may_be_leased = last.may_be_leased
+        self.durability.names_unsynced = self.durability.is_cut_unsynced = True
+        if later := self.segments.at_or_above(last.base_offset + 1):
+            # A step of its own: if they came back after the cut of `last`, the log would have a gap.
+            found, end = None, later[0].base_offset
+            for segment in reversed(later):
+                self._take_away(segment, snapshot=False)
+        may_be_leased = found is not None and last.may_be_leased
         last.unseal()
         self.durability.forget(last)
         if found is None:
@@ -711,7 +728,6 @@ class Log:
         elif may_be_leased:
             self._take_away(last, snapshot=False)
             self.segments.add(self._factory.new(last.base_offset, self.config))
-            self.durability.names_unsynced = True
 
     def truncate_fully(self, new_start_offset: int) -> None:
         """Drop everything and go on, empty, at `new_start_offset`.
@@ -720,6 +736,7 @@ class Log:
             ApiError: KAFKA_STORAGE_ERROR.
         """
         self.directory.check()
+        self.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name
         self.end_cleaning()
         self.watch.tell()
         self.is_idle = False

@@ -61,6 +61,7 @@ class LogConfig:
     remote_copy_lag_bytes: int = -1
     remote_copy_lag_ms: int = 0
     remote_log_copy_disable: bool = False
+    remote_log_delete_on_disable: bool = False
     remote_storage_enable: bool = False
     retention_bytes: int = -1
     retention_ms: int = 604_800_000

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
@@ -63,6 +64,7 @@ class LogRegistry:
     ) -> None:
         self._clock = clock
         self._entropy = entropy
+        self._run_syncs = run_syncs
         self.config = config
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
@@ -113,6 +115,8 @@ class LogRegistry:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.unopened[key])
         if not is_new and not all(directory.online for directory in self.directories):
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key} may be in a directory that is offline")
+        if not is_new and key in self._stale:
+            log.warning("%s is in a checkpoint, but its directory is missing; creating it empty", key)
         for directory in self.placement.candidates(key):
             path = f"{directory.path}/{key}"
             try:
@@ -206,6 +210,28 @@ class LogRegistry:
         gone.directory.check()
         gone.move_directory(f"{gone.directory.path}/{name}")
         gone.abandon()
+
+    def lower_recovery_point(self, changed: Log, offset: int, then: Callable[[None], None]) -> None:
+        """See `LogCheckpoints.lower_recovery_point`."""
+        self.checkpoints.lower_recovery_point(changed, offset, lambda: then(None))
+
+    def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
+        """As `Log.sync_cut`, on a worker thread. Calls back also if that takes its directory offline.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        work = changed.begin_flush(0, with_epochs=False)
+        if work is None:
+            then(None)
+            return
+
+        def done(error: OSError | None) -> None:
+            with suppress(ApiError):
+                changed.finish_flush(work, error)
+            then(None)
+
+        self._run_syncs(work.run, done)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
         """Return the logs of one directory."""

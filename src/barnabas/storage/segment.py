@@ -456,14 +456,9 @@ class LogSegment:
         sync_files(self._disk, self.index_paths())
 
     def truncate_to(self, position: int, offset: int) -> None:
-        """Cut the log file at `position`, where the batch of `offset` began, and the indexes at `offset`.
-
-        The cut is synced: old batches that came back behind new ones would pass every check.
-        """
+        """Cut the log file at `position`, where the batch of `offset` began, and the indexes at `offset`."""
         indexes = self.offset_index, self.time_index, self.transaction_index
-        file = self.leased.file
-        file.truncate(position)
-        file.sync()
+        self.leased.file.truncate(position)
         self.size = position
         for index in indexes:
             index.truncate_to(offset)

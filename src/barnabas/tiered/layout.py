@@ -69,6 +69,10 @@ class RemoteSegment(NamedTuple):
     def name(self) -> str:
         return f"{self.base_offset:020d}-{self.sequence}-{self.nonce:016x}"
 
+    def disowned(self) -> Self:
+        """Return it with an epoch that no log has, so that it is never served or taken for a copy."""
+        return self._replace(leader_epoch=2**31 - 1)
+
 
 @dataclass(frozen=True, slots=True)
 class SegmentIndex:

@@ -7,6 +7,7 @@ and the next starts from what the store says, so a crash and a failed request ar
 
 import logging
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -61,6 +62,7 @@ class PartitionTask:
         self._round: object = None
         self._expired: tuple[object, int] = None, 0
         self._must_claim = self._must_sweep = True
+        self._has_committed = False
 
     @property
     def is_outdated(self) -> bool:
@@ -147,15 +149,44 @@ class PartitionTask:
             partial(self.objects.latest, self.history.manifest if self.history else None)
         )
         if not manifest.sequence and log.log_start_offset < log.local_log_start_offset:
-            raise CorruptObjectError(
-                f"offsets {log.log_start_offset} to {log.local_log_start_offset - 1} are not local "
-                f"and {self.objects.prefix} has no manifest; check remote.log.storage.url"
-            )
-        return (yield from self._adopt(manifest))
+            raise self._not_found(log.log_start_offset, "has no manifest")
+        history = yield from self._adopt(manifest)
+        if (end := history.copied_end(log.log_start_offset)) < log.local_log_start_offset:
+            raise self._not_found(end, "does not have them all")
+        return history
+
+    def _not_found(self, offset: int, why: str) -> CorruptObjectError:
+        return CorruptObjectError(
+            f"offsets {offset} to {self.log.local_log_start_offset - 1} are not local "
+            f"and {self.objects.prefix} {why}; check remote.log.storage.url"
+        )
+
+    def _has_other_records(self, history: History) -> bool:
+        """Return whether the last copied local segment is newer than its supposed copy.
+
+        A broker that was restored from a backup reuses leader epochs, so they no longer identify records.
+        """
+        segments = self.log.segments
+        following = segments.floor(history.copied_end(self.log.local_log_start_offset))
+        local = following and segments.floor(following.base_offset - 1)
+        if following is None or local is None or local.base_offset < self.log.log_start_offset:
+            return False
+        copies = history.between(local.base_offset, following.base_offset)
+        return max(copy.max_timestamp for copy in copies) < local.max_timestamp
 
     def _adopt(self, manifest: Manifest) -> Steps[History]:
         log, epochs = self.log, self.log.leader_epochs
         history = yield from self._call(partial(History, manifest, list(epochs.entries), log.log_end_offset))
+        if not self._has_committed and self._has_other_records(history):
+            start = log.local_log_start_offset
+            _log.warning("%s: the remote segments from offset %d on have other records", log.name, start)
+            manifest = replace(
+                manifest,
+                segments=tuple(s if s.base_offset < start else s.disowned() for s in manifest.segments),
+            )
+            history = yield from self._call(
+                partial(History, manifest, list(epochs.entries), log.log_end_offset)
+            )
         log.advance_log_start(min(history.log_start(log.local_log_start_offset), self.replica.high_watermark))
         if epochs.epoch_for(log.log_start_offset) < 0 <= history.epochs.epoch_for(log.log_start_offset):
             # Recovery has rebuilt the epoch checkpoint from the local batches alone.
@@ -177,6 +208,7 @@ class PartitionTask:
             topic=self.log.topic,
         )
         yield from self._call(partial(self.objects.commit, manifest))
+        self._has_committed = True
         self.log.advance_log_start(min(start, self.replica.high_watermark))
         return (yield from self._adopt(manifest))
 
@@ -191,7 +223,9 @@ class PartitionTask:
             start = max(start, self._expired[1])
         start = history.retained_from(start, self._uncopied_bytes(), config, rules)
         diverged = [
-            s for s in history.diverged if not (config.delete and is_old(s, config.retention_ms, rules))
+            s if s.leader_epoch < self.replica.leader_epoch else s.disowned()
+            for s in history.diverged
+            if not (config.delete and is_old(s, config.retention_ms, rules))
         ]
         kept = [
             s for s in (*history.segments, *diverged) if s.end_offset > start and config.remote_storage_enable

@@ -1,8 +1,7 @@
 """The topics for which this broker may have written objects, so that their deletion survives a crash.
 
-A topic is recorded on the local disk before its first write, and its objects are deleted once the metadata no
-longer has it. Deleting every unknown prefix instead would let a broker with stale metadata, or another
-cluster with the same id, destroy live topics.
+Objects are deleted only after the metadata record that deletes their topic, which is noted on the local disk
+first. A topic that is merely unknown proves nothing: the controller may have been reset or restored.
 """
 
 import logging
@@ -19,11 +18,13 @@ from barnabas.timing.steps import Steps, in_thread
 _log = logging.getLogger(__name__)
 
 FILE_NAME = "tiered-topics-checkpoint"
+DELETIONS_FILE_NAME = "tiered-deletions-checkpoint"
 
 
 class TieredTopics:
     """Attributes:
     recorded: the topic ids in the file.
+    deleted: those whose deletion was seen, and whose objects may still be in the store.
     store_is_checked: the store has passed `check_store`.
     error: why the last update failed.
     """
@@ -35,13 +36,28 @@ class TieredTopics:
         self._cluster_id = cluster_id
         self.store_is_checked = False
         self.error: str | None = None
+        self._deletions_path = f"{directory}/{DELETIONS_FILE_NAME}"
+        self.recorded = self._read(self._path)
+        self.deleted = self._read(self._deletions_path)
+
+    def _read(self, path: str) -> set[bytes]:
         try:
-            self.recorded = set(map(uuid_from_text, read_lines(disk, self._path) or ()))
+            return set(map(uuid_from_text, read_lines(self._disk, path) or ()))
         except (CheckpointError, ValueError) as error:
-            _log.warning(
-                "%s is corrupt; objects of deleted topics may stay in the store: %s", self._path, error
-            )
-            self.recorded = set()
+            _log.warning("%s is corrupt; objects of deleted topics may stay in the store: %s", path, error)
+            return set()
+
+    def note_deleted(self, topic_ids: set[bytes]) -> None:
+        """Store deletions at once, because the next metadata snapshot will not show them."""
+        if topic_ids - self.deleted:
+            self._store_deleted(self.deleted | topic_ids)
+
+    def _store_deleted(self, topic_ids: set[bytes]) -> None:
+        self.deleted = topic_ids
+        try:
+            write_lines(self._disk, self._deletions_path, sorted(map(uuid_text, topic_ids)))
+        except OSError as error:
+            _log.error("objects of deleted topics may stay in the store after a restart: %s", error)
 
     def update(self, added: set[bytes], deleted: set[bytes]) -> Steps[None]:
         """Record new topics and delete the objects of one deleted topic. One call at a time."""
@@ -55,6 +71,7 @@ class TieredTopics:
                 topic_id = min(deleted)
                 yield from in_thread(partial(self._store.delete, topic_prefix(self._cluster_id, topic_id)))
                 yield from self._record(self.recorded - {topic_id})
+                self._store_deleted(self.deleted - {topic_id})
         except (StoreError, OSError) as error:
             if self.error is None:
                 _log.error("tiered storage is unavailable and will be retried: %s", error)

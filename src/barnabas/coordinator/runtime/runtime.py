@@ -436,6 +436,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                 _log.exception("%s cannot be loaded, its groups have no coordinator", hosted)
             self._loading.popleft()
             hosted.become(ShardState.FAILED)
+            hosted.partition.give_way(f"its coordinator cannot be loaded: {error}")
             return True
         if hosted.state is ShardState.INITIAL:
             hosted.become(ShardState.LOADING)

@@ -212,13 +212,43 @@ class LogCheckpoints:
             ApiError: KAFKA_STORAGE_ERROR.
         """
         directory = changed.directory
-        key = TopicPartition(changed.topic, changed.partition)
-        if self.cleaner_offsets.get(key, 0) > changed.recovery_point:
-            self.cleaned_to(key, directory, changed.recovery_point)
+        self._lower_cleaner_offset(changed)
         try:
             self.write_recovery_points_now(directory)
         except OSError as error:
             raise directory.failed(error, f"writing {checkpoint_file.RECOVERY_POINT_FILE}") from error
+
+    def lower_recovery_point(self, log: Log, offset: int, then: Callable[[], None]) -> None:
+        """Prepare a truncation to `offset` on a worker thread, so that it has no checkpoint to write.
+
+        Args:
+            then: also called if the directory has gone offline.
+        """
+        durability = log.durability
+        # Below the cut, so that recovery also checks the segment that ends there.
+        point = durability.recovery_point = min(durability.recovery_point, max(0, offset - 1))
+        self._lower_cleaner_offset(log)
+        if durability.checkpointed_point <= point:
+            then()
+            return
+        cuts = durability.cuts
+
+        def written() -> None:
+            if durability.cuts == cuts and durability.recovery_point <= point:
+                durability.checkpointed_point = point
+            then()
+
+        # No recovery point rises, because that could require a sync of its leader epochs here.
+        points = {
+            key: min(other.recovery_point, other.durability.checkpointed_point)
+            for key, other in self.logs_of(log.directory).items()
+        }
+        self.writes.write_later(log.directory, checkpoint_file.RECOVERY_POINT_FILE, points, written)
+
+    def _lower_cleaner_offset(self, log: Log) -> None:
+        key = TopicPartition(log.topic, log.partition)
+        if self.cleaner_offsets.get(key, 0) > log.recovery_point:
+            self.cleaned_to(key, log.directory, log.recovery_point)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
         """Return the logs of one directory."""

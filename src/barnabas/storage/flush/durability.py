@@ -32,6 +32,7 @@ class Durability:
         checkpointed_point: the highest recovery point that a checkpoint may tell the next start.
         held: what lies behind it is being synced and does not count as appended before it is
             (flush.messages); None: nothing is held back.
+        is_cut_unsynced: the log was truncated, and no flush since then has finished.
     """
 
     __slots__ = (
@@ -45,6 +46,7 @@ class Durability:
         "_segments",
         "checkpointed_point",
         "held",
+        "is_cut_unsynced",
         "last_flushed_ms",
         "on_lowered",
         "recovery_point",
@@ -68,6 +70,7 @@ class Durability:
         self.checkpointed_point = recovery_point
         self.last_flushed_ms = factory.clock.monotonic_ms()
         self.held: LogOffsetMetadata | None = None
+        self.is_cut_unsynced = False
         self._names_changed = int(names_unsynced)
         self._names_synced = 0
         self._root_unsynced = root_unsynced
@@ -138,10 +141,11 @@ class Durability:
         self._cuts += 1
         if self.held is not None and offset < self.held.message_offset:
             self.held = LogOffsetMetadata(offset)
-        if offset < self.recovery_point:
-            self.recovery_point = offset
+        if offset < max(self.recovery_point, self.checkpointed_point):
+            self.recovery_point = min(self.recovery_point, offset)
             if self.on_lowered is not None:
                 self.on_lowered()
+            self.checkpointed_point = min(self.checkpointed_point, self.recovery_point)
 
     def begin(self, end: int, producers: ProducerStates) -> FlushWork | None:
         """Collect what must be synced so that everything below `end` is durable; None when it is.
@@ -160,7 +164,7 @@ class Durability:
         )
         try:
             for segment in self._segments.from_floor(self.recovery_point):
-                if segment.base_offset >= end and segment.size:
+                if segment.base_offset >= end and segment.size and not self.is_cut_unsynced:
                     break
                 work.add_file(segment.leased)
                 if segment.sealed:
@@ -194,6 +198,7 @@ class Durability:
         self._root_unsynced = False
         if work.cuts_before != self._cuts:
             return False  # what lies at those offsets now may have been written after the sync
+        self.is_cut_unsynced = False
         self._indexes_unsynced.difference_update(work.sealed)
         reached = work.up_to_offset
         for base_offset in self._indexes_unsynced:

@@ -53,7 +53,7 @@ def find_twins(
     seen: dict[TopicPartition, str] = {}
     twins = []
     for root in roots:
-        for key in _partitions(disk, root):
+        for key in partitions_in(disk, root):
             other = seen.setdefault(key, root)
             if other == root:
                 continue
@@ -87,7 +87,7 @@ def check_formats(disk: Disk, roots: Iterable[str]) -> None:
         UnsupportedLogError: names the segment and the format.
     """
     for root in roots:
-        for key in _partitions(disk, root):
+        for key in partitions_in(disk, root):
             path = f"{root}/{key}"
             try:
                 names = disk.list_dir(path)
@@ -99,7 +99,8 @@ def check_formats(disk: Disk, roots: Iterable[str]) -> None:
                 _check_first_batch(disk, f"{path}/{first}{LOG_SUFFIX}")
 
 
-def _partitions(disk: Disk, root: str) -> Iterator[TopicPartition]:
+def partitions_in(disk: Disk, root: str) -> Iterator[TopicPartition]:
+    """Yield the partitions of a log directory; none if it cannot be listed."""
     try:
         names = disk.list_dir(root)
     except OSError:

@@ -23,7 +23,7 @@ PARTITION_ROWS: Final = (
         "kafka.server:type=ReplicaManager,name=",
         ("PartitionCount", "gauge", "Partitions on this broker."),
         ("LeaderCount", "gauge", "Partitions this broker leads."),
-        ("OfflineReplicaCount", "gauge", "Replicas in an offline log directory."),
+        ("OfflineReplicaCount", "gauge", "Replicas with a corrupt log or an offline log directory."),
         ("UnderReplicatedPartitions", "gauge", "Leader partitions with out-of-sync replicas."),
         ("UnderMinIsrPartitionCount", "gauge", "Leader partitions below min.insync.replicas."),
         ("PartitionsWithLateTransactionsCount", "gauge", "Partitions with an overdue transaction."),
@@ -75,7 +75,7 @@ def partition_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     labels = [{"topic": row[columns["topic"]], "partition": str(row[columns["partition"]])} for row in rows]
     for name, column in _OF_A_PARTITION.items():
         yield _by_partition(name, labels, map(itemgetter(columns[column]), rows))
-    yield from _replication(columns, rows, labels)
+    yield from _replication(columns, rows, labels, statistics.get("unopened_partitions", 0))
 
 
 def _traffic(
@@ -94,7 +94,7 @@ def _traffic(
 
 
 def _replication(
-    columns: Mapping[str, int], rows: list[list[Any]], labels: list[dict[str, str]]
+    columns: Mapping[str, int], rows: list[list[Any]], labels: list[dict[str, str]], unopened: int
 ) -> Iterator[Metric]:
     leading = [bool(row[columns["is_leader"]]) for row in rows]
     in_sync = [row[columns["in_sync_replicas"]] for row in rows]
@@ -118,7 +118,7 @@ def _replication(
     for name, value in (
         ("partitioncount", len(rows)),
         ("leadercount", sum(leading)),
-        ("offlinereplicacount", sum(bool(row[columns["is_offline"]]) for row in rows)),
+        ("offlinereplicacount", unopened + sum(bool(row[columns["is_offline"]]) for row in rows)),
         ("underreplicatedpartitions", sum(under)),
         ("underminisrpartitioncount", sum(under_min)),
         ("atminisrpartitioncount", sum(at_min)),

@@ -1,0 +1,200 @@
+"""Decides whether a broker may join its cluster with the directories that it has (R22). Changes nothing.
+
+The controller elects the last leader when it trusts no other replica, and followers then match that leader.
+So a broker that has lost records may join only while another replica leads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Final
+
+from barnabas.base.uuids import uuid_text
+from barnabas.cluster.last_run import MetadataPosition, read_last_run
+from barnabas.controller.directory_changes import directory_of
+from barnabas.controller.partition_changes import all_partitions
+from barnabas.metadata.features import DURABLE_BATCHES
+from barnabas.metadata.formatting import LogDirs
+from barnabas.metadata.image import DIRECTORY_LOST, BrokerRegistration, MetadataImage, PartitionImage
+from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
+from barnabas.storage.loading.directory_check import partitions_in
+from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.partition_directory import parse_future_name
+from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
+from barnabas.storage.segment import LOG_SUFFIX
+from barnabas.storage.topic_partition import TopicPartition
+
+_NAMES_MAX: Final = 20
+
+
+class Admission:
+    """Compares a broker's log directories with the metadata.
+
+    Args:
+        image: the live image.
+    """
+
+    def __init__(
+        self, image: MetadataImage, node_id: int, directories: Sequence[LogDirectory], log_dirs: LogDirs
+    ) -> None:
+        self._image = image
+        self._node_id = node_id
+        self._all_online = all(directory.online for directory in directories)
+        self._empty = log_dirs.formatted
+        self._ids = log_dirs.directory_ids
+        self.formatted = [one for one in directories if one.online and one.path not in self._empty]
+        self._runs = {one: read_last_run(one) for one in self.formatted}
+        self._clean_epochs = {one: directory_checkpoints.clean_marker_epoch(one) for one in self.formatted}
+
+    @property
+    def position(self) -> MetadataPosition:
+        """The newest metadata record that these directories have seen."""
+        return max((run.position for run in self._runs.values()), default=MetadataPosition())
+
+    @property
+    def _registration(self) -> BrokerRegistration | None:
+        return self._image.brokers.get(self._node_id)
+
+    @cached_property
+    def _logs(self) -> Mapping[TopicPartition, LogDirectory]:
+        return {key: one for one in self.formatted for key in partitions_in(one.disk, one.path)}
+
+    # Controllers that were reset or restored
+
+    def lost_metadata(self, *, has_position: bool, deleted_topic_ids: Collection[bytes]) -> str | None:
+        """Return why the controllers know less than this broker did, if its logs are at stake.
+
+        Args:
+            has_position: whether their metadata log has the record at `position`, as far as can be seen.
+        """
+        own = self._registration
+        epoch = max([-1, *self._clean_epochs.values(), *(run.broker_epoch for run in self._runs.values())])
+        if not self._logs:
+            return None
+        if not has_position:
+            evidence = f"they lack the record at offset {self.position.offset}, which this broker has applied"
+        elif own is not None and own.broker_epoch < epoch:
+            evidence = f"they have broker epoch {own.broker_epoch}, but this broker has run with {epoch}"
+        elif own is None and (unknown := list(self._unknown_logs(deleted_topic_ids))):
+            evidence = f"they know neither this broker nor its partitions {_names(unknown)}"
+        else:
+            return None
+        return f"the controllers have lost metadata, or were reset or restored from a backup: {evidence}"
+
+    def _unknown_logs(self, deleted_topic_ids: Collection[bytes]) -> Iterator[TopicPartition]:
+        for key, directory in self._logs.items():
+            with suppress(PartitionMetadataError, OSError):
+                topic_id = read_topic_id(directory.disk, f"{directory.path}/{key}")
+                if (
+                    topic_id
+                    and topic_id not in self._image.topics_by_id
+                    and topic_id not in deleted_topic_ids
+                ):
+                    yield key
+
+    # Directories that are empty, incomplete or restored
+
+    def lost_replicas(self) -> dict[TopicPartition, str]:
+        """Return the replicas that the controller could elect although they may lack records, with why.
+
+        Call while this broker is fenced: from then on it cannot become the last leader of any other.
+        """
+        lost = {}
+        for topic, partition in all_partitions(self._image):
+            if self._node_id in partition.replicas and (
+                self._node_id in partition.eligible_leader_replicas or not self.has_other_leader(partition)
+            ):
+                key = TopicPartition(topic.name, partition.partition)
+                with suppress(PartitionMetadataError, OSError):  # the log will not open, so it cannot lead
+                    if why := self._loss(key, topic.topic_id, directory_of(partition, self._node_id)):
+                        lost[key] = why
+        return lost
+
+    def has_other_leader(self, partition: PartitionImage | None) -> bool:
+        """Return whether a partition has a live in-sync replica on another broker."""
+        leader = None if partition is None else self._image.brokers.get(partition.leader)
+        return leader is not None and not leader.fenced and leader.broker_id != self._node_id
+
+    def refusal(self, lost: Mapping[TopicPartition, str]) -> str | None:
+        """Return why the broker must not join: no other broker leads some of `lost_replicas`."""
+        at_risk = [key for key in lost if not self.has_other_leader(self._image.partition(*key))]
+        if not at_risk:
+            return None
+        return f"{lost[at_risk[0]]}, and no other broker has a live in-sync replica of {_names(at_risk)}"
+
+    def _loss(self, key: TopicPartition, topic_id: bytes, assigned: bytes | None) -> str | None:
+        directory = self._logs.get(key)
+        if directory is None:
+            return self._why_absent(key, assigned) if self._all_online and key not in self._moving else None
+        own, directory_id, path = self._registration, self._ids[directory.path], f"{directory.path}/{key}"
+        was_replaced = own and directory_id not in own.log_dirs and assigned not in (None, directory_id)
+        if was_replaced or directory in self._outdated:
+            return _outdated(directory.path)
+        stored = read_topic_id(directory.disk, path)
+        if stored is None and (key in self._had_records or _has_records(directory, path)):
+            return f"{path} has no topic id in partition.metadata"
+        if stored != topic_id and stored in self._image.topics_by_id:
+            return f"{path} belongs to the topic {self._image.topics_by_id[stored].name}"
+        return None
+
+    def _why_absent(self, key: TopicPartition, assigned: bytes | None) -> str | None:
+        missing = f"the directory of {key} is missing"
+        if assigned == DIRECTORY_LOST:
+            return missing
+        if assigned not in self._ids.values() and self._empty and (assigned or self._registration):
+            return f"{' and '.join(self._empty)} is empty (is its disk mounted?)"
+        if assigned is not None and assigned not in self._ids.values():
+            return f"none of log.dirs has the directory.id {uuid_text(assigned)}"
+        for directory in self._outdated:
+            if assigned in (None, self._ids[directory.path]):
+                return _outdated(directory.path)
+        return missing if key in self._had_records else None
+
+    @cached_property
+    def _outdated(self) -> list[LogDirectory]:
+        """The directories that were registered for the last run, but whose content is from before it."""
+        own = self._registration
+        if own is None:
+            return []
+        incarnation = uuid_text(own.incarnation_id)
+        return [
+            one
+            for one in self.formatted
+            if self._ids[one.path] in own.log_dirs
+            and self._clean_epochs[one] != own.broker_epoch
+            # Other releases and Apache Kafka leave only the clean shutdown marker as evidence.
+            and (
+                incarnation not in self._runs[one].incarnations
+                if DURABLE_BATCHES in own.features
+                else self._clean_epochs[one] >= 0
+            )
+        ]
+
+    @cached_property
+    def _had_records(self) -> set[TopicPartition]:
+        names = checkpoint_file.RECOVERY_POINT_FILE, checkpoint_file.HIGH_WATERMARK_FILE
+        checkpoints = (directory_checkpoints.read(one, name) for one in self.formatted for name in names)
+        return {key for offsets in checkpoints for key, offset in offsets.items() if offset > 0}
+
+    @cached_property
+    def _moving(self) -> set[TopicPartition | None]:
+        """Partitions that an interrupted move may have left as a copy only."""
+        return {parse_future_name(name) for one in self.formatted for name in one.disk.list_dir(one.path)}
+
+
+def _outdated(path: str) -> str:
+    return f"{path} is older than this broker's last run (was it restored from a backup?)"
+
+
+def _has_records(directory: LogDirectory, path: str) -> bool:
+    disk = directory.disk
+    return any(name.endswith(LOG_SUFFIX) and disk.size(f"{path}/{name}") for name in disk.list_dir(path))
+
+
+def _names(keys: Sequence[TopicPartition]) -> str:
+    """Users' topics come first, since the internal ones have so many partitions."""
+    shown = sorted(keys, key=lambda key: (key.topic.startswith("__"), key))[:_NAMES_MAX]
+    more = f" and {len(keys) - len(shown)} more" if len(keys) > len(shown) else ""
+    return ", ".join(map(str, shown)) + more

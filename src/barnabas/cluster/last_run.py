@@ -1,0 +1,105 @@
+"""`.barnabas-last-run`: which registration used a log directory last, and which metadata it had seen.
+
+Startup compares it with the controllers' metadata, to recognize a directory that was restored from a backup
+and controllers that were reset or restored (R22). Apache Kafka ignores the file.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+from barnabas.base.uuids import uuid_text
+from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.log_directory import LogDirectory
+from barnabas.system.disk import write_file_durably
+from barnabas.system.worker import RunBlocking, run_inline
+
+FILE_NAME: Final = ".barnabas-last-run"
+
+
+class MetadataPosition(NamedTuple):
+    """A committed metadata record. Its timestamp, -1 if unknown, tells two histories apart."""
+
+    offset: int = -1
+    timestamp: int = -1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LastRun:
+    """The content of the file.
+
+    Attributes:
+        incarnations: the registrations for which the directory is current: two while one is being requested.
+        broker_epoch: of the newest registration that the broker has seen.
+    """
+
+    incarnations: Sequence[str] = ()
+    broker_epoch: int = -1
+    position: MetadataPosition = MetadataPosition()  # noqa: RUF009 - immutable
+
+
+def read_last_run(directory: LogDirectory) -> LastRun:
+    """Return the file's content. One that is missing or corrupt proves nothing."""
+    try:
+        fields = json.loads(bytes(read_entries(directory.disk, f"{directory.path}/{FILE_NAME}")))
+        return LastRun(
+            incarnations=[str(one) for one in fields["incarnations"]],
+            broker_epoch=int(fields["broker_epoch"]),
+            position=MetadataPosition(*map(int, fields["position"])),
+        )
+    except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError):
+        return LastRun()
+
+
+class LastRunWriter:
+    """Keeps the file current. A failed write takes its directory offline.
+
+    Args:
+        run_blocking: runs work on a worker thread, in order.
+    """
+
+    def __init__(self, directories: Sequence[LogDirectory], run_blocking: RunBlocking) -> None:
+        self._directories = directories
+        self._run_blocking = run_blocking
+        self._content = b""
+        self._queued: set[str] = set()
+
+    def write(
+        self,
+        incarnations: Iterable[bytes],
+        broker_epoch: int,
+        position: MetadataPosition,
+        *,
+        now_in: Iterable[LogDirectory] | None = None,
+    ) -> None:
+        """Write in the background, or before returning to the directories `now_in`."""
+        run = LastRun(
+            incarnations=list(map(uuid_text, incarnations)), broker_epoch=broker_epoch, position=position
+        )
+        self._content = json.dumps(asdict(run)).encode() + b"\n"
+        for directory in self._directories if now_in is None else now_in:
+            self._start(directory, self._run_blocking if now_in is None else run_inline)
+
+    def _start(self, directory: LogDirectory, run: RunBlocking) -> None:
+        if not directory.online or directory.path in self._queued:
+            return
+        content = self._content
+
+        def done(error: OSError | None) -> None:
+            self._queued.remove(directory.path)
+            if error is not None:
+                directory.failed(error, f"writing {FILE_NAME}")
+            elif content != self._content:
+                self._start(directory, run)
+
+        self._queued.add(directory.path)
+        run(partial(_write, directory, content), done)
+
+
+def _write(directory: LogDirectory, content: bytes) -> None:
+    directory.require_in_place()
+    write_file_durably(directory.disk, f"{directory.path}/{FILE_NAME}", content)

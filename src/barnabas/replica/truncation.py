@@ -1,0 +1,27 @@
+"""Truncates a follower's log without blocking the event loop on the disk."""
+
+from collections.abc import Callable
+from functools import partial
+
+from barnabas.replica.hosted_partitions import LogStore
+from barnabas.replica.partition import Partition
+from barnabas.timing.steps import Steps, wait_for
+
+
+def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Callable[[], bool]) -> Steps[None]:
+    """As `Partition.truncate_to`, with the checkpoint write and the syncs on worker threads.
+
+    Args:
+        is_wanted: checked after each wait, because the leader may have changed.
+    """
+    log = partition.log
+    for _ in log.prepare_truncation(offset):
+        yield None
+        if not is_wanted():
+            return
+    while is_wanted():
+        if offset < log.log_end_offset:
+            yield from wait_for(partial(logs.lower_recovery_point, log, offset))
+        if not is_wanted() or not partition.truncate_step(offset):
+            return
+        yield from wait_for(partial(logs.sync_cut, log))

@@ -1,0 +1,145 @@
+"""A replica that cannot work is reported and gives up its leadership (R23). Truncation stalls nobody."""
+
+import sys
+from unittest import mock
+
+import pytest
+
+from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.deletions import remove_tree
+from barnabas.system.disk import write_file_durably
+from tests.cluster import requests
+from tests.cluster.simulator import LAG_MS
+from tests.cluster.stage import TOPIC, Stage
+
+
+@pytest.fixture
+def stage():
+    with Stage() as made:
+        made.create(internal_segment_bytes="200")
+        assert made.produce(b"a") == E.NONE
+        yield made
+
+
+def state_for_tools(stage, node_id):
+    """What `cluster describe` is told."""
+    partition = m.ListOffsetsRequestListOffsetsPartition(timestamp=-1)
+    topic = m.ListOffsetsRequestListOffsetsTopic(name=TOPIC, partitions=[partition])
+    return stage.result(node_id, m.ListOffsetsRequest(replica_id=-2, topics=[topic])).error_code
+
+
+def corrupt(stage, node_id, topic=TOPIC):
+    stage.partition(node_id, topic).log.segments.first.leased.file.write_at(8, [bytes(9)])
+
+
+def test_r23_a_log_that_cannot_be_opened_leaves_the_isr_until_it_is_repaired(stage, caplog):
+    stage.stop(1)
+    write_file_durably(stage.disks[1], f"/data/{TOPIC}-0/partition.metadata", b"corrupt")
+    stage.start(1)
+    stage.ask(2, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
+    stage.create()
+    assert (stage.state.leader, stage.state.isr) == (2, (2, 3))
+    assert stage.produce(b"b", to=2) == E.NONE
+    assert stage.services(2).replicas.offline_replicas(stage.state) == [1]
+    assert stage.services(1).replicas.partitions.unopened_count == 1
+    assert state_for_tools(stage, 1) == E.KAFKA_STORAGE_ERROR
+    assert "orders-0 is offline" in caplog.text
+    stage.stop(1)
+    remove_tree(stage.disks[1], f"/data/{TOPIC}-0")
+    stage.start(1)
+    stage.wait_for_isr(1, 2, 3)
+    assert (stage.values(1), stage.services(2).replicas.offline_replicas(stage.state)) == ([b"b"], [])
+
+
+def test_r23_an_only_replica_leads_again_after_its_repair():
+    with Stage() as stage:
+        stage.create([(1,)])
+        stage.produce(b"a")
+        stage.stop(1)
+        path = f"/data/{TOPIC}-0/partition.metadata"
+        stage.disks[1].rename(path, "/right")
+        write_file_durably(stage.disks[1], path, b"corrupt")
+        stage.start(1)
+        assert stage.state.leader == -1
+        stage.stop(1)
+        stage.disks[1].rename("/right", path)
+        stage.start(1)
+        assert (stage.state.leader, stage.values(1)) == (1, [b"a"])
+
+
+@pytest.mark.parametrize(("stopped", "leader"), [((), 2), ((2, 3), 1)])
+def test_r23_a_leader_with_a_corrupt_segment_gives_way_if_another_replica_can_lead(stage, stopped, leader):
+    for node_id in stopped:
+        stage.stop(node_id)
+    corrupt(stage, 1)
+    stage.replica(1).log.segments.first.remember_from(1)
+    assert stage.fetch(1).error_code == E.CORRUPT_MESSAGE
+    stage.run_for(200)
+    assert stage.state.leader == leader
+    assert state_for_tools(stage, 1) == (E.NONE if stopped else E.KAFKA_STORAGE_ERROR)
+
+
+def test_r23_a_coordinator_that_cannot_load_gives_way(stage):
+    stage.ask(1, requests.find_coordinator("g"))
+    stage.run_for(300)
+    first, second, third = stage.image.partition("__consumer_offsets", 0).replicas
+    assert stage.result(first, requests.commit(stage.topic_id, "g", 5)).error_code == E.NONE
+    stage.partition(second, "__consumer_offsets").log.segments.first.remember_from(1)
+    corrupt(stage, second, "__consumer_offsets")
+    stage.stop(first)
+    stage.start(first)
+    stage.run_for(1000)
+    assert stage.image.partition("__consumer_offsets", 0).leader == third
+    assert stage.result(third, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 5
+
+
+def test_r23_a_follower_that_cannot_reach_its_leader_says_so(stage, caplog):
+    with stage.holding(3, 1, ApiKey.FETCH):
+        stage.run_for(4 * LAG_MS)
+        assert stage.services(3).replication.statistics()["failed_partitions"] == 1
+        assert state_for_tools(stage, 3) == E.REPLICA_NOT_AVAILABLE
+        assert caplog.text.count("1 partitions cannot be replicated from broker 1") == 1
+    stage.wait_for_isr(1, 2, 3)
+    stage.run_for(LAG_MS)
+    assert state_for_tools(stage, 3) == E.NONE
+
+
+def test_r23_an_error_that_is_normal_for_a_moment_is_reported_when_it_lasts(stage, caplog):
+    stage.replica(1).leader_epoch += 1
+    stage.replica(1).log.watch.tell()
+    stage.run_for(LAG_MS * 6 // 10)
+    assert state_for_tools(stage, 3) == E.NONE
+    stage.run_for(2 * LAG_MS)
+    assert state_for_tools(stage, 3) == E.REPLICA_NOT_AVAILABLE
+    assert "orders-0 cannot be replicated from broker 1: FENCED_LEADER_EPOCH" in caplog.text
+
+
+@pytest.mark.parametrize("diverged", [1, 7], ids=["one segment", "several"])
+def test_truncation_syncs_only_on_worker_threads(stage, diverged):
+    synced, operation = [], MemoryDisk.operation
+
+    def record(disk, what, path):
+        callers, frame = set(), sys._getframe()
+        while frame := frame.f_back:
+            callers.add(frame.f_code.co_name)
+        if "sync" in what and disk is stage.disks[1] and "last-run" not in path:
+            synced.append((path, "run_inline" in callers))
+        operation(disk, what, path)
+
+    with stage.isolated(1):
+        for _ in range(diverged):
+            stage.produce(b"diverged", acks=1)
+        stage.replica(1).log.flush()
+        stage.services(1).logs.registry.checkpoints.write_recovery_points()
+        stage.run_until(lambda: stage.state.leader == 2)
+    with mock.patch.object(MemoryDisk, "operation", record):
+        stage.wait_for_isr(1, 2, 3)
+    assert stage.values(1) == [b"a"]
+    assert {path for path, _ in synced} >= {
+        f"/data/{TOPIC}-0/{0:020d}.log",
+        "/data/recovery-point-offset-checkpoint.tmp",
+    }
+    assert [path for path, on_worker in synced if not on_worker] == []

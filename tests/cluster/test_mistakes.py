@@ -1,0 +1,290 @@
+"""An operator's mistakes with disks, backups and controllers destroy no committed record (R21, R22)."""
+
+import pytest
+
+from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.server.broker import StartError
+from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.deletions import remove_tree
+from harness.batches import build_batch
+from harness.cluster import topic_request
+from tests.cluster import requests
+from tests.cluster.simulator import CONTROLLER, SESSION_MS
+from tests.cluster.stage import TOPIC, Stage
+
+ACCEPT = {"unsafe_accept_data_loss": "true"}
+PARTITION = f"/data/{TOPIC}-0"
+UNCLEAN_ELECTION = m.ElectLeadersRequest(election_type=1, topic_partitions=None)
+
+
+@pytest.fixture
+def stage():
+    """Broker 1 leads, and has a backup from before its last run that lacks the second record."""
+    with Stage(metadata_max_retention_bytes=1) as made:
+        made.create(flush_messages="1")
+        assert made.produce(b"a") == E.NONE
+        made.stop(1)
+        made.old_disk = made.backup(1)
+        made.start(1)
+        made.wait_for_isr(1, 2, 3)
+        made.ask(1, m.ElectLeadersRequest(topic_partitions=None))
+        made.run_for(1500)
+        made.running_copy = made.backup(1)
+        assert made.produce(b"b") == E.NONE
+        made.run_for(1500)  # for the high watermark checkpoints
+        yield made
+
+
+def crash_all(stage):
+    """Broker 1 is the last leader, and the only one that stays down."""
+    for node_id in (2, 3):
+        stage.kill(node_id)
+    stage.wait_for_isr(1)
+    stage.kill(1)
+    for node_id in (2, 3):
+        stage.start(node_id)
+
+
+def names(disk):
+    return disk.list_dir("/data") if disk.exists("/data") else []
+
+
+def assert_nothing_is_lost(stage):
+    stage.wait_for_isr(1, 2, 3)
+    assert [stage.values(node_id) for node_id in (1, 2, 3)] == [[b"a", b"b"]] * 3
+
+
+def unmount(stage):
+    stage.disks[1] = MemoryDisk(stage.clock)
+    stage.disks[1].make_dirs("/data")
+
+
+def restore(stage):
+    stage.disks[1] = stage.old_disk
+
+
+def remove_partition(stage):
+    remove_tree(stage.disks[1], PARTITION)
+
+
+def remove_topic_id(stage):
+    stage.disks[1].unlink(f"{PARTITION}/partition.metadata")
+
+
+LOSSES = {
+    unmount: "/data is empty",
+    restore: "older than this broker's last run",
+    remove_partition: "the directory of orders-0 is missing",
+    remove_topic_id: "has no topic id",
+}
+
+
+@pytest.mark.parametrize("mistake", LOSSES)
+def test_r22_the_last_leader_does_not_join_without_its_data(stage, mistake):
+    crash_all(stage)
+    right = stage.backup(1)
+    mistake(stage)
+    before, epoch = names(stage.disks[1]), stage.image.brokers[1].broker_epoch
+    for _ in range(2):
+        with pytest.raises(StartError, match=f"{LOSSES[mistake]}.* of orders-0.*--accept-data-loss"):
+            stage.start(1)
+    assert (names(stage.disks[1]), stage.image.brokers[1].broker_epoch) == (before, epoch)
+    stage.disks[1] = right
+    stage.start(1)
+    assert_nothing_is_lost(stage)
+
+
+@pytest.mark.parametrize("mistake", LOSSES)
+def test_r22_it_joins_by_itself_while_another_replica_leads(stage, mistake):
+    stage.kill(1)
+    mistake(stage)
+    stage.start(1)
+    assert_nothing_is_lost(stage)
+
+
+def test_r22_replicas_that_only_seem_to_be_alive_lose_nothing(stage):
+    stage.kill(1)
+    unmount(stage)
+    stage.run_for(SESSION_MS - 100)
+    for node_id in (2, 3):
+        stage.kill(node_id)
+    for node_id in (1, 2, 3):
+        stage.start(node_id)
+    assert_nothing_is_lost(stage)
+
+
+def test_r22_an_unclean_election_rescues_the_records_of_a_lost_disk(stage):
+    crash_all(stage)
+    unmount(stage)
+    stage.run_until(lambda: stage.state.leader == -1)
+    stage.ask(2, UNCLEAN_ELECTION)
+    stage.start(1)
+    assert_nothing_is_lost(stage)
+
+
+def test_r22_the_flag_accepts_the_loss_on_every_replica(stage, caplog):
+    crash_all(stage)
+    unmount(stage)
+    stage.start(1, **ACCEPT)
+    stage.wait_for_isr(1, 2, 3)
+    assert stage.produce(b"c") == E.NONE
+    assert stage.values(2) == [b"c"]
+    assert "discarding the committed offsets 0 to 1" in caplog.text
+
+
+def test_r22_a_disk_that_was_replaced_meanwhile_is_outdated(stage):
+    stage.kill(1)
+    replaced = stage.disks.pop(1)
+    stage.start(1)
+    stage.wait_for_isr(1, 2, 3)
+    crash_all(stage)
+    stage.disks[1] = replaced
+    with pytest.raises(StartError, match="older than this broker's last run"):
+        stage.start(1)
+
+
+def test_r22_a_directory_that_is_left_out_is_not_recreated_elsewhere(stage):
+    stage.start(4, log_dirs="/one,/two")
+    stage.ask(4, topic_request("single", [(4,)] * 2))
+    stage.run_for(500)
+    stage.stop(4)
+    with pytest.raises(StartError, match=r"none of log\.dirs has the directory\.id .* of single-1\."):
+        stage.start(4, log_dirs="/one")
+    stage.start(4, log_dirs="/two,/one")
+
+
+def test_r22_a_clean_shutdown_marker_does_not_vouch_for_a_missing_log(stage):
+    stage.stop(3)
+    stage.stop(2)
+    assert stage.state.eligible_leader_replicas == (2,)
+    remove_tree(stage.disks[2], PARTITION)
+    with stage.holding(2, 1):
+        stage.start(2)
+        assert stage.state.eligible_leader_replicas == ()
+
+
+def test_r22_swapped_directories_are_refused(stage):
+    other = stage.ask(1, topic_request("other", [(1, 2, 3)]))
+    stage.run_for(500)
+    stage.ask(1, requests.produce(other.topics[0].topic_id, 0, build_batch([b"x"])))
+    crash_all(stage)
+    disk, right = stage.disks[1], stage.backup(1)
+    for source, target in ((PARTITION, "/x"), ("/data/other-0", PARTITION), ("/x", "/data/other-0")):
+        disk.rename(source, target)
+    with pytest.raises(StartError, match="orders-0 belongs to the topic other"):
+        stage.start(1)
+    stage.disks[1] = stage.backup(2)
+    with pytest.raises(StartError, match=r"belongs to node\.id 2"):
+        stage.start(1)
+    stage.disks[1] = right
+    stage.start(1)
+    assert_nothing_is_lost(stage)
+
+
+def test_r21_followers_keep_what_the_last_leader_has_lost_unnoticed(stage, caplog):
+    crash_all(stage)
+    stage.disks[1] = stage.running_copy
+    stage.start(1)
+    stage.run_for(3000)
+    assert (stage.state.isr, stage.values(1), stage.values(2)) == ((1,), [b"a"], [b"a", b"b"])
+    assert stage.produce(b"c") == E.NOT_ENOUGH_REPLICAS
+    assert caplog.text.count("the leader lacks the committed offsets 1 to 1") == 2
+    assert stage.services(2).replication.statistics()["failed_partitions"] == 1
+    stage.stop(1)
+    stage.ask(2, UNCLEAN_ELECTION)
+    stage.start(1)
+    assert_nothing_is_lost(stage)
+
+
+def test_r21_a_topic_that_allows_unclean_elections_discards_them(stage):
+    crash_all(stage)
+    stage.disks[1] = stage.running_copy
+    stage.start(1)
+    stage.ask(1, requests.set_config(2, TOPIC, "unclean.leader.election.enable", "true"))
+    stage.wait_for_isr(1, 2, 3)
+    assert stage.values(2) == [b"a"]
+
+
+@pytest.mark.parametrize("mistake", ["reset", "restored", "restored and overtaken", "reset and snapshot"])
+def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
+    old = stage.backup(CONTROLLER) if "restored" in mistake else MemoryDisk(stage.clock)
+    stage.ask(1, topic_request("later", [(1, 2, 3)]))
+    stage.run_for(500)
+    for node_id in (1, 2, 3, CONTROLLER):
+        stage.kill(node_id)
+    right, stage.disks[CONTROLLER], before = stage.disks[CONTROLLER], old, names(stage.disks[1])
+    stage.start(CONTROLLER)
+    if " and " in mistake:
+        stage.start(4)
+        stage.ask(4, topic_request("filler", [(4,)] * 100))
+    if "snapshot" in mistake:
+        stage.controller.controller.log.write_snapshot(stage.image)
+    with pytest.raises(StartError, match=r"reset or restored.*--accept-data-loss"):
+        stage.start(1)
+    assert names(stage.disks[1]) == before
+    for node_id in {4, CONTROLLER} & set(stage.loops):
+        stage.kill(node_id)
+    stage.disks[CONTROLLER] = right
+    for node_id in (CONTROLLER, 1, 2, 3):
+        stage.start(node_id)
+    assert_nothing_is_lost(stage)
+
+
+def test_r22_with_the_flag_the_logs_that_a_reset_controller_does_not_know_are_kept(stage):
+    for node_id in (1, 2, 3, CONTROLLER):
+        stage.kill(node_id)
+    del stage.disks[CONTROLLER]
+    stage.start(CONTROLLER)
+    stage.start(1, **ACCEPT)
+    assert [name for name in names(stage.disks[1]) if name.startswith(TOPIC) and name.endswith("-stray")]
+
+
+def test_r22_a_running_broker_does_not_load_the_snapshot_of_a_reset_controller(stage, caplog):
+    with stage.holding(1, CONTROLLER):
+        for node_id in (2, 3, CONTROLLER):
+            stage.kill(node_id)
+        del stage.disks[CONTROLLER]
+        for _ in range(3):  # for an epoch above the old one
+            stage.start(CONTROLLER)
+            stage.kill(CONTROLLER)
+        stage.start(CONTROLLER)
+        stage.start(4)
+        stage.ask(4, topic_request("filler", [(4,)] * 100))
+        stage.controller.controller.log.write_snapshot(stage.image)
+    with stage.holding(1, CONTROLLER, ApiKey.BROKER_HEARTBEAT):
+        assert stage.brokers[1].run() is False
+    assert "lost committed metadata" in caplog.text
+    assert f"{TOPIC}-0" in names(stage.disks[1])
+
+
+def test_a_topic_that_is_only_missing_from_a_snapshot_is_kept(stage):
+    with stage.holding(CONTROLLER, 3, ApiKey.FETCH):
+        stage.ask(1, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
+        for name in ("one", "two", "three"):
+            stage.ask(1, topic_request(name, [(1,)]))
+            stage.controller.controller.log.write_snapshot(stage.image)
+        stage.run_for(1000)
+    stage.run_for(2000)
+    suffixes = [[n.rpartition("-")[2] for n in names(stage.disks[b]) if TOPIC in n] for b in (1, 3)]
+    assert suffixes == [["delete"], ["stray"]]
+
+
+@pytest.mark.parametrize("has_topic_id", [True, False], ids=["now", "as an earlier release left it"])
+def test_a_recreated_topic_does_not_adopt_an_empty_log_that_starts_later(stage, has_topic_id):
+    stage.ask(1, requests.delete_records(TOPIC, 2))
+    stage.kill(3)
+    del stage.disks[3]
+    stage.start(3)
+    stage.run_until(lambda: stage.replica(3).log.log_start_offset == 2)
+    stage.kill(3)
+    assert stage.disks[3].exists(f"{PARTITION}/partition.metadata")
+    if not has_topic_id:
+        stage.disks[3].unlink(f"{PARTITION}/partition.metadata")
+    stage.ask(1, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
+    stage.create()
+    assert stage.produce(b"a", b"b", timeout_ms=9000) == stage.produce(b"c") == E.NONE
+    stage.start(3)
+    stage.wait_for_isr(1, 2, 3)
+    assert stage.values(3) == [b"a", b"b", b"c"]
