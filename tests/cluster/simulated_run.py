@@ -81,7 +81,8 @@ class Run:
         results = yield self.leaders.get(partition, 1), *pipelined
         for number, found in enumerate(results):
             if found is None or found.error_code in RETRIABLE:
-                self.leaders[partition] = self.world.image.partition(*partition).leader
+                known = self.world.image.partition(*partition)
+                self.leaders[partition] = known.leader if known else -1
                 return results[:number]
             if found.error_code:
                 raise RefusedError(E(found.error_code))
