@@ -34,6 +34,7 @@ nav:
       - docs/guides/console.md
       - docs/guides/container.md
       - docs/guides/debugging-fetches.md
+      - docs/guides/backup.md
       - docs/guides/repair.md
       - docs/guides/log-directories.md
       - docs/guides/share-groups.md
@@ -62,6 +63,7 @@ nav:
   - Internals:
       - docs/internals/architecture.md
       - docs/internals/replication.md
+      - docs/internals/data-safety.md
       - docs/internals/testing.md
       - docs/internals/adr/README.md
       - CONTRIBUTING.md

@@ -127,7 +127,7 @@ class Admission:
     def _loss(self, key: TopicPartition, topic_id: bytes, assigned: bytes | None) -> str | None:
         directory = self._logs.get(key)
         if directory is None:
-            return self._why_absent(key, assigned) if self._all_online and key not in self._moving else None
+            return self._why_absent(key, assigned) if self._all_online else None
         own, directory_id, path = self._registration, self._ids[directory.path], f"{directory.path}/{key}"
         was_replaced = own and directory_id not in own.log_dirs and assigned not in (None, directory_id)
         if was_replaced or directory in self._outdated:
@@ -150,7 +150,7 @@ class Admission:
         for directory in self._outdated:
             if assigned in (None, self._ids[directory.path]):
                 return _outdated(directory.path)
-        return missing if key in self._had_records else None
+        return missing if key in self._had_records and key not in self._moving else None
 
     @cached_property
     def _outdated(self) -> list[LogDirectory]:
