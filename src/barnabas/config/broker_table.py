@@ -771,7 +771,7 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Worker threads for flushes that producers wait for (flush.messages)."),
     ("log.retention.future.timestamps", STRING, "keep", LOW, "in keep,mtime", "own", APPLIED,
      "Retention of a segment with a future timestamp: `keep` trusts it, as Kafka; `mtime` uses file time."),
-    ("unsafe.accept.data.loss", BOOLEAN, "false", LOW, "", "own", APPLIED,
+    ("unsafe.accept.data.loss", BOOLEAN, "false", LOW, "", "own", SINGLE_NODE,
      "Set by --accept-data-loss: join a cluster although this broker or the controllers have lost data."),
     ("ssl.handshake.timeout.ms", INT, "10000", LOW, "1..", "own listener", APPLIED,
      "Time a client has to complete the TLS handshake."),

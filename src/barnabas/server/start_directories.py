@@ -96,8 +96,6 @@ class StartDirectories:
         if self._settings.is_clustered:
             directory_check.check_formats(self._disk, roots)
             return  # `cluster/admission.py` decides about missing data
-        if self._settings.boolean("unsafe.accept.data.loss"):
-            _log.warning("--accept-data-loss has no effect on a standalone broker")
         if not directory_check.used_here_last(self._logs.locks, known.broker_epoch if known else -1):
             directory_check.check_formats(self._disk, roots)
             if image.features:  # otherwise it was only formatted
