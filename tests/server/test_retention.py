@@ -92,13 +92,23 @@ def segments(broker: BarnabasBroker) -> list[str]:
     return sorted(path.name for path in (broker.data_dir / f"{TOPIC}-0").glob("*.log*"))
 
 
+def fits_without_its_first_segment(broker: BarnabasBroker, size_bytes: int) -> bool:
+    """Whether retention by size has nothing left to delete."""
+    try:
+        later = sorted((broker.data_dir / f"{TOPIC}-0").glob("*.log"))[1:]
+        return sum(path.stat().st_size for path in later) < size_bytes
+    except FileNotFoundError:
+        return False
+
+
 def test_a_consumer_that_is_fifty_segments_behind_reads_all_while_retention_runs(tmp_path: Path) -> None:
     with broker_in(tmp_path, QUICK) as broker:
         create(broker, retention_bytes=str(52 * SEGMENT_BYTES))
         source = Source(broker)
         source.produce(60 * SEGMENT_BYTES)
-        wait_until(lambda: start_offset(broker) > 0, "retention")
+        wait_until(lambda: fits_without_its_first_segment(broker, 52 * SEGMENT_BYTES), "retention")
         first = start_offset(broker)
+        assert first > 0
         consumer = Consumer({
             "bootstrap.servers": broker.bootstrap, "group.id": "late", "enable.auto.commit": False,
             "auto.offset.reset": "error", "fetch.message.max.bytes": 4000, "queued.min.messages": 1,
