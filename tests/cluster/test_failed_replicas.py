@@ -2,15 +2,20 @@
 
 import sys
 from unittest import mock
+from urllib.request import urlopen
 
 import pytest
+from click.testing import CliRunner
 
 from barnabas.base.errors import ErrorCode as E
+from barnabas.cli.root import root
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import remove_tree
 from barnabas.system.disk import write_file_durably
+from harness.batches import build_batch
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from tests.cluster import requests
 from tests.cluster.simulator import LAG_MS
 from tests.cluster.stage import TOPIC, Stage
@@ -143,3 +148,26 @@ def test_truncation_syncs_only_on_worker_threads(stage, diverged):
         "/data/recovery-point-offset-checkpoint.tmp",
     }
     assert [path for path, on_worker in synced if not on_worker] == []
+
+
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize(
+    "controller", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.java])]
+)
+def test_r23_describe_and_the_metrics_show_an_offline_replica(tmp_path, controller):
+    with Cluster(tmp_path, [BARNABAS] * 2, [controller]) as cluster:
+        victim, other = cluster.brokers.values()
+        request = requests.produce(
+            cluster.create_topic("t", [(1, 2)]), 0, build_batch([b"v"]), timeout_ms=30_000
+        )
+        eventually(lambda: not requests.result(victim.ask(request)).error_code, "an append")
+        victim.stop()
+        (victim.data_dir / "t-0/partition.metadata").write_text("corrupt")
+        victim.properties["metrics.listener"] = f"127.0.0.1:{cluster.reserve_port()}"
+        victim.start()
+        eventually(lambda: cluster.partitions("t", other)[0].offline_replicas == [1], "an offline replica")
+        described = CliRunner().invoke(root, ["cluster", "describe", "-b", other.bootstrap]).output
+        assert "t-0 is offline on broker 1" in described
+        assert "t-0 ends on broker 2 at offset 1" in described
+        with urlopen(f"http://{victim.properties['metrics.listener']}/metrics", timeout=60) as page:
+            assert b"\nkafka_server_replicamanager_offlinereplicacount 1" in page.read()

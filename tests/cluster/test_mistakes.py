@@ -1,5 +1,7 @@
 """An operator's mistakes with disks, backups and controllers destroy no committed record (R21, R22)."""
 
+import errno
+
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
@@ -12,7 +14,7 @@ from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, SESSION_MS
-from tests.cluster.stage import TOPIC, Stage
+from tests.cluster.stage import TOPIC, Stage, values_of
 
 ACCEPT = {"unsafe_accept_data_loss": "true"}
 PARTITION = f"/data/{TOPIC}-0"
@@ -73,7 +75,17 @@ def remove_topic_id(stage):
     stage.disks[1].unlink(f"{PARTITION}/partition.metadata")
 
 
+def remove_segments(stage):
+    stage.disks[1].unlink(f"{PARTITION}/{0:020d}.log")
+
+
+def swap(disk, one, other):
+    for source, target in ((one, "/x"), (other, one), ("/x", other)):
+        disk.rename(source, target)
+
+
 LOSSES = {
+    remove_segments: "has no segments",
     unmount: "/data is empty",
     restore: "older than this broker's last run",
     remove_partition: "the directory of orders-0 is missing",
@@ -170,9 +182,8 @@ def test_r22_swapped_directories_are_refused(stage):
     stage.run_for(500)
     stage.ask(1, requests.produce(other.topics[0].topic_id, 0, build_batch([b"x"])))
     crash_all(stage)
-    disk, right = stage.disks[1], stage.backup(1)
-    for source, target in ((PARTITION, "/x"), ("/data/other-0", PARTITION), ("/x", "/data/other-0")):
-        disk.rename(source, target)
+    right = stage.backup(1)
+    swap(stage.disks[1], PARTITION, "/data/other-0")
     with pytest.raises(StartError, match="orders-0 belongs to the topic other"):
         stage.start(1)
     stage.disks[1] = stage.backup(2)
@@ -181,6 +192,96 @@ def test_r22_swapped_directories_are_refused(stage):
     stage.disks[1] = right
     stage.start(1)
     assert_nothing_is_lost(stage)
+
+
+def test_r22_swapped_partitions_of_one_topic_are_copied_again():
+    with Stage() as stage:
+        stage.create([(1, 2, 3)] * 2)
+        for number, value in ((0, b"a"), (0, b"b"), (1, b"x"), (1, b"y"), (1, b"z")):
+            stage.ask(1, requests.produce(stage.topic_id, number, build_batch([value])))
+        stage.stop(2)
+        swap(stage.disks[2], PARTITION, f"/data/{TOPIC}-1")
+        stage.start(2)
+        stage.run_until(stage.is_in_sync)
+        assert [values_of(stage.log_bytes(2, TOPIC, n)) for n in (0, 1)] == [[b"a", b"b"], [b"x", b"y", b"z"]]
+
+
+def test_the_checkpoint_of_one_topic_does_not_empty_the_log_of_another(stage):
+    other = stage.ask(1, topic_request("other", [(1, 2, 3)])).topics[0].topic_id
+    stage.run_for(500)
+    stage.ask(1, requests.produce(other, 0, build_batch([b"x"] * 9)))
+    stage.ask(1, requests.delete_records("other", 9))
+    log = stage.log_bytes(2, TOPIC)
+    stage.stop(2)
+    swap(stage.disks[2], PARTITION, "/data/other-0")
+    stage.start(2)
+    (stray,) = (name for name in names(stage.disks[2]) if name.startswith("other-0."))
+    assert stage.disks[2].size(f"/data/{stray}/{0:020d}.log") == len(log)
+
+
+def test_r22_a_directory_that_was_full_during_one_run_is_not_outdated(stage, monkeypatch):
+    def refuse(_disk, what, path):
+        if path.startswith("/two/.barnabas"):
+            raise OSError(errno.ENOSPC, what)
+
+    stage.start(4, log_dirs="/one,/two")
+    stage.ask(4, topic_request("single", [(4,)] * 2))
+    stage.run_for(500)
+    stage.stop(4)
+    with monkeypatch.context() as patch:
+        patch.setattr(MemoryDisk, "operation", refuse)
+        stage.start(4, log_dirs="/one,/two")
+        stage.run_for(500)
+        stage.stop(4)
+    stage.start(4, log_dirs="/one,/two")
+    assert [one.leader for one in stage.image.topics["single"].partitions.values()] == [4, 4]
+
+
+def test_r22_partitions_that_never_had_records_here_are_not_missing(stage):
+    single = stage.ask(1, topic_request("single", [(1,)])).topics[0].topic_id
+    stage.run_for(500)
+    stage.ask(1, requests.produce(single, 0, build_batch([b"x"])))
+    stage.services(1).logs.registry.checkpoints.write_recovery_points()
+    stage.ask(1, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name="single")]))
+    stage.run_for(500)
+    stage.kill(1)
+    stage.ask(2, topic_request("single", [(1,)]))
+    stage.start(1, log_dirs="/data,/new")
+    assert stage.image.partition("single", 0).leader == 1
+
+
+def test_r21_an_unclean_election_of_a_shorter_log_does_not_cut_a_live_replica(stage):
+    stage.stop(2)
+    assert stage.produce(b"c") == E.NONE
+    stage.run_for(1500)
+    stage.kill(3)
+    stage.wait_for_isr(1)
+    stage.kill(1)
+    for node_id in (2, 3):
+        stage.start(node_id)
+    stage.run_until(lambda: stage.state.leader == -1)
+    stage.ask(2, UNCLEAN_ELECTION)
+    stage.run_for(2000)
+    assert (stage.state.leader, stage.values(3)) == (2, [b"a", b"b", b"c"])
+    stage.stop(2)
+    stage.ask(3, UNCLEAN_ELECTION)
+    for node_id in (1, 2):
+        stage.start(node_id)
+    stage.wait_for_isr(1, 2, 3)
+    assert stage.values(2) == [b"a", b"b", b"c"]
+
+
+def test_r21_an_unclean_election_excuses_no_later_loss(stage):
+    crash_all(stage)
+    stage.stop(3)
+    stage.run_until(lambda: stage.state.leader == -1)
+    stage.ask(2, UNCLEAN_ELECTION)
+    for node_id in (1, 3):
+        stage.start(node_id)
+    assert_nothing_is_lost(stage)
+    stage.replica(2).log.truncate_to(1)
+    stage.run_for(2000)
+    assert stage.values(1) == stage.values(3) == [b"a", b"b"]
 
 
 def test_r21_followers_keep_what_the_last_leader_has_lost_unnoticed(stage, caplog):

@@ -112,6 +112,27 @@ def test_an_outdated_copy_of_the_bucket_stops_uploads_and_local_retention(tmp_pa
         assert list(wire.scan("t")) == stored(0, 10, 20)
 
 
+def test_a_log_start_from_after_the_backup_does_not_delete_new_records(tmp_path):
+    with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
+        wire.make_topic("t", 1, **TIERED)
+        append(wire, "t", 0, 6)
+    shutil.copytree(tmp_path / "data", tmp_path / "backup")
+    with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
+        append(wire, "t", 10, 15)
+        append(wire, "t", 20, 24)
+        wire.delete_records("t", 18)
+        wait_until(lambda: len(list(tmp_path.glob("store/**/*.log"))) == 2, "the deletion")
+    replace(tmp_path / "data", tmp_path / "backup")
+    broker = tiered_broker(tmp_path)
+    (tmp_path / "store").rename(tmp_path / "away")
+    with broker, TieredWire(broker.port) as wire:
+        append(wire, "t", 100)
+        append(wire, "t", 110)
+        (tmp_path / "away").rename(tmp_path / "store")
+        append(wire, "t", 120, 33)
+        assert list(wire.scan("t", 9)) == stored(100, 110, 120)
+
+
 @pytest.mark.parametrize("is_store_down", [False, True])
 def test_a_restored_broker_does_not_take_lost_records_for_copies_of_its_new_ones(tmp_path, is_store_down):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
@@ -119,7 +140,7 @@ def test_a_restored_broker_does_not_take_lost_records_for_copies_of_its_new_ones
         append(wire, "t", 0, 6)
     shutil.copytree(tmp_path / "data", tmp_path / "backup")
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
-        append(wire, "t", 10, 15)
+        append(wire, "t", 200, 15)
     objects = set(tmp_path.glob("store/**/*.log"))
     replace(tmp_path / "data", tmp_path / "backup")
     broker = tiered_broker(tmp_path)

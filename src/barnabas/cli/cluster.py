@@ -189,6 +189,12 @@ def describe(
             print_line(
                 f"{one.topic}-{one.partition} is {problem} on broker {replica}; its log has the reason"
             )
+        if one.log_ends and (one.problems or one.leader < 0):
+            ends = sorted(one.log_ends.items(), key=lambda item: item[1], reverse=True)
+            listed = ", ".join(
+                f"broker {node} at offset {end} (epoch {epoch})" for node, (epoch, end) in ends
+            )
+            print_line(f"{one.topic}-{one.partition} ends on {listed}")
 
 
 def _print_brokers(status: ClusterStatus) -> None:

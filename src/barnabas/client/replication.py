@@ -38,6 +38,8 @@ class PartitionStatus:
     Attributes:
         lag: the records each follower lacks; None if it or the leader did not respond.
         problems: for each replica on an active broker that cannot work: offline, or stuck as a follower.
+        log_ends: the leader epoch and log end offset of each replica that responded. The highest pair is
+            the most complete log.
     """
 
     topic: str
@@ -47,6 +49,7 @@ class PartitionStatus:
     isr: tuple[int, ...]
     lag: dict[int, int | None]
     problems: dict[int, str] = field(default_factory=dict)
+    log_ends: dict[int, tuple[int, int]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +105,11 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
             isr=one.isr,
             lag={replica: lag(one, replica) for replica in one.replicas if replica != one.leader},
             problems=problems(one),
+            log_ends={
+                replica: (end.leader_epoch, end.offset)
+                for replica in one.replicas
+                if (end := ends.get((replica, one.topic, one.partition))) and end.offset >= 0
+            },
         )
         for one in partitions
     ]

@@ -6,6 +6,7 @@ So a broker that has lost records may join only while another replica leads.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -21,10 +22,12 @@ from barnabas.metadata.image import DIRECTORY_LOST, BrokerRegistration, Metadata
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.loading.directory_check import partitions_in
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.storage.partition_directory import parse_future_name
+from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, parse_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.topic_partition import TopicPartition
+
+_log = logging.getLogger(__name__)
 
 _NAMES_MAX: Final = 20
 
@@ -78,7 +81,7 @@ class Admission:
         elif own is not None and own.broker_epoch < epoch:
             evidence = f"they have broker epoch {own.broker_epoch}, but this broker has run with {epoch}"
         elif own is None and (unknown := list(self._unknown_logs(deleted_topic_ids))):
-            evidence = f"they know neither this broker nor its partitions {_names(unknown)}"
+            evidence = f"they know neither this broker (was it unregistered?) nor its {_names(unknown)}"
         else:
             return None
         return f"the controllers have lost metadata, or were reset or restored from a backup: {evidence}"
@@ -104,7 +107,7 @@ class Admission:
         lost = {}
         for topic, partition in all_partitions(self._image):
             if self._node_id in partition.replicas and (
-                self._node_id in partition.eligible_leader_replicas or not self.has_other_leader(partition)
+                self._node_id in partition.eligible_leader_replicas or not self._has_other_leader(partition)
             ):
                 key = TopicPartition(topic.name, partition.partition)
                 with suppress(PartitionMetadataError, OSError):  # the log will not open, so it cannot lead
@@ -112,17 +115,25 @@ class Admission:
                         lost[key] = why
         return lost
 
-    def has_other_leader(self, partition: PartitionImage | None) -> bool:
+    def _has_other_leader(self, partition: PartitionImage) -> bool:
         """Return whether a partition has a live in-sync replica on another broker."""
-        leader = None if partition is None else self._image.brokers.get(partition.leader)
+        leader = self._image.brokers.get(partition.leader)
         return leader is not None and not leader.fenced and leader.broker_id != self._node_id
 
     def refusal(self, lost: Mapping[TopicPartition, str]) -> str | None:
         """Return why the broker must not join: no other broker leads some of `lost_replicas`."""
-        at_risk = [key for key in lost if not self.has_other_leader(self._image.partition(*key))]
+        at_risk = {
+            key: partition
+            for key in sorted(lost)
+            if (partition := self._image.partition(*key)) and not self._has_other_leader(partition)
+        }
         if not at_risk:
             return None
-        return f"{lost[at_risk[0]]}, and no other broker has a live in-sync replica of {_names(at_risk)}"
+        # First what other brokers could still lose, and users' topics before the many internal partitions.
+        keys = sorted(at_risk, key=lambda key: (key.topic.startswith("__"), len(at_risk[key].replicas) == 1))
+        for start in range(_NAMES_MAX, len(keys), _NAMES_MAX):
+            _log.warning("also without a live in-sync replica: %s", _names(keys[start : start + _NAMES_MAX]))
+        return f"{lost[keys[0]]}, and no other broker has a live in-sync replica of {_names(keys)}"
 
     def _loss(self, key: TopicPartition, topic_id: bytes, assigned: bytes | None) -> str | None:
         directory = self._logs.get(key)
@@ -133,24 +144,30 @@ class Admission:
         if was_replaced or directory in self._outdated:
             return _outdated(directory.path)
         stored = read_topic_id(directory.disk, path)
-        if stored is None and (key in self._had_records or _has_records(directory, path)):
+        segments = [f"{path}/{name}" for name in directory.disk.list_dir(path) if name.endswith(LOG_SUFFIX)]
+        if stored is None and (key in self._had_records or any(map(directory.disk.size, segments))):
             return f"{path} has no topic id in partition.metadata"
         if stored != topic_id and stored in self._image.topics_by_id:
             return f"{path} belongs to the topic {self._image.topics_by_id[stored].name}"
-        return None
+        return f"{path} has no segments" if not segments and key in self._had_records else None
 
     def _why_absent(self, key: TopicPartition, assigned: bytes | None) -> str | None:
         missing = f"the directory of {key} is missing"
         if assigned == DIRECTORY_LOST:
             return missing
-        if assigned not in self._ids.values() and self._empty and (assigned or self._registration):
+        own, present = self._registration, set(self._ids.values())
+        if assigned is None:
+            is_gone = own is not None and not (own.log_dirs and present.issuperset(own.log_dirs))
+        else:
+            is_gone = assigned not in present
+        if is_gone and self._empty:
             return f"{' and '.join(self._empty)} is empty (is its disk mounted?)"
-        if assigned is not None and assigned not in self._ids.values():
+        if is_gone and assigned is not None:
             return f"none of log.dirs has the directory.id {uuid_text(assigned)}"
         for directory in self._outdated:
             if assigned in (None, self._ids[directory.path]):
                 return _outdated(directory.path)
-        return missing if key in self._had_records and key not in self._moving else None
+        return missing if key in self._had_records and key not in self._renamed else None
 
     @cached_property
     def _outdated(self) -> list[LogDirectory]:
@@ -179,22 +196,21 @@ class Admission:
         return {key for offsets in checkpoints for key, offset in offsets.items() if offset > 0}
 
     @cached_property
-    def _moving(self) -> set[TopicPartition | None]:
-        """Partitions that an interrupted move may have left as a copy only."""
-        return {parse_future_name(name) for one in self.formatted for name in one.disk.list_dir(one.path)}
+    def _renamed(self) -> set[TopicPartition | None]:
+        """Partitions that a move or a deletion has renamed, which the checkpoints may not show yet."""
+        return {
+            parse_name(name.rpartition(".")[0])
+            for one in self.formatted
+            for name in one.disk.list_dir(one.path)
+            if name.endswith((FUTURE_SUFFIX, DELETE_SUFFIX))
+        }
 
 
 def _outdated(path: str) -> str:
     return f"{path} is older than this broker's last run (was it restored from a backup?)"
 
 
-def _has_records(directory: LogDirectory, path: str) -> bool:
-    disk = directory.disk
-    return any(name.endswith(LOG_SUFFIX) and disk.size(f"{path}/{name}") for name in disk.list_dir(path))
-
-
 def _names(keys: Sequence[TopicPartition]) -> str:
-    """Users' topics come first, since the internal ones have so many partitions."""
-    shown = sorted(keys, key=lambda key: (key.topic.startswith("__"), key))[:_NAMES_MAX]
+    shown = keys[:_NAMES_MAX]
     more = f" and {len(keys) - len(shown)} more" if len(keys) > len(shown) else ""
     return ", ".join(map(str, shown)) + more

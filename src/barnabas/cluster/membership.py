@@ -215,7 +215,10 @@ class Membership:
     def _received(self, request: m.BrokerHeartbeatRequest, response: Any) -> None:
         code = ErrorCode.REQUEST_TIMED_OUT if response is None else response.error_code
         if code in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
-            self._fail(f"broker {self._node_id} was unregistered, or another process has taken its node.id")
+            self._fail(
+                f"broker {self._node_id} was unregistered, another process has taken its node.id, "
+                "or the controllers were reset or restored"
+            )
             return
         if not code and self._on_released is not None and response.should_shut_down:
             self._on_released()

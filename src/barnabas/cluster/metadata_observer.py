@@ -45,8 +45,8 @@ class MetadataObserver:
         end_offset: everything below it is in the image.
         position: the last record in the image.
         expected: a record that an earlier run has applied; see `has_expected`.
-        unclean_elections: the leader epoch of each partition's last unclean election, as far as the log
-            shows it. The controller's own fallback to the last known leader does not count.
+        left_out: the partitions that had an unclean election while this broker was away, and whose ISR it has
+            not joined since, as far as the log shows. The controller's fallback to the last leader is none.
         is_caught_up: whether the image has reached the high watermark at least once.
         failures: why each controller did not serve metadata; empty while one does.
     """
@@ -64,7 +64,7 @@ class MetadataObserver:
         self.kraft_version = 0
         self.end_offset = 0
         self.position = self.expected = MetadataPosition()
-        self.unclean_elections: dict[tuple[bytes, int], int] = {}
+        self.left_out: set[tuple[bytes, int]] = set()
         self._has_diverged = False
         self.leader_epoch = 0
         self.is_caught_up = False
@@ -256,10 +256,15 @@ class MetadataObserver:
             }
 
     def _note_election(self, change: Any, image: MetadataImage) -> None:
-        topic = image.topics_by_id.get(change.topic_id)
-        before = None if topic is None else topic.partitions.get(change.partition_id)
-        if before and change.leader_recovery_state > 0 and change.leader not in before.last_known_elr:
-            self.unclean_elections[bytes(change.topic_id), change.partition_id] = before.leader_epoch + 1
+        key, node_id = (bytes(change.topic_id), change.partition_id), self._settings.node_id
+        if change.leader_recovery_state > 0 and (topic := image.topics_by_id.get(key[0])):
+            own = image.brokers.get(node_id)
+            if own and own.fenced and change.leader not in topic.partitions[key[1]].last_known_elr:
+                self.left_out.add(key)
+            else:
+                self.left_out.discard(key)
+        elif node_id in (change.isr or ()):
+            self.left_out.discard(key)
 
     def _check_continues(self, loaded: MetadataImage, end_offset: int) -> None:
         """Refuse a snapshot of controllers that were reset or restored."""

@@ -290,8 +290,8 @@ class ReplicaFetcher:
             if not self._accepts_loss(partition):
                 raise ApiError(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
-                    f"the leader lacks {lost}. To keep them, stop broker {leader} and "
-                    "run an unclean leader election; to discard them, restart it with --accept-data-loss",
+                    f"the leader lacks {lost}, so this replica keeps its log. See 'Lost data' in the cluster "
+                    "guide; restarting this broker with --accept-data-loss discards them",
                 )
             _log.warning("%s: discarding %s, which broker %d lacks", partition.log.name, lost, leader)
         yield from truncate(

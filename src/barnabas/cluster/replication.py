@@ -54,10 +54,9 @@ class Replication:
         """Return whether an operator has allowed or requested that this leader replaces committed records."""
         observer, log = self.controller.observer, partition.log
         brokers = map(observer.image.brokers.get, (partition.leader_id, partition.local_id))
-        elected_in = observer.unclean_elections.get((partition.topic_id, partition.partition), -1)
         return (
             log.config.unclean_leader_election_enable
-            or elected_in > log.leader_epochs.latest_epoch
+            or (partition.topic_id, partition.partition) in observer.left_out
             or any(broker is not None and ACCEPTS_DATA_LOSS in broker.features for broker in brokers)
         )
 

@@ -240,6 +240,7 @@ class Broker:
             entropy=self._entropy,
             directories=log_dirs,
             config_for=self._log_config,
+            topic_id_for=self._topic_id,
             config=configs.log_manager_config(settings),
             on_directory_failure=self._directory_failed,
             run_blocking=self._threads.run,
@@ -339,6 +340,7 @@ class Broker:
         if self._cluster is None:
             self._replicas.partitions.directory_ids = frozenset(formatted.directory_ids.values())
         else:
+            self._cluster.set_misfits_aside(self._logs)
             self._cluster.replicate(self._replicas)
         self._replicas.partitions.deleted_topic_ids = deleted_topic_ids
         self._is_hosting = True
@@ -511,6 +513,10 @@ class Broker:
 
     def _log_config(self, topic: str) -> LogConfig:
         return self._log_configs.of(self._controller.image.config(ConfigResourceType.TOPIC, topic))
+
+    def _topic_id(self, topic: str) -> bytes | None:
+        known = self._controller.image.topics.get(topic)
+        return None if known is None else known.topic_id
 
     def _metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._replicas.apply_delta(delta, image)

@@ -152,6 +152,10 @@ class ClusterMember:
         self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
         self._last_run = LastRunWriter(logs.directories, self._run_blocking)
         self._note_run(admission.formatted)
+        online = [plan.log_dirs.directory_ids[one.path] for one in logs.directories if one.online]
+        if not online:
+            raise MetadataError(f"none of the log directories works: {logs.directories[0].failure}")
+        node = replace(node, log_dirs=tuple(online))
         membership.register(
             node, self._incarnations[0], epochs.pop() if has_all_records and len(epochs) == 1 else -1
         )
@@ -175,8 +179,8 @@ class ClusterMember:
         lost = admission.lost_replicas()
         self._unless_accepted(
             admission.refusal(lost),
-            "Put the data back, or start the other replicas first; if they elect no leader, run an unclean "
-            "leader election. To give up the records instead, on all replicas, start with --accept-data-loss",
+            "Put the data back, or start the other replicas first; if they elect no leader, see 'Lost data' "
+            "in the cluster guide. To give up the records on all replicas, start with --accept-data-loss",
         )
         if self._settings.boolean("unsafe.accept.data.loss"):
             _log.warning("--accept-data-loss turns off safety checks; restart without it when all is in sync")
@@ -208,6 +212,15 @@ class ClusterMember:
             report(progress)
         self._reactor.call_soon(lambda: None)
         self._reactor.run_turn()
+
+    def set_misfits_aside(self, logs: LogManager) -> None:
+        """Copy a log again if it may be another partition's, which leader epochs would not reveal."""
+        node_id = self._settings.node_id
+        for key in sorted(logs.registry.misfits):
+            _log.warning("%s does not end at its checkpointed offset; was it replaced or swapped?", key)
+            known = self.controller.image.partition(*key)
+            if known and known.leader >= 0 and node_id not in (*known.isr, *known.eligible_leader_replicas):
+                logs.registry.set_aside(*key)
 
     def replicate(self, replicas: ReplicaManager) -> None:
         """Follow and lead the partitions that `replicas` is about to open."""

@@ -50,6 +50,7 @@ class LogManager:
     Args:
         directories: `log.dirs`, in order.
         config_for: the effective LogConfig of a topic, by name.
+        topic_id_for: see LogOpening.
         on_directory_failure: called once for each directory that goes offline, after start.
         run_blocking: where syncs and writes run that nobody waits for, in the order given.
         run_syncs: where syncs run that appends wait for, several at once; None: as all others.
@@ -78,6 +79,7 @@ class LogManager:
         run_syncs: RunBlocking | None = None,
         call_at_turn_end: Callable[[Callable[[], None]], None] | None = None,
         run_housekeeping: RunBlocking | None = None,
+        topic_id_for: Callable[[str], bytes | None] = lambda _: None,
     ) -> None:
         self.directories = [LogDirectory(disk, path, self._directory_failed) for path in directories]
         self.registry = LogRegistry(
@@ -95,6 +97,7 @@ class LogManager:
         self._clock = clock
         self._entropy = entropy
         self._config_for = config_for
+        self._topic_id_for = topic_id_for
         self._on_directory_failure = on_directory_failure
         self._flushes = FlushScheduler(run_blocking, self.registry.flush_times)
         # By path; open from the start on, so that a volume's sync tells all errors.
@@ -233,6 +236,7 @@ class LogManager:
             producer_expiration_ms=self.registry.config.producer_id_expiration_ms,
             recovery_threads=self.registry.config.recovery_threads_per_data_dir,
             logs_move=len(self.directories) > 1,
+            topic_id_for=self._topic_id_for,
         )
 
     @property

@@ -39,6 +39,7 @@ class LogRegistry:
     Attributes:
         logs: the open logs; read-only for callers.
         unopened: logs on disk that could not be opened, with the reason. They are left untouched.
+        misfits: logs that did not end where their checkpoint said at startup.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
         config: replaced when the broker's configs change.
         placement: chooses the directory of a new log.
@@ -69,6 +70,7 @@ class LogRegistry:
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
         self.unopened: dict[TopicPartition, str] = {}
+        self.misfits: set[TopicPartition] = set()
         self.high_watermarks: dict[tuple[str, int], int] = {}
         # Set by whoever knows high watermarks; None for a partition means that nothing of it expires.
         self.retention_high_watermark: Callable[[TopicPartition], int | None] = lambda _: None
@@ -255,6 +257,7 @@ class LogRegistry:
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
         """Keep what the checkpoint files of a directory said, after its logs were added."""
         self.unopened.update(loaded.unopened)
+        self.misfits |= loaded.misfits
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
         self.checkpoints.unopened_starts[directory.path] = loaded.unopened_starts
         self.high_watermarks.update(loaded.high_watermarks)

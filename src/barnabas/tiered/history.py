@@ -47,11 +47,6 @@ class History:
         found = at < len(self.segments) and self.segments[at].base_offset <= offset
         return self.segments[at] if found else None
 
-    def between(self, start: int, end: int) -> list[RemoteSegment]:
-        """Return the segments that overlap a range of offsets."""
-        at = bisect_right(self.segments, start, key=end_offset_of)
-        return [segment for segment in self.segments[at:] if segment.base_offset < end]
-
     def last_with_snapshot(self) -> RemoteSegment | None:
         """Return the newest segment that has the producer state at its end."""
         return next((s for s in reversed(self.segments) if s.snapshot_crc32c >= 0), None)

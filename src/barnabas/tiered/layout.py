@@ -76,13 +76,19 @@ class RemoteSegment(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SegmentIndex:
-    """The chunks of a segment, and every aborted transaction that overlaps it."""
+    """The chunks of a segment, and every aborted transaction that overlaps it.
+
+    Attributes:
+        last_batch_crc32c: from that batch's header; -1 if unknown.
+    """
 
     chunks: tuple[Chunk, ...]
     aborted: tuple[AbortedTransaction, ...]
+    last_batch_crc32c: int = -1
 
     def encode(self) -> bytes:
-        return _seal({"chunks": self.chunks, "aborted": self.aborted})
+        optional = {"last_batch_crc32c": self.last_batch_crc32c} if self.last_batch_crc32c >= 0 else {}
+        return _seal({"chunks": self.chunks, "aborted": self.aborted, **optional})
 
     @classmethod
     def decode(cls, content: Buffer, key: str) -> Self:
@@ -90,7 +96,8 @@ class SegmentIndex:
             chunks = tuple(Chunk._make(_integers(row)) for row in body["chunks"])
             if any(first.end_offset > second.base_offset for first, second in pairwise(chunks)):
                 raise ValueError("chunks overlap")
-            return cls(chunks, tuple(AbortedTransaction._make(_integers(row)) for row in body["aborted"]))
+            aborted = tuple(AbortedTransaction._make(_integers(row)) for row in body["aborted"])
+            return cls(chunks, aborted, *_integers([body.get("last_batch_crc32c", -1)]))
 
 
 @dataclass(frozen=True, slots=True)

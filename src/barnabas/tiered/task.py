@@ -18,7 +18,7 @@ from barnabas.tiered.history import History, is_old
 from barnabas.tiered.layout import SNAPSHOT_NAME, Manifest, RemoteSegment
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.store import CorruptObjectError, ObjectExistsError, StoreError
-from barnabas.tiered.upload import upload
+from barnabas.tiered.upload import batch_crc32c, upload
 from barnabas.timing.steps import Steps, in_thread
 
 _log = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ class PartitionTask:
         self._round: object = None
         self._expired: tuple[object, int] = None, 0
         self._must_claim = self._must_sweep = True
-        self._has_committed = False
+        self._verified: RemoteSegment | None = None
 
     @property
     def is_outdated(self) -> bool:
@@ -161,23 +161,24 @@ class PartitionTask:
             f"and {self.objects.prefix} {why}; check remote.log.storage.url"
         )
 
-    def _has_other_records(self, history: History) -> bool:
-        """Return whether the last copied local segment is newer than its supposed copy.
+    def _has_other_records(self, history: History) -> Steps[bool]:
+        """Return whether the last supposed copy of a local segment ends with another batch than the log.
 
         A broker that was restored from a backup reuses leader epochs, so they no longer identify records.
         """
-        segments = self.log.segments
-        following = segments.floor(history.copied_end(self.log.local_log_start_offset))
-        local = following and segments.floor(following.base_offset - 1)
-        if following is None or local is None or local.base_offset < self.log.log_start_offset:
+        last = history.segments[-1] if history.segments else None
+        if last is None or last == self._verified or last.base_offset < self.log.local_log_start_offset:
             return False
-        copies = history.between(local.base_offset, following.base_offset)
-        return max(copy.max_timestamp for copy in copies) < local.max_timestamp
+        index = yield from self._call(partial(self.objects.index, last))
+        if index.last_batch_crc32c not in (-1, batch_crc32c(self.log, last.end_offset - 1)):
+            return last.base_offset >= self.log.local_log_start_offset  # retention may have run meanwhile
+        self._verified = last
+        return False
 
     def _adopt(self, manifest: Manifest) -> Steps[History]:
         log, epochs = self.log, self.log.leader_epochs
         history = yield from self._call(partial(History, manifest, list(epochs.entries), log.log_end_offset))
-        if not self._has_committed and self._has_other_records(history):
+        if (yield from self._has_other_records(history)):
             start = log.local_log_start_offset
             _log.warning("%s: the remote segments from offset %d on have other records", log.name, start)
             manifest = replace(
@@ -208,7 +209,6 @@ class PartitionTask:
             topic=self.log.topic,
         )
         yield from self._call(partial(self.objects.commit, manifest))
-        self._has_committed = True
         self.log.advance_log_start(min(start, self.replica.high_watermark))
         return (yield from self._adopt(manifest))
 
@@ -277,6 +277,7 @@ class PartitionTask:
             sequence=manifest.sequence + 1,
             check=self._check,
         )
+        self._verified = segment
         yield from self._commit(history, manifest.log_start_offset, (*manifest.segments, segment))
         self._must_claim = self._must_sweep = False
         self.context.counters.copied_segments += 1

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any
 
 from barnabas.protocol.checksum import crc32c
+from barnabas.protocol.record_batch import CRC_POSITION
 from barnabas.storage import batch_scan
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
@@ -51,6 +52,7 @@ def upload(
     for later in log.segments.from_floor(offsets.start):
         if later.transaction_index.collect(offsets.start, offsets.stop, aborted):
             break
+    last_crc32c = batch_crc32c(log, offsets[-1])
     position, size, quota = 0, local.size, context.copy_quota
     if offsets.start > local.base_offset:
         position = (local.find(offsets.start) or (size, 0))[0]
@@ -75,7 +77,7 @@ def upload(
             if len(puts) == _PARALLEL_CHUNKS or quota.delay_ms():
                 yield from _run_all(context.copies, puts)
                 puts.clear()
-        index = yield from in_thread(SegmentIndex(tuple(chunks), tuple(aborted)).encode)
+        index = yield from in_thread(SegmentIndex(tuple(chunks), tuple(aborted), last_crc32c).encode)
         puts.append(partial(objects.put, segment, INDEX_NAME, index))
         for name, path in zip((BATCHES_NAME, SNAPSHOT_NAME), log.producers.paths(offsets.stop), strict=True):
             puts.append(partial(_put_snapshot, objects, segment, name, log.directory.disk, path))
@@ -89,6 +91,14 @@ def upload(
         index_crc32c=crc32c(index, 0),
         snapshot_crc32c=snapshot_crc32c,
     )
+
+
+def batch_crc32c(log: Log, offset: int) -> int:
+    """Return the checksum in the header of the local batch at an offset; -1 without one."""
+    segment = log.segments.floor(offset)
+    if segment is None or (found := segment.find(offset)) is None:
+        return -1
+    return int.from_bytes(segment.leased.file.read_at(found[0] + CRC_POSITION, 4))
 
 
 def _put_chunk(

@@ -379,7 +379,8 @@ def test_quotas_pace_uploads_and_downloads(world):
     for quota, action in ((node.context.copy_quota, node.settle), (node.context.chunks.quota, node.read)):
         quota.bytes_per_second, began_ms = len(batch()), world.clock.monotonic_ms()
         action()
-        assert 48_000 <= world.clock.monotonic_ms() - began_ms <= 70_000  # downloads include the indexes
+        indexes = sum(segment.index_size for segment in node.task.history.segments) * (action == node.read)
+        assert 48_000 <= world.clock.monotonic_ms() - began_ms <= 51_000 + 1000 * indexes / len(batch())
 
 
 def test_more_readers_than_cache_space_all_make_progress(world):

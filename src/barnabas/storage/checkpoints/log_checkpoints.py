@@ -212,7 +212,7 @@ class LogCheckpoints:
             ApiError: KAFKA_STORAGE_ERROR.
         """
         directory = changed.directory
-        self._lower_cleaner_offset(changed)
+        self._lower_cleaner_offset(changed, changed.recovery_point)
         try:
             self.write_recovery_points_now(directory)
         except OSError as error:
@@ -227,7 +227,7 @@ class LogCheckpoints:
         durability = log.durability
         # Below the cut, so that recovery also checks the segment that ends there.
         point = durability.recovery_point = min(durability.recovery_point, max(0, offset - 1))
-        self._lower_cleaner_offset(log)
+        self._lower_cleaner_offset(log, offset)
         if durability.checkpointed_point <= point:
             then()
             return
@@ -245,10 +245,10 @@ class LogCheckpoints:
         }
         self.writes.write_later(log.directory, checkpoint_file.RECOVERY_POINT_FILE, points, written)
 
-    def _lower_cleaner_offset(self, log: Log) -> None:
+    def _lower_cleaner_offset(self, log: Log, offset: int) -> None:
         key = TopicPartition(log.topic, log.partition)
-        if self.cleaner_offsets.get(key, 0) > log.recovery_point:
-            self.cleaned_to(key, log.directory, log.recovery_point)
+        if self.cleaner_offsets.get(key, 0) > offset:
+            self.cleaned_to(key, log.directory, offset)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
         """Return the logs of one directory."""

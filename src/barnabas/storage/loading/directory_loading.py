@@ -40,6 +40,7 @@ class LogOpening:
         random_below: draws the segment jitter (Entropy.random_below).
         recovery_threads: that scan segments of one directory.
         logs_move: there are other directories that a log may just have come from.
+        topic_id_for: a topic's id by its name; None if unknown.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -50,6 +51,7 @@ class LogOpening:
     producer_expiration_ms: int
     recovery_threads: int = 1
     logs_move: bool = False
+    topic_id_for: Callable[[str], bytes | None] = lambda _: None
 
 
 class LoadedDirectory:
@@ -61,6 +63,7 @@ class LoadedDirectory:
         unopened_starts: what the log start checkpoint says of those, None for nothing.
         high_watermarks: what the checkpoint says of the open logs.
         recovery_points_lowered: a log ends before its checkpointed recovery point.
+        misfits: logs that end before their recovery point, or elsewhere after a clean shutdown.
         recovery_points_unknown: there is no checkpoint of them.
         checkpointed: partitions that a checkpoint names, open or not.
         cleaner_offsets: what the cleaner's checkpoint says.
@@ -71,6 +74,7 @@ class LoadedDirectory:
         "cleaner_offsets",
         "high_watermarks",
         "logs",
+        "misfits",
         "recovery_points_lowered",
         "recovery_points_unknown",
         "unopened",
@@ -82,6 +86,7 @@ class LoadedDirectory:
         self.unopened: dict[TopicPartition, str] = {}
         self.unopened_starts: dict[TopicPartition, int | None] = {}
         self.high_watermarks: dict[tuple[str, int], int] = {}
+        self.misfits: set[TopicPartition] = set()
         self.recovery_points_lowered = False
         self.recovery_points_unknown = False
         self.checkpointed: set[TopicPartition] = set()
@@ -168,6 +173,7 @@ class DirectoryLoading:
                 recovery_point=recovery_point, log_start_offset=starts.get(key, 0),
                 producer_expiration_ms=opening.producer_expiration_ms,
                 gapless_from=self._gapless_from(key, known_points, cleaned),
+                expected_topic_id=opening.topic_id_for(key.topic),
             )  # fmt: skip
             try:
                 log_opening.prepare()
@@ -222,6 +228,8 @@ class DirectoryLoading:
             loaded.logs[key] = opened
             if key in self._high_watermarks:
                 loaded.high_watermarks[key] = self._high_watermarks[key]
+            if recovery_point and opened.recovery_point != recovery_point:
+                loaded.misfits.add(key)
             if opened.recovery_point < recovery_point:
                 loaded.recovery_points_lowered = True
             cut_logs += truncated_bytes > 0

@@ -90,6 +90,7 @@ class OpeningLog:
         names: of the directory, when it was listed before.
         gapless_from: up to where a log may have been compacted: no offset is missing behind it but by a loss.
             None when nobody knows.
+        expected_topic_id: of the topic with this name. The checkpoints do not apply to another topic's log.
 
     Attributes:
         to_scan: the segments whose batches must be checked, in order; known once it is prepared.
@@ -114,6 +115,7 @@ class OpeningLog:
         names: list[str] | None = None,
         producer_expiration_ms: int = PRODUCER_ID_EXPIRATION_MS,
         gapless_from: int | None = None,
+        expected_topic_id: bytes | None = None,
     ) -> None:
         self.name = f"{topic}-{partition}"
         self.to_scan: list[ScanRequest] = []
@@ -131,6 +133,7 @@ class OpeningLog:
         self._recovery_point = max(recovery_point, 0)
         self._checkpointed_start = log_start_offset
         self._topic_id = topic_id
+        self._expected_topic_id = expected_topic_id
         self._stored_topic_id: bytes | None = None
         self._names = names
         self._gapless_from = gapless_from if config.compact else 0
@@ -168,6 +171,8 @@ class OpeningLog:
                 self._look_at_leftovers(left)
             if PARTITION_METADATA_FILE in names:
                 self._read_topic_id()
+            if self._expected_topic_id and self._stored_topic_id not in (None, self._expected_topic_id):
+                self._checkpointed_start, self._gapless_from = 0, None
             if not self._load_epochs(names):
                 self._clean, self._recovery_point = False, 0
             if not self._clean and len(self._segments):
