@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import PurePath
 from typing import Final
 
+from barnabas.config.java_regex import compile_java
 from barnabas.config.sources import ReadText, SettingsError, as_latin_1, from_file, read_file
 
 _PACKAGE: Final = "org.apache.kafka.common.config.provider."
@@ -71,9 +72,9 @@ def resolve(text: str, texts: Mapping[str, str], environ: Mapping[str, str], rea
 
 def _variable(name: str, pattern: str | None, environ: Mapping[str, str]) -> str:
     try:
-        if pattern is not None and not re.fullmatch(pattern, name):
+        if pattern is not None and not compile_java(pattern).fullmatch(name):
             raise SettingsError(f"{name} does not match the provider's allowlist.pattern")
-    except re.error as error:
+    except ValueError as error:
         raise SettingsError(f"invalid allowlist.pattern: {error}") from None
     if name not in environ:
         raise SettingsError(f"the environment variable {name} is not set")

@@ -54,7 +54,7 @@ class NodeSecurity:
                 rules = own_or_shared(self._settings, address.name, "ssl.principal.mapping.rules")
                 return CertificateGate(
                     inner=inner,
-                    rules=PrincipalRules(str(rules or "DEFAULT")),
+                    rules=PrincipalRules(str(rules)),
                     throttle=self._reactor.throttle,
                 )
         except SecurityConfigError as error:
