@@ -6,9 +6,8 @@ ssl gives names as text without the types of the values, which the last needs, s
 here; OpenSSL has verified it before.
 """
 
-from collections.abc import Iterator
+from barnabas.net.tls_der import SEQUENCE, SET, Element, sequence
 
-_SEQUENCE, _SET, _OBJECT_ID = 0x30, 0x31, 0x06
 _VERSION = 0xA0
 
 _KEYWORDS = {
@@ -24,13 +23,13 @@ _KEYWORDS = {
 }
 _TEXT_ENCODINGS = {
     0x0C: "utf-8",  # UTF8String
-    0x13: "ascii",  # PrintableString
+    0x13: "latin-1",  # PrintableString
     0x14: "latin-1",  # TeletexString
-    0x16: "ascii",  # IA5String
-    0x1C: "utf-32-be",  # UniversalString
+    0x16: "latin-1",  # IA5String
+    0x1B: "latin-1",  # GeneralString
     0x1E: "utf-16-be",  # BMPString
 }
-_ESCAPED = frozenset(',=+<>#;"\\')
+_ESCAPED = {ord(one): "\\" + one for one in ',=+<>#;"\\'} | {0: r"\00"}
 
 
 class CertificateError(ValueError):
@@ -44,75 +43,20 @@ def subject_of(certificate: bytes) -> str:
         CertificateError: it is none.
     """
     try:
-        _, whole, _ = _element(certificate, 0, len(certificate), _SEQUENCE)
-        _, signed, signed_end = _element(certificate, whole, len(certificate), _SEQUENCE)
-        position = signed
-        if certificate[position] == _VERSION:
-            position = _element(certificate, position, signed_end)[2]
-        # Serial number, signature algorithm, issuer, validity.
-        for _ in range(4):
-            position = _element(certificate, position, signed_end)[2]
-        _, subject, end = _element(certificate, position, signed_end, _SEQUENCE)
-        parts = [
-            "+".join(_attributes(certificate, start, stop))
-            for _, start, stop in _elements(certificate, subject, end, _SET)
-        ]
-    except (IndexError, UnicodeDecodeError) as error:
+        fields = sequence(certificate)[0].children()
+        # The serial number, signature algorithm, issuer and validity come first.
+        subject = fields[5 if fields[0].tag == _VERSION else 4]
+        parts = ["+".join(map(_attribute, part.children(SEQUENCE))) for part in subject.children(SET)]
+    except (IndexError, ValueError) as error:
         raise CertificateError(f"no certificate: {error}") from None
     return ",".join(reversed(parts))
 
 
-def _attributes(data: bytes, position: int, end: int) -> Iterator[str]:
-    for _, start, stop in _elements(data, position, end, _SEQUENCE):
-        _, name, value = _element(data, start, stop, _OBJECT_ID)
-        number = _object_id(data[name:value])
-        kind, content, value_end = _element(data, value, stop)
-        keyword = _KEYWORDS.get(number)
-        encoding = _TEXT_ENCODINGS.get(kind)
-        if keyword is None or encoding is None:
-            yield f"{keyword or number}=#{data[value:value_end].hex()}"
-        else:
-            yield f"{keyword}={_escaped(data[content:value_end].decode(encoding))}"
-
-
-def _escaped(text: str) -> str:
-    escaped = "".join("\\" + character if character in _ESCAPED else character for character in text)
-    if escaped.startswith(" "):
-        escaped = "\\" + escaped
-    if escaped.endswith(" ") and len(text) > 1:
-        escaped = escaped[:-1] + "\\ "
-    return escaped
-
-
-def _element(data: bytes, position: int, limit: int, expected: int | None = None) -> tuple[int, int, int]:
-    """Return kind, start and end of the content of the element at `position`."""
-    kind, length = data[position], data[position + 1]
-    start = position + 2
-    if length & 0x80:
-        count = length & 0x7F
-        if not 1 <= count <= 4 or start + count > limit:
-            raise CertificateError("no certificate: a length is malformed")
-        length = int.from_bytes(data[start : start + count], "big")
-        start += count
-    if start + length > limit or expected not in (None, kind):
-        raise CertificateError(f"no certificate: malformed at byte {position}")
-    return kind, start, start + length
-
-
-def _elements(data: bytes, position: int, end: int, expected: int) -> Iterator[tuple[int, int, int]]:
-    while position < end:
-        kind, start, stop = _element(data, position, end, expected)
-        yield kind, start, stop
-        position = stop
-
-
-def _object_id(data: bytes) -> str:
-    numbers: list[int] = []
-    value = 0
-    for byte in data:
-        value = value << 7 | byte & 0x7F
-        if not byte & 0x80:
-            numbers.append(value)
-            value = 0
-    first = min(numbers[0] // 40, 2)
-    return ".".join(map(str, (first, numbers[0] - 40 * first, *numbers[1:])))
+def _attribute(attribute: Element) -> str:
+    name, value = attribute.children()
+    keyword, encoding = _KEYWORDS.get(name.object_id()), _TEXT_ENCODINGS.get(value.tag)
+    if keyword is None or encoding is None:
+        return f"{keyword or name.object_id()}=#{value.encoded.hex()}"
+    text = value.content.decode(encoding).translate(_ESCAPED)
+    start, end = len(text) - len(text.lstrip(" \r")), len(text.rstrip(" \r"))
+    return f"{keyword}=" + "".join(one if start <= i < end else "\\" + one for i, one in enumerate(text))

@@ -1,11 +1,18 @@
 """From a TLS configuration to OpenSSL's context. Imported only when there is a TLS listener."""
 
+import logging
 import os
+import re
 import ssl
+from base64 import b64decode
 
+from barnabas.net.distinguished_name import subject_of
 from barnabas.net.tls_config import PROTOCOLS, ClientAuth, TlsConfig, TlsConfigError
 from barnabas.net.tls_stores import KeyPem, read_key, read_trusted
+from barnabas.net.tls_usage import is_improper_authority
 from barnabas.system.file_calls import private_file
+
+_log = logging.getLogger(__name__)
 
 _VERSIONS = {
     "TLSv1": ssl.TLSVersion.TLSv1,
@@ -184,7 +191,23 @@ def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
         context.set_default_verify_paths()
         return
     try:
-        context.load_verify_locations(cadata=read_trusted(config.truststore))
+        trusted = read_trusted(config.truststore)
+        context.load_verify_locations(cadata=trusted if config.is_client else _proper_certificates(trusted))
+    except TlsConfigError:
+        raise
     except (ssl.SSLError, ValueError) as error:
         reason = getattr(error, "reason", None) or str(error)
         raise TlsConfigError(f"the trust store cannot be used: {reason}") from None
+
+
+def _proper_certificates(pem: str) -> bytes:
+    """Return the certificates in DER, except for authorities whose clients Java rejects."""
+    kept = []
+    for certificate in map(b64decode, re.findall("-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)", pem)):
+        if is_improper_authority(certificate):
+            _log.warning(
+                "%r is not trusted: an authority needs basicConstraints CA:TRUE", subject_of(certificate)
+            )
+        else:
+            kept.append(certificate)
+    return b"".join(kept)

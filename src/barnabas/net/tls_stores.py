@@ -5,10 +5,15 @@ Python's ssl cannot. Java's own JKS is refused with the command that converts it
 reads it, and Java itself has written PKCS12 by default since version 9.
 """
 
+import codecs
 import re
-from typing import NamedTuple
+from ssl import DER_cert_to_PEM_cert
+from typing import TYPE_CHECKING, NamedTuple
 
 from barnabas.net.tls_config import StoreConfig, TlsConfigError
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
 
 STORE_BYTES_MAX = 16 * 1024 * 1024
 """More than all public authorities together; a wrong path must not fill memory."""
@@ -16,6 +21,7 @@ STORE_BYTES_MAX = 16 * 1024 * 1024
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _ASN1_SEQUENCE = b"\x30"
 _PEM_LINE_CHARS = 64
+_PEM_HEADER = r"(?a)(Proc-Type|DEK-Info): *([\w,-]+)"
 _KEY_LABEL = "PRIVATE KEY-----"
 _CERTIFICATE_BEGIN = "-----BEGIN CERTIFICATE-----"
 _ENCRYPTED = ("BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED")
@@ -42,11 +48,16 @@ def read_key(store: StoreConfig, key_password: str | None) -> KeyPem:
             raise TlsConfigError(f"{_place(store)} holds no certificate in PEM")
         if key_password is None and any(mark in text for mark in _ENCRYPTED):
             raise TlsConfigError(f"the private key in {_place(store)} is encrypted: set ssl.key.password")
-        return KeyPem(text, key_password)
-    key, certificates = _read_pkcs12(store)
-    if key is None:
+        return KeyPem(_on_lines(text, store), key_password)
+    _, found = _read_pkcs12(store)
+    if found.key is None:
         raise TlsConfigError(f"{_place(store)} holds no private key")
-    return KeyPem(key + certificates, None)
+    from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - optional
+
+    key = found.key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return KeyPem(key.decode("ascii") + "".join(map(DER_cert_to_PEM_cert, _certificates(found))), None)
 
 
 def read_trusted(store: StoreConfig) -> str:
@@ -55,7 +66,7 @@ def read_trusted(store: StoreConfig) -> str:
     Raises:
         TlsConfigError: the store cannot be read, or holds none.
     """
-    text = _pem_text(store) if store.type.upper() == "PEM" else _read_pkcs12(store)[1]
+    text = _on_lines(_pem_text(store), store) if store.type.upper() == "PEM" else _trusted_pkcs12(store)
     if _CERTIFICATE_BEGIN not in text:
         raise TlsConfigError(f"{_place(store)} holds no certificate")
     return text
@@ -63,31 +74,72 @@ def read_trusted(store: StoreConfig) -> str:
 
 def _pem_text(store: StoreConfig) -> str:
     if store.location is None:
-        return _on_lines(store.key or "") + _on_lines(store.certificates or "")
+        return f"{store.key or ''}\n{store.certificates or ''}"
     if store.key is not None or store.certificates is not None:
         raise TlsConfigError(f"{store.prefix}.location and PEM texts are both set: set one of them")
     data = _read(store, store.location)
-    if data.startswith((*_JKS_MAGICS, _ASN1_SEQUENCE)):
+    is_utf_16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = data.decode("utf-16" if is_utf_16 else "utf-8", "replace")
+    if data.startswith((*_JKS_MAGICS, _ASN1_SEQUENCE)) and "-----BEGIN " not in text:
         raise TlsConfigError(f"{store.location} is not a PEM file: set {store.prefix}.type to what it is")
-    return data.decode("utf-8", "replace")
+    return text
 
 
-def _on_lines(text: str) -> str:
-    """Return PEM blocks as OpenSSL wants them: in a properties file they may have become one line each."""
+def _on_lines(text: str, store: StoreConfig) -> str:
+    """Return only the PEM blocks, as OpenSSL wants them: a properties file may join their lines."""
     found = []
-    for label, body in re.findall(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", text, re.DOTALL):
-        if ":" in body:
-            body = f"\n{body.strip()}\n"  # headers of an old encrypted key need their own lines
-        else:
-            packed = "".join(body.split())
-            lines = [packed[i : i + _PEM_LINE_CHARS] for i in range(0, len(packed), _PEM_LINE_CHARS)]
-            body = "\n" + "\n".join(lines) + "\n"
-        found.append(f"-----BEGIN {label}-----{body}-----END {label}-----\n")
-    return "".join(found)
+    for block in re.finditer(
+        r"(#[# \t]*)?-----BEGIN ([A-Z0-9 ]+)-----((?:[^-]|-(?!----))*+)(-----END \2-----)?", text
+    ):
+        is_commented_out, label, body, end = block.groups()
+        if is_commented_out:
+            continue
+        # The headers of an old encrypted key need their own lines.
+        headers = "".join(f"{name}: {value}\n" for name, value in re.findall(_PEM_HEADER, body))
+        packed = "".join(re.sub(_PEM_HEADER, "", body).split())
+        if not end or not re.fullmatch("[A-Za-z0-9+/=]+", packed):
+            line = len(re.split("\r\n?|\n", text[: block.start()]))
+            raise TlsConfigError(f"{_place(store)}: the PEM block at line {line} is incomplete or corrupt")
+        lines = [packed[i : i + _PEM_LINE_CHARS] for i in range(0, len(packed), _PEM_LINE_CHARS)]
+        found += [f"-----BEGIN {label}-----", *filter(None, [headers]), *lines, end]
+    return "".join(f"{line}\n" for line in found)
 
 
-def _read_pkcs12(store: StoreConfig) -> tuple[str | None, str]:
-    """Return the key, None without one, and the certificates of a PKCS12 file."""
+def _trusted_pkcs12(store: StoreConfig) -> str:
+    data, found = _read_pkcs12(store)
+    from barnabas.net.tls_pkcs12 import trusted_certificates  # noqa: PLC0415 - needs cryptography
+
+    has_key = found.key is not None
+    trusted = trusted_certificates(data, (store.password or "").encode("utf-8"), has_key=has_key)
+    if trusted is None:
+        # A store without a key has no chains, and keytool names every certificate that it imports.
+        if has_key or not all(entry.friendly_name for entry in found.additional_certs):
+            raise TlsConfigError(
+                f"{store.location} has an old format that hides which certificates are trusted. "
+                "Convert it with Java 17 or later: "
+                f"keytool -importkeystore -srckeystore {store.location} -destkeystore new.p12"
+            )
+        trusted = _certificates(found)
+    if found.cert is not None:
+        trusted.append(_certificates(found)[0])
+    if not trusted:
+        raise TlsConfigError(
+            f"{store.location} marks no certificate as trusted, so Java would trust none. "
+            f"Create it with keytool -importcert, or use a PEM file and {store.prefix}.type=PEM"
+        )
+    return "".join(map(DER_cert_to_PEM_cert, trusted))
+
+
+def _certificates(found: "PKCS12KeyAndCertificates") -> list[bytes]:
+    """Return every certificate in DER, starting with the key's."""
+    from cryptography.hazmat.primitives.serialization import Encoding  # noqa: PLC0415 - optional
+
+    entries = [entry for entry in (found.cert, *found.additional_certs) if entry is not None]
+    return [entry.certificate.public_bytes(Encoding.DER) for entry in entries]
+
+
+def _read_pkcs12(store: StoreConfig) -> tuple[bytes, "PKCS12KeyAndCertificates"]:
+    """Return a PKCS12 file's bytes and its verified content."""
     if store.type.upper() not in ("PKCS12", "JKS"):
         raise TlsConfigError(f"{store.prefix}.type={store.type}: only PEM, PKCS12 and JKS are known")
     if store.location is None:
@@ -103,7 +155,7 @@ def _read_pkcs12(store: StoreConfig) -> tuple[str | None, str]:
     if b"-----BEGIN " in data:
         raise TlsConfigError(f"{store.location} is a PEM file: set {store.prefix}.type=PEM")
     try:
-        from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - optional
+        from cryptography.hazmat.primitives import serialization  # noqa: F401, PLC0415 - optional
         from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
     except ImportError:
         raise TlsConfigError(
@@ -113,17 +165,9 @@ def _read_pkcs12(store: StoreConfig) -> tuple[str | None, str]:
         ) from None
     password = None if store.password is None else store.password.encode("utf-8")
     try:
-        found = pkcs12.load_pkcs12(data, password)
+        return data, pkcs12.load_pkcs12(data, password)
     except ValueError as error:
         raise TlsConfigError(f"{store.location}: {error}; is {store.prefix}.password right?") from None
-    encoding = serialization.Encoding.PEM
-    key = None
-    if found.key is not None:
-        key = found.key.private_bytes(
-            encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ).decode("ascii")
-    entries = [entry for entry in (found.cert, *found.additional_certs) if entry is not None]
-    return key, "".join(entry.certificate.public_bytes(encoding).decode("ascii") for entry in entries)
 
 
 def _read(store: StoreConfig, path: str) -> bytes:

@@ -19,7 +19,8 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import cast
 
-from barnabas.net.distinguished_name import CertificateError, subject_of
+from barnabas.net.distinguished_name import subject_of
+from barnabas.net.tls_usage import may_authenticate
 from barnabas.system.features import HAS_CORK
 
 Buffer = bytes | bytearray | memoryview
@@ -100,8 +101,11 @@ class TlsTransport:
         if certificate is not None:
             try:
                 self.peer_distinguished_name = subject_of(certificate)
-            except CertificateError as error:
+                is_usable = not self._socket.server_side or may_authenticate(certificate)
+            except ValueError as error:
                 raise ssl.SSLError(f"the client's certificate cannot be read: {error}") from None
+            if not is_usable:
+                raise ssl.SSLError("the key usage of the client's certificate lacks digitalSignature")
         self.has_unread = self._socket.pending() > 0
         return HandshakeProgress.DONE
 

@@ -1,6 +1,8 @@
 """Keys and certificates as Kafka's users have them: what is read, and what refusals tell them."""
 
+import random
 import ssl
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -8,9 +10,12 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509 import load_pem_x509_certificate
 
+from barnabas.net.distinguished_name import subject_of
 from barnabas.net.tls_config import ClientAuth, StoreConfig, TlsConfig, TlsConfigError
 from barnabas.net.tls_context import ListenerTls, make_context, openssl_name
+from barnabas.net.tls_pkcs12 import trusted_certificates
 from barnabas.net.tls_stores import STORE_BYTES_MAX
+from barnabas.net.tls_usage import is_improper_authority, may_authenticate
 from harness.certificates import Certificates
 
 
@@ -79,7 +84,8 @@ def test_pkcs12_is_read_whichever_of_javas_names_it_has(
     write_pkcs12(certificates, path, b"secret")
     trust = StoreConfig(prefix="ssl.truststore", type=type_name, location=str(path), password="secret")
     context = make_context(tls(trust, type=type_name, location=str(path), password="secret"))
-    assert [entry["subject"] for entry in context.get_ca_certs()], "nobody is trusted"
+    trusted = context.cert_store_stats()
+    assert (trusted["x509"], trusted["x509_ca"]) == (1, 0), "the key's certificate, and not its authority"
     with pytest.raises(TlsConfigError, match=r"is ssl\.keystore\.password right"):
         make_context(tls(type=type_name, location=str(path), password="wrong"))
 
@@ -116,6 +122,53 @@ def test_a_store_that_cannot_be_used_says_why(
         path.write_bytes(content)
     with pytest.raises(TlsConfigError, match=words):
         make_context(tls(type=type_name, location=str(path)))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r", " \n\n\t"])
+def test_pem_files_load_however_they_were_saved(certificates, tmp_path, encoding, line_end):
+    path = tmp_path / "store.pem"
+    text = "# Autorité\n" + certificates.keystore.read_text() + certificates.truststore.read_text()
+    path.write_bytes(text.replace("\n", line_end).encode(encoding))
+    trust = StoreConfig(prefix="ssl.truststore", type="PEM", location=str(path))
+    context = make_context(tls(trust, type="PEM", location=str(path)))
+    assert context.get_ca_certs(True) == [ssl.PEM_cert_to_DER_cert(certificates.truststore.read_text())]
+
+
+@pytest.mark.parametrize("cut", [slice(-30), slice(30)])
+def test_a_truncated_certificate_is_located(certificates, cut):
+    whole = certificates.truststore.read_text()
+    trust = StoreConfig(prefix="ssl.truststore", type="PEM", certificates=whole + whole[cut])
+    with pytest.raises(TlsConfigError, match=r"block at line \d+ is incomplete"):
+        make_context(tls(trust, type="PEM", location=str(certificates.keystore)))
+
+
+def test_a_key_with_the_old_encryption_headers_loads(certificates):
+    key = serialization.load_pem_private_key(key_of(certificates).encode(), None).private_bytes(
+        serialization.Encoding.PEM,
+        serialization.PrivateFormat.TraditionalOpenSSL,
+        serialization.BestAvailableEncryption(b"secret"),
+    )
+    for text in key.decode(), key.decode().replace("\n", " "):
+        make_context(tls(type="PEM", key=text, certificates=chain_of(certificates), key_password="secret"))
+
+
+def test_fuzzed_der_fails_cleanly(certificates):
+    certificate = load_pem_x509_certificate(certificates.truststore.read_bytes())
+    der, rng = certificate.public_bytes(serialization.Encoding.DER), random.Random(1)
+    named = [pkcs12.PKCS12Certificate(certificate, b"authority")]
+    store = pkcs12.serialize_java_truststore(named, serialization.NoEncryption())
+    assert trusted_certificates(store, b"", has_key=False) == [der]
+
+    def changed(data):
+        at = rng.randrange(len(data))
+        return data[:at] + rng.randbytes(rng.randrange(2)) + data[at + 1 :]
+
+    for _ in range(1000):
+        trusted_certificates(changed(store), b"", has_key=False)
+        for read in subject_of, may_authenticate, is_improper_authority:
+            with suppress(ValueError):
+                read(changed(der))
 
 
 def test_a_key_of_another_certificate_is_refused(certificates: Certificates, tmp_path: Path) -> None:
