@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from http.client import responses
 from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import unquote, urlsplit
@@ -63,6 +64,8 @@ def open_store(url: str, endpoint: str | None = None, region: str | None = None)
     if parts.scheme == "file":
         return DirectoryStore(Path(unquote(parts.path)))
     options = {"base_url" if parts.scheme == "gs" else "endpoint": endpoint, "region": region}
+    if endpoint and parts.scheme == "az":
+        options["use_emulator"] = "false"  # AZURE_STORAGE_USE_EMULATOR outranks the endpoint
     return CloudStore(url, {name: value for name, value in options.items() if value})
 
 
@@ -125,6 +128,34 @@ def _remove(path: Path) -> None:
             path.unlink()
 
 
+def _summarize(error: Exception) -> tuple[int, str, str]:
+    """Return the HTTP status or 0, the store's error code, and a description for the log.
+
+    obstore's text quotes URLs, settings and the response body, in which S3 repeats the session token. So only
+    numbers, the error code and the names of obstore's own error types are taken from it.
+    """
+    text, _, debug = str(error).rpartition("\nDebug source:\n")
+    types = re.sub(r'"(?:[^"\\]|\\.)*"|\w+://\S+', "", debug if text else "")
+    code = (
+        found[1]
+        if (found := re.search(r"<Code>([A-Z][A-Za-z]{1,50}(?:[0-9]{1,3}[A-Za-z]*)?)</Code>", text))
+        else ""
+    )
+    if found := re.search(r"\bstatus: (\d{3}),", types):
+        status = int(found[1])
+        return status, code, f"HTTP status {status} ({code or responses.get(status, 'unknown')})"
+    if found := re.search(r"Os \{\s+code: (\d+),", types):
+        return 0, code, os.strerror(int(found[1]))
+    if found := re.search(r"(Invalid(?:Message|Certificate))\(\s+(?:Other\w*\(\s+)*(\w+)", types):
+        return 0, code, f"TLS: {found[1]}, {found[2]}"
+    if '"dns error"' in debug:
+        return 0, code, "the host name cannot be resolved"
+    if 'store: "Config"' in debug:
+        return 0, code, "an environment variable of the store has an invalid value"
+    names = re.findall(r"(?:source|kind|inner): (?!RetryError)([A-Z]\w+)", types)
+    return 0, code, ", ".join(dict.fromkeys([*names, *filter(None, [code])])) or type(error).__name__
+
+
 class CloudStore:
     """S3, Google Cloud Storage or Azure Blob Storage.
 
@@ -147,6 +178,15 @@ class CloudStore:
         retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=10)}
         with self._errors(""):
             self._store = store.from_url(url, client_options=client, retry_config=retries, **options)
+            if isinstance(self._store, store.S3Store) and "endpoint" in options:
+                # AWS_ENDPOINT_URL_S3 outranks `endpoint`, and `from_url` rejects the key that overrides it.
+                self._store = store.S3Store(
+                    self._store.config["bucket"],
+                    prefix=self._store.prefix,
+                    client_options=client,
+                    retry_config=retries,
+                    **(options | {"aws_endpoint_url_s3": options["endpoint"]}),
+                )
 
     @contextmanager
     def _errors(self, key: str) -> Iterator[None]:
@@ -155,23 +195,17 @@ class CloudStore:
             yield
         except (kinds.BaseError, OSError, ValueError) as error:
             # A failed listing is a GenericError whatever the status, so the text has to decide.
-            text, _, details = " ".join(str(error).split()).partition(" Debug source")
-            code = found[1] if (found := re.search(r"<Code>(\w+)</Code>", text)) else ""
+            status, code, cause = _summarize(error)
             refused = isinstance(error, kinds.PermissionDeniedError | kinds.UnauthenticatedError)
             if code in ("NoSuchBucket", "ContainerNotFound"):
                 raise StoreError(f"the bucket of {self._url} does not exist ({code})") from None
-            if refused or "403 Forbidden" in text or "401 Unauthorized" in text:
+            if refused or status in (401, 403):
                 raise StoreError(f"{self._url} refused the credentials ({code or 'access denied'})") from None
             if isinstance(error, FileNotFoundError):
                 raise MissingObjectError(f"{where} is missing") from None
             if isinstance(error, kinds.AlreadyExistsError | kinds.PreconditionError):
                 raise ObjectExistsError(f"{where} already exists") from None
-            # The summary says only "error sending request" for network, DNS and TLS failures alike.
-            if cause := re.search(
-                r'(?:message|error): "([^"]+)"|(Invalid\w+)\( (?:Other\w*\( )*(\w+)', details
-            ):
-                text += f" ({cause[1] or f'TLS: {cause[2]}, {cause[3]}'})"
-            raise StoreError(f"{self._url}: {text}") from None
+            raise StoreError(f"{where}: {cause}") from None
         except BaseException as error:
             if type(error).__name__ != "PanicException":  # from Rust; it would end the worker thread
                 raise
