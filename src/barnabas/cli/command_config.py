@@ -12,6 +12,8 @@ from barnabas.security.errors import SecurityConfigError
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
+_KEY_PREFIXES = ("security.", "ssl.", "sasl.", "client.", "config.providers")
+
 
 def command_config_option(command: Command) -> Command:
     """Add --command-config, which `client_options` returns the result of."""
@@ -44,19 +46,20 @@ def _read(context: click.Context, _: click.Parameter, path: str | None) -> None:
         return values[key][0].strip() if key in values else None
 
     try:
-        values = from_file(path, read_text_file)
+        values = from_file(path, read_text_file, lambda key: key.startswith(_KEY_PREFIXES))
         resolve_values(values, [path], os.environ, read_text_file)
-        options: dict[str, Any] = {"security": ClientSecurity.from_lookup(get)}
+        security = ClientSecurity.from_lookup(get)
     except (SettingsError, SecurityConfigError) as error:
         raise click.BadParameter(str(error)) from None
+    options: dict[str, Any] = {"security": security}
     if client_id := get("client.id"):
         options["client_id"] = client_id
     context.meta[__name__] = options
-    # A line without a dotted key may be the rest of a secret, so it is not quoted.
     unused = {
-        key if "." in key else "a line without a key"
+        key.removesuffix(f" of {path}")
         for key in values.keys() - used
         if not key.startswith("config.providers")
     }
+    unused |= {f"{name} in sasl.jaas.config" for name in security.unused_options}
     if unused and not context.resilient_parsing:
         print_notice(f"warning: {path}: not used: {', '.join(sorted(unused))}")

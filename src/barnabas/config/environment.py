@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from barnabas.config.definitions import BROKER, LISTENER_PREFIX
+from barnabas.config.java_options import system_properties
 from barnabas.config.policy import unknown_reason
 from barnabas.config.sources import ReadText, SettingSource, Values, read_file
 
@@ -25,7 +26,8 @@ _BITNAMI_ALIASES: Final = {
 _LAUNCHER: Final = r"KAFKA_((.*_)?OPTS|BASE_LOG_DIR|BOOTSTRAP_SERVERS|CFG|DEBUG|HOME|MODE|VERSION)"
 """Variables of Kafka's launch scripts, which say nothing about the broker."""
 
-_JAAS_OPTION: Final = r"-D(java\.security\.auth\.login\.config)=+[\"']?([^\s\"']+)"
+_JAAS_FILE: Final = "java.security.auth.login.config"
+_SECURITY_OPTION: Final = r"(javax?\.(net\.ssl|security)|jdk\.(tls|certpath)|org\.apache\.kafka)\.[\w.]+"
 _UNSET_IF_EMPTY: Final = ("listeners", "advertised.listeners", "log.dirs")
 _PEM_KEYS: Final = ("ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.certificates")
 _SECRETS_DIR: Final = "/etc/kafka/secrets"
@@ -53,6 +55,7 @@ class Environment:
     def __init__(self, environ: Mapping[str, str], read_text: ReadText) -> None:
         self._environ = environ
         self._read_text = read_text
+        self.system_properties = system_properties(environ)
         self._unused = {name for name in environ if name.startswith(_PREFIX)}
         self._is_bitnami = any(
             name.startswith(_BITNAMI_PREFIX) and variable_to_key(name) in BROKER for name in environ
@@ -61,8 +64,8 @@ class Environment:
     def values(self) -> Values:
         """Return the keys that variables name. KAFKA_X wins over KAFKA_CFG_X, as Bitnami's aliases do."""
         found = {}
-        if jaas := re.search(_JAAS_OPTION, self._environ.get("KAFKA_OPTS", "")):
-            found[jaas[1]] = (jaas[2], SettingSource("KAFKA_OPTS"))
+        if jaas := self.system_properties.get(_JAAS_FILE):
+            found[_JAAS_FILE] = (jaas[0].lstrip("=").strip("\"'"), jaas[1])
         aliases = _BITNAMI_ALIASES if self._is_bitnami else {}
         for variable in sorted(self._unused, key=lambda name: (not name.startswith(_BITNAMI_PREFIX), name)):
             name = aliases.get(variable) or variable_to_key(variable)
@@ -130,7 +133,10 @@ class Environment:
         return {name: (text, _BITNAMI) for name, text in found.items() if text}
 
     def warn_unused(self) -> None:
-        """Log the name, never the value, of each KAFKA_* variable that set nothing."""
+        """Log the name, never the value, of each unused KAFKA_* variable and Java security option."""
+        for name, (_, source) in self.system_properties.items():
+            if name != _JAAS_FILE and re.fullmatch(_SECURITY_OPTION, name):
+                _log.warning("-D%s in %s is ignored: it configures Java", name, source.text)
         for variable in sorted(self._unused):
             if variable in _SECRET_FILES:
                 key = _SECRET_FILES[variable]

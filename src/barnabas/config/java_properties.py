@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 _BLANKS: Final = " \t\f"
@@ -15,7 +16,11 @@ def parse_properties(text: str) -> dict[str, str]:
     Raises:
         ValueError: a malformed \\uXXXX escape; the text names the line.
     """
-    found: dict[str, str] = {}
+    return {key: value for _, key, value in numbered_properties(text)}
+
+
+def numbered_properties(text: str) -> Iterator[tuple[int, str, str]]:
+    """Yield the first line number, the key and the value of each entry. Raises as `parse_properties` does."""
     lines = text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
     number = 0
     while number < len(lines):
@@ -35,8 +40,7 @@ def parse_properties(text: str) -> dict[str, str]:
             key, value = _split(line)
         except ValueError as error:
             raise ValueError(f"line {first}: {error}") from None
-        found[key] = value
-    return found
+        yield first, key, value
 
 
 def _split(line: str) -> tuple[str, str]:
@@ -65,7 +69,7 @@ def _unescape(text: str) -> str:
         if character == "u":
             digits = text[position : position + 4]
             if len(digits) < 4 or not all(digit in "0123456789abcdefABCDEF" for digit in digits):
-                raise ValueError(f"malformed escape \\u{digits}")
+                raise ValueError("malformed \\u escape; write a backslash as \\\\")
             pieces.append(chr(int(digits, 16)))
             position += 4
         else:

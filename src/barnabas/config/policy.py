@@ -54,6 +54,8 @@ _CONTROLLER_KEYS: Final = (
 )  # fmt: skip
 _UNKNOWN: Final = "not a broker config"
 _NAME_CHARS_MAX: Final = 100
+_TLS_KEY: Final = r"(?i)(kafka.)?(ssl\.|tls\.|listener.*ssl|.*client.auth$)"
+_JAAS_KEY: Final = "sasl.jaas.config"
 
 
 def nearest_key(name: str) -> str | None:
@@ -62,6 +64,17 @@ def nearest_key(name: str) -> str | None:
         return None
     spelled = re.sub("[_-]", ".", name.lower()).removeprefix("kafka.").removeprefix("cfg.")
     return next(iter(get_close_matches(spelled, BROKER.names(), n=1, cutoff=0.85)), None)
+
+
+def is_meant_as_key(name: str) -> bool:
+    """Whether a name is a broker key or resembles one, so that it can be printed."""
+    return bool(
+        name in BROKER
+        or name in _REPLACED
+        or name.startswith((LISTENER_PREFIX, "config.providers.", "zookeeper.", "confluent."))
+        or re.match(_TLS_KEY, name)
+        or nearest_key(name)
+    )
 
 
 def unknown_reason(name: str) -> str:
@@ -113,6 +126,7 @@ class BrokerPolicy:
         self._tls = {name.lower() for name, protocol in protocols.items() if protocol and protocol.has_tls}
         self._sasl = {name.lower() for name, protocol in protocols.items() if protocol and protocol.has_sasl}
         self._is_controller = static.get("process.roles", "").strip() == "controller"
+        self._has_jaas_file = bool(static.get("java.security.auth.login.config", "").strip())
         self._provider_keys = provider_keys(static)
         self._has_authorizer = bool(static.get("authorizer.class.name", "").strip())
 
@@ -124,6 +138,11 @@ class BrokerPolicy:
             return Status(Effect.REFUSED, f"this class is not supported; use {_STANDARD_AUTHORIZER}")
         if name in ("super.users", "allow.everyone.if.no.acl.found") and not self._has_authorizer:
             return Status(Effect.NONE, "authorizer.class.name is not set, so every client is allowed")
+        is_shared_module = name.endswith(_JAAS_KEY) and not re.search(
+            _MECHANISM_SUFFIX, name.removesuffix(f".{_JAAS_KEY}")
+        )
+        if is_shared_module and self._has_jaas_file and self._sasl:
+            return Status(Effect.NONE, "the JAAS file is used; prefix it with listener.name.NAME.MECHANISM.")
         if name in BROKER or name.startswith(LISTENER_PREFIX):
             return self._known_status(name, text)
         guards = re.fullmatch(_PROTECTIVE, nearest_key(name) or "") or self._looks_like_tls(name)
@@ -141,7 +160,7 @@ class BrokerPolicy:
         return status
 
     def _looks_like_tls(self, name: str) -> bool:
-        return bool(self._tls and re.match(r"(?i)(kafka.)?(ssl\.|tls\.|listener.*ssl|.*client.auth$)", name))
+        return bool(self._tls and re.match(_TLS_KEY, name))
 
     def _known_status(self, name: str, text: str) -> Status:
         if name not in BROKER:

@@ -26,7 +26,7 @@ from barnabas.config.listeners import (
     parse_listeners,
     protocol_map,
 )
-from barnabas.config.policy import BrokerPolicy, describe_ignored, nearest_key
+from barnabas.config.policy import BrokerPolicy, describe_ignored, is_meant_as_key, nearest_key
 from barnabas.config.sources import (
     BUILT_IN,
     OVERRIDE,
@@ -81,7 +81,7 @@ class SettingEntry(NamedTuple):
 class Settings:
     """What is set, with the defaults behind it. Getters take Kafka's key."""
 
-    __slots__ = ("_data_dir", "_parsed", "_provided", "_set", "cluster_id")
+    __slots__ = ("_data_dir", "_parsed", "_provided", "_set", "cluster_id", "system_properties")
 
     def __init__(
         self,
@@ -90,6 +90,7 @@ class Settings:
         data_dir: str | None = None,
         cluster_id: str | None = None,
         provided: frozenset[str] = frozenset(),
+        system_properties: Mapping[str, str] | None = None,
     ) -> None:
         """
         Args:
@@ -97,7 +98,9 @@ class Settings:
             data_dir: the only log directory, as a literal path.
             cluster_id: to format empty log directories with.
             provided: keys whose value came from a config provider.
+            system_properties: Java's `-D` options, which may hold secrets.
         """
+        self.system_properties = system_properties or {}
         self._data_dir = data_dir
         self.cluster_id = cluster_id
         self._provided = provided
@@ -176,7 +179,13 @@ class Settings:
                     _log.warning("ignoring a dynamic config: %s", error)
                     continue
                 values[name] = (text, source)
-        return Settings(values, data_dir=self._data_dir, cluster_id=self.cluster_id, provided=self._provided)
+        return Settings(
+            values,
+            data_dir=self._data_dir,
+            cluster_id=self.cluster_id,
+            provided=self._provided,
+            system_properties=self.system_properties,
+        )
 
     def for_listener(self, listener: str, name: str) -> ConfigValue:
         """Return what `listener.name.<listener>.<name>` sets; None when it sets nothing."""
@@ -255,6 +264,7 @@ class Settings:
                 if definition.internal:
                     continue
                 text = value_text(definition.default, definition.type)
+            text = text and re.sub(r"(?<=://)[^/\s,]+@", "[hidden]@", text)  # a password in a URL
             yield SettingEntry(name=name, value=None if self.is_secret(name) else text, source=source.text)
 
 
@@ -283,7 +293,7 @@ def load_settings(
     environ, read_text = environ or {}, read_text or read_text_file
     values: Values = {name: (text, BUILT_IN) for name, text in SHIPPED.items()}
     for path in files:
-        values |= from_file(path, read_text)
+        values |= from_file(path, read_text, is_meant_as_key)
     environment = Environment(environ, read_text)
     overridden = from_overrides(overrides)
     stronger = environment.values() | overridden
@@ -315,7 +325,13 @@ def load_settings(
     derived.derive_node_id(
         values, draft.integer("broker.id"), draft.text("metadata.log.dir") or draft.log_dirs[0]
     )
-    settings = Settings(values, data_dir=directory, cluster_id=environment.cluster_id(), provided=provided)
+    settings = Settings(
+        values,
+        data_dir=directory,
+        cluster_id=environment.cluster_id(),
+        provided=provided,
+        system_properties=texts_of(environment.system_properties),
+    )
     environment.warn_unused()
     _check_listeners(settings, provided)
     _check_supported(settings)

@@ -5,9 +5,12 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from barnabas.config.java_properties import parse_properties
+from barnabas.config.java_properties import numbered_properties
 
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
+
+_DOTTED_KEY: Final = r"[a-z][a-z0-9_-]*(\.[A-Za-z0-9_-]+)+"
+_SECRET_KEY: Final = r"password|passphrase|secret|secret\.key|jaas\.config|keystore\.key"
 
 
 class SettingsError(Exception):
@@ -60,22 +63,41 @@ def read_file(path: str, read_text: ReadText) -> str:
         raise SettingsError(f"cannot read {path}: {error}") from None
 
 
-def from_file(path: str, read_text: ReadText) -> Values:
-    """Return what a properties file sets, or raise SettingsError."""
+def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | None = None) -> Values:
+    """Return what a properties file sets, or raise SettingsError.
+
+    Args:
+        is_key: recognizes the names that are surely meant as keys, for a file whose keys may be printed.
+    """
     content = read_file(path, read_text)
     if "\0" in content or content.startswith(("{", "<?xml")):
         raise SettingsError(f"{path} is not a properties file; save it as KEY=VALUE lines in UTF-8")
     try:
         # Concatenated files leave byte order marks at line starts, and web pages leave no-break spaces.
-        found = parse_properties(re.sub("(?m)^[\ufeff\u200b\xa0 \t]+", "", content))
+        entries = list(numbered_properties(re.sub("(?<![^\r\n])[\ufeff\u200b\xa0 \t]+", "", content)))
     except ValueError as error:
         raise SettingsError(f"{path}: {error}") from None
-    if found.keys() & {"export", "-"}:
+    found = {name for _, name, _ in entries}
+    if found & {"export", "-"}:
         raise SettingsError(f"{path} looks like a shell or YAML file; a properties file has KEY=VALUE lines")
     # Checked first, or the lines of a private key would be reported as unknown keys.
     if "-----END" in found:
         raise SettingsError(f"{path}: every line of a PEM value but the last must end with a backslash")
-    return {name.strip(): (text, SettingSource(path)) for name, text in found.items()}
+    values, follows_secret = {}, False
+    for line, name, text in entries:
+        name = name.strip()
+        if is_key is not None:
+            # A line break can separate a secret from its key, so such a line is known only by its number.
+            is_stray = not is_key(name) and (
+                follows_secret or not text or not re.fullmatch(_DOTTED_KEY, name)
+            )
+            follows_secret = is_stray or bool(re.search(f"({_SECRET_KEY})$", name))
+            if is_stray:
+                name = f"line {line} of {path}"
+            elif not follows_secret and is_key(name) and re.search(rf"\.({_SECRET_KEY})\s*=", text):
+                raise SettingsError(f"{path}: line {line}: the value of {name} runs into the next setting")
+        values[name] = (text, SettingSource(path))
+    return values
 
 
 def from_overrides(overrides: Iterable[str]) -> Values:

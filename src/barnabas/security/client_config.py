@@ -10,7 +10,7 @@ from urllib.parse import quote_plus, urlencode
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.net.tls_config import StoreConfig, TlsConfig, TlsConfigError
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
-from barnabas.security.jaas import parse_jaas
+from barnabas.security.jaas import parse_jaas, unused_options
 from barnabas.security.sasl.exchange import NO_DELEGATION_TOKENS, OAUTHBEARER, check_mechanism
 
 if TYPE_CHECKING:
@@ -20,14 +20,20 @@ if TYPE_CHECKING:
 
 Lookup = Callable[[str], str | None]
 _OAUTH: Final = "sasl.oauthbearer."
+_TOKEN_URL: Final = f"{_OAUTH}token.endpoint.url"
 
 
 @dataclass(frozen=True, slots=True)
 class ClientSecurity:
-    """How a client secures its connections. The defaults are plaintext without a login."""
+    """How a client secures its connections. The defaults are plaintext without a login.
+
+    Attributes:
+        unused_options: those of `sasl.jaas.config` that do nothing, for a warning.
+    """
 
     tls: "ssl.SSLContext | None" = None
     credentials: "Credentials | None" = None
+    unused_options: tuple[str, ...] = ()
 
     @classmethod
     def from_properties(cls, properties: Mapping[str, str]) -> "ClientSecurity":
@@ -42,16 +48,35 @@ class ClientSecurity:
             raise SecurityConfigError(
                 f"security.protocol must be one of {', '.join(SecurityProtocol.__members__)}"
             )
-        try:
-            return cls(
-                _tls(get) if protocol.has_tls else None,
-                _credentials(get, options) if protocol.has_sasl else None,
-            )
-        except TlsConfigError as error:
-            raise SecurityConfigError(str(error)) from None
+        tls = _tls(get) if protocol.has_tls else None
+        if not protocol.has_sasl:
+            return cls(tls)
+        mechanism = get("sasl.mechanism") or get("sasl.mechanisms") or "GSSAPI"
+        check_mechanism("sasl.mechanism", mechanism)
+        unused = []
+        if options is None:
+            options = parse_jaas(jaas).options if (jaas := get("sasl.jaas.config")) else {}
+            uses_https = mechanism == OAUTHBEARER and (get(_TOKEN_URL) or "").startswith("https:")
+            unused = unused_options(mechanism, options, uses_https=uses_https)
+        return cls(tls, _credentials(mechanism, get, options), tuple(unused))
+
+
+def provider_tls(url: str, options: Mapping[str, str]) -> "ssl.SSLContext | None":
+    """Return the TLS that a login module's options ask for toward a provider, or raise SecurityConfigError."""
+    if not url.startswith("https:") or not any(name.startswith("ssl.") for name in options):
+        return None
+    # Java's HTTPS client checks the host name whatever the options say.
+    return _tls({**options, "ssl.endpoint.identification.algorithm": "https"}.get)
 
 
 def _tls(get: Lookup) -> "ssl.SSLContext":
+    try:
+        return _client_context(get)
+    except TlsConfigError as error:
+        raise SecurityConfigError(str(error)) from None
+
+
+def _client_context(get: Lookup) -> "ssl.SSLContext":
     from barnabas.net.tls_context import make_client_context  # noqa: PLC0415 - ssl is slow to import
 
     def store(prefix: str, certificates: str) -> StoreConfig:
@@ -83,13 +108,9 @@ def _tls(get: Lookup) -> "ssl.SSLContext":
     )
 
 
-def _credentials(get: Lookup, options: Mapping[str, str] | None) -> "Credentials":
+def _credentials(mechanism: str, get: Lookup, options: Mapping[str, str]) -> "Credentials":
     from barnabas.security.sasl.client import Credentials  # noqa: PLC0415 - hashlib loads OpenSSL
 
-    mechanism = get("sasl.mechanism") or get("sasl.mechanisms") or "GSSAPI"
-    check_mechanism("sasl.mechanism", mechanism)
-    if options is None:
-        options = parse_jaas(jaas).options if (jaas := get("sasl.jaas.config")) else {}
     if options.get("tokenauth", "").lower() == "true":
         raise SecurityConfigError(NO_DELEGATION_TOKENS)
     if mechanism == OAUTHBEARER:
@@ -107,10 +128,9 @@ def _token_source(get: Lookup, options: Mapping[str, str]) -> Callable[[], str]:
     """Return a function that reads a token from a file or requests one with client credentials."""
     from barnabas.security.documents import SCHEMES, read_document  # noqa: PLC0415 - slow to import
 
-    key = f"{_OAUTH}token.endpoint.url"
-    url = get(key) or ""
+    url = get(_TOKEN_URL) or ""
     if not url.startswith(SCHEMES):
-        raise SecurityConfigError(f"OAUTHBEARER needs {key}, an https: or file: URL")
+        raise SecurityConfigError(f"OAUTHBEARER needs {_TOKEN_URL}, an https: or file: URL")
     client = [
         get(f"{_OAUTH}client.credentials.client.{part}")
         or get(f"{_OAUTH}client.{part}")
@@ -125,15 +145,16 @@ def _token_source(get: Lookup, options: Mapping[str, str]) -> Callable[[], str]:
     headers = {"Authorization": f"Basic {b64encode(basic.encode()).decode()}", "Accept": "application/json"}
     scope = get(f"{_OAUTH}scope") or options.get("scope")
     form = urlencode({"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})).encode()
+    tls = provider_tls(url, options)
 
     def token() -> str:
         try:
             if url.startswith("file:"):
                 return read_document(url).decode("utf-8-sig").strip()
-            return str(json.loads(read_document(url, form, headers))["access_token"])
+            return str(json.loads(read_document(url, form, headers, tls))["access_token"])
         except OSError as error:
-            raise AuthenticationError(f"cannot read {key}: {error}") from None
+            raise AuthenticationError(f"cannot read {_TOKEN_URL}: {error}") from None
         except (ValueError, LookupError, TypeError):
-            raise AuthenticationError(f"{key} returned no access token") from None
+            raise AuthenticationError(f"{_TOKEN_URL} returned no access token") from None
 
     return token

@@ -1,19 +1,35 @@
 """Reads what an identity provider publishes. It blocks, so the broker calls it on a worker thread."""
 
+import ssl
 from collections.abc import Mapping
 from http.client import HTTPException
-from typing import Final
+from typing import Any, Final
 from urllib.error import HTTPError
-from urllib.request import Request, urlopen
+from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 SCHEMES: Final = ("https:", "http:", "file:")
 _BYTES_MAX: Final = 1024 * 1024
 _TIMEOUT_S: Final = 10
 
 
-def read_document(url: str, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> bytes:
+class _SameSchemeRedirects(HTTPRedirectHandler):
+    """As in Java, a redirect cannot turn off TLS."""
+
+    def redirect_request(self, req: Request, *args: Any, **kwargs: Any) -> Request | None:
+        redirected = super().redirect_request(req, *args, **kwargs)
+        return redirected if redirected and redirected.type in (req.type, "https") else None
+
+
+def read_document(
+    url: str,
+    body: bytes | None = None,
+    headers: Mapping[str, str] | None = None,
+    tls: ssl.SSLContext | None = None,
+) -> bytes:
     """Return the content at a URL; with a body, the response to a POST.
 
+    Args:
+        tls: None trusts the system's authorities.
     Raises:
         OSError: it cannot be read. The text leaves out the URL, which may contain a password.
     """
@@ -21,7 +37,8 @@ def read_document(url: str, body: bytes | None = None, headers: Mapping[str, str
         request = Request(url, body)
         for name, value in (headers or {}).items():
             request.add_unredirected_header(name, value)
-        with urlopen(request, timeout=_TIMEOUT_S) as response:
+        opener = build_opener(HTTPSHandler(context=tls), _SameSchemeRedirects)
+        with opener.open(request, timeout=_TIMEOUT_S) as response:
             content: bytes = response.read(_BYTES_MAX + 1)
     except HTTPError as error:
         error.close()

@@ -4,16 +4,19 @@ Errors give a position and never quote the text, since any part of it may be a p
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from barnabas.config.definitions import BROKER
+from barnabas.config.java_options import expand_properties
 from barnabas.security.errors import SecurityConfigError
 
 _TOKEN: Final = re.compile(
-    r"""(?P<skip>\s+|//[^\r\n]*|/\*.*?\*/)
+    r"""(?P<skip>[\x00-\x20]+|//[^\r\n]*|/\*.*?\*/)
       | (?P<quoted>"(?:[^"\\\r\n]|\\.)*"|'(?:[^'\\\r\n]|\\.)*')
-      | (?P<word>[^\s"'=;{}/]+)
+      | (?P<word>[^\x00-\x20"'=;{}/]+)
       | .""",
     re.VERBOSE | re.DOTALL,
 )
@@ -22,6 +25,12 @@ _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _FLAGS: Final = ("required", "requisite", "sufficient", "optional")
 _TEXT: Final = "a word or a quoted string"
 _END: Final = "the end"
+_OPTIONS: Final = {
+    "PLAIN": r"(?s)username|password|user_.*",
+    "SCRAM": r"username|password|tokenauth",
+    "OAUTHBEARER": r"clientId|clientSecret|scope|extension_.*",
+}
+_HTTPS_OPTIONS: Final = r"ssl\.((key|trust)store\..*|key\.password|enabled\.protocols|cipher\.suites)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,12 +49,20 @@ def parse_jaas(text: str) -> LoginModule:
     return module
 
 
-def parse_jaas_file(text: str, path: str) -> dict[str, list[LoginModule]]:
-    """Return the login modules of each section of a file, or raise SecurityConfigError."""
-    parser = _Parser(text, path)
+def parse_jaas_file(
+    text: str, path: str, properties: Mapping[str, str] | None = None
+) -> dict[str, list[LoginModule]]:
+    """Return the login modules of each section of a file, or raise SecurityConfigError.
+
+    Args:
+        properties: Java system properties, for `${name}` in values.
+    """
+    parser = _Parser(text, path, properties or {})
     sections: dict[str, list[LoginModule]] = {}
     while parser.kind != _END:
-        modules = sections.setdefault(parser.take(_TEXT), [])
+        if parser.value in sections:
+            raise parser.error("a second section with the same name")
+        modules = sections[parser.take(_TEXT)] = []
         parser.take("'{'")
         while parser.kind == _TEXT:
             modules.append(parser.module())
@@ -54,35 +71,65 @@ def parse_jaas_file(text: str, path: str) -> dict[str, list[LoginModule]]:
     return sections
 
 
+def unused_options(mechanism: str, names: Iterable[str], *, uses_https: bool) -> list[str]:
+    """Return the options of a login module that do nothing, for a warning.
+
+    Args:
+        uses_https: whether an identity provider is reached over TLS.
+    Raises:
+        SecurityConfigError: ignoring an option could trust the wrong identity provider.
+    """
+    unused = []
+    for name in names:
+        shown = name if re.fullmatch(r"(?a)[a-z][\w.-]*", name) else "an option with a malformed name"
+        if uses_https and name.startswith("ssl."):
+            if name not in BROKER or name.endswith(".class"):
+                raise SecurityConfigError(f"the login module's option {shown} is not supported")
+            if re.fullmatch(_HTTPS_OPTIONS, name):
+                continue
+        if not re.fullmatch(_OPTIONS[mechanism.partition("-")[0]], name):
+            unused.append(shown)
+    return unused
+
+
 class _Parser:
-    def __init__(self, text: str, source: str) -> None:
-        self._text, self._source = text, source
+    def __init__(self, text: str, source: str, properties: Mapping[str, str] | None = None) -> None:
+        self._text, self._source, self._properties = text, source, properties
         self._tokens = _tokens(text)
-        self.kind, self._value, self._position = next(self._tokens)
+        self.kind, self.value, self._position = next(self._tokens)
 
     def module(self) -> LoginModule:
         module = LoginModule(self.take(_TEXT), {})
-        if self._value.lower() not in _FLAGS:
-            raise self._expected("a control flag such as 'required'")
+        if self.value.lower() not in _FLAGS:
+            raise self.error("expected a control flag such as 'required'")
         self.take(_TEXT)
         while self.kind == _TEXT:
             key = self.take(_TEXT)
             self.take("'='")
-            module.options[key] = self.take(_TEXT)
+            module.options[key] = self._expanded()
+            self.take(_TEXT)
         self.take("';'")
         return module
 
+    def _expanded(self) -> str:
+        if self._properties is None or not self.value:
+            return self.value
+        with suppress(KeyError):
+            if value := expand_properties(self.value, self._properties):
+                return value
+        raise self.error("no -DNAME=VALUE option in KAFKA_OPTS gives a value to ${NAME}")
+
     def take(self, kind: str) -> str:
         if self.kind != kind:
-            raise self._expected(kind)
-        value = self._value
-        self.kind, self._value, self._position = next(self._tokens)
+            raise self.error(f"expected {kind}")
+        value = self.value
+        self.kind, self.value, self._position = next(self._tokens)
         return value
 
-    def _expected(self, what: str) -> SecurityConfigError:
-        lines = self._text[: self._position].split("\n")
+    def error(self, what: str) -> SecurityConfigError:
+        lines = re.split("\r\n?|\n", self._text[: self._position])
         return SecurityConfigError(
-            f"{self._source}: expected {what} at line {len(lines)}, column {len(lines[-1]) + 1}"
+            f"{self._source}: {what} at line {len(lines)}, column {len(lines[-1]) + 1}"
         )
 
 

@@ -1,13 +1,20 @@
-"""Validates JSON Web Tokens against the rotating keys of an identity provider (KIP-768)."""
+"""Validates JSON Web Tokens against the rotating keys of an identity provider (KIP-768).
+
+PyJWT checks signatures. Kafka's library chooses keys and reads claims differently, so that is done here.
+"""
 
 import json
 import logging
+from base64 import b64decode
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import jwt
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from jwt.utils import base64url_decode, base64url_encode
 
 from barnabas.security.errors import AuthenticationError
 from barnabas.system.worker import RunBlocking
@@ -20,10 +27,32 @@ _ALGORITHMS: Final = {
     "OKP": ("EdDSA",),
 }
 """By key type. Symmetric keys are left out: whoever can read the key set could sign with them."""
+_CURVES: Final = {"ES256": "P-256", "ES384": "P-384", "ES512": "P-521"}
+_THUMBPRINTS: Final = {"x5t": hashes.SHA1, "x5t#S256": hashes.SHA256}
+_RSA_BITS_MIN: Final = 2048
+_SECONDS_MAX: Final = 2**63 // 1000
+_BLANKS: Final = "".join(map(chr, range(33)))
+"""What Java's `trim` removes."""
 _MALFORMED: Final = (jwt.PyJWTError, ValueError, TypeError, LookupError, OverflowError, RecursionError)
 
-Keys = dict[str | None, tuple[jwt.PyJWK, Sequence[str]]]
-"""Key id -> the key and the algorithms that it may be used with."""
+
+class _Key(jwt.PyJWK):
+    """A public key with its entry in the key set."""
+
+    def __init__(self, entry: dict[str, Any]) -> None:
+        # Only the public half can verify, and PyJWT refuses algorithms that are not for signatures.
+        super().__init__({name: value for name, value in entry.items() if name not in ("d", "alg")})
+        self.entry = entry
+        if entry.get("x5c"):
+            certificate = x509.load_der_x509_certificate(b64decode(entry["x5c"][0]))
+            if certificate.public_key() != self.key:
+                raise ValueError("the certificate belongs to another key")
+            for name, digest in _THUMBPRINTS.items():
+                entry.setdefault(name, base64url_encode(certificate.fingerprint(digest())).decode())
+
+
+Keys = dict[str | None, tuple[_Key, Sequence[str]]]
+"""Key id, numbered if it is repeated -> the key and the algorithms that it may be used with."""
 
 
 def parse_keys(document: bytes) -> Keys:
@@ -32,13 +61,30 @@ def parse_keys(document: bytes) -> Keys:
     try:
         for entry in json.loads(document)["keys"]:
             with suppress(*_MALFORMED):  # RFC 7517 asks to skip keys that are not understood
-                algorithms = [one for one in _ALGORITHMS[entry["kty"]] if entry.get("alg", one) == one]
-                if algorithms and entry.get("use", "sig") == "sig":
-                    entry.pop("d", None)  # only the public half can verify
-                    keys[entry.get("kid")] = jwt.PyJWK(entry), algorithms
+                algorithms = _ALGORITHMS[entry["kty"]]
+                if entry.get("use", "sig") != "sig" or "verify" not in entry.get("key_ops", ["verify"]):
+                    continue
+                key, name = _Key(entry), entry.get("kid")
+                keys[f"{name}#{len(keys)}" if name in keys else name] = (
+                    key,
+                    [
+                        one
+                        for one in algorithms
+                        if entry.get("alg", one) == one
+                        and (entry["kty"] != "EC" or entry["crv"] == _CURVES[one])
+                        and (entry["kty"] != "RSA" or key.key.key_size >= _RSA_BITS_MIN)
+                    ],
+                )
+    except json.JSONDecodeError as error:
+        raise OSError(f"the content is not JSON at line {error.lineno}, column {error.colno}") from None
     except _MALFORMED:
         raise OSError("the content is not a JSON Web Key Set") from None
     return keys
+
+
+def can_verify(keys: Keys) -> bool:
+    """Whether any token can be accepted with these keys."""
+    return any(algorithms for _, algorithms in keys.values())
 
 
 class KeySet:
@@ -89,7 +135,7 @@ class KeySet:
         def finished(error: OSError | None) -> None:
             if error is not None:
                 _log.warning("cannot read sasl.oauthbearer.jwks.endpoint.url: %s", error)
-            elif not found[-1]:
+            elif not can_verify(found[-1]):
                 _log.warning("the OAUTHBEARER key set has no usable signature key, so no token is accepted")
             is_same = found[-1].keys() == self.keys.keys()
             self._backoff_ms = (
@@ -112,6 +158,7 @@ class TokenValidator:
     issuer: str | None
     audiences: Sequence[str]
     subject_claim: str = "sub"
+    scope_claim: str = "scope"
     clock_skew_s: int = 30
 
     def prepare(self, token: str, done: Callable[[], None]) -> None:
@@ -132,11 +179,18 @@ class TokenValidator:
             if found is None:
                 raise AuthenticationError("the token's key is not in the key set")
             key, algorithms = found
+            if not algorithms:
+                raise AuthenticationError("the token's key is shorter than 2,048 bits or not for signatures")
+            _part(token, 1)
             claims = jwt.decode(
                 token,
                 key.key,
                 algorithms,
-                options={"require": ["exp", "iat", self.subject_claim], "verify_aud": bool(self.audiences)},
+                options={
+                    "require": ["exp", "iat", self.subject_claim],
+                    "verify_aud": bool(self.audiences),
+                    "verify_iat": False,  # a provider's clock may be ahead
+                },
                 audience=self.audiences or None,
                 issuer=self.issuer,
                 leeway=self.clock_skew_s,
@@ -145,11 +199,60 @@ class TokenValidator:
             raise AuthenticationError(f"the token has no {error.claim} claim") from None
         except _MALFORMED as error:  # the library's texts can quote parts of the token
             raise AuthenticationError(f"the token is not valid ({type(error).__name__})") from None
-        subject = claims[self.subject_claim]
-        if not isinstance(subject, str) or not subject.strip() or not subject.isprintable():
-            raise AuthenticationError(f"the token's {self.subject_claim} claim is not a name")
-        return subject.strip(), int(claims["exp"]) * 1000
+        if name := self._malformed_claim(claims):
+            raise AuthenticationError(f"the token's {name} claim is not valid")
+        return claims[self.subject_claim].strip(_BLANKS), int(claims["exp"]) * 1000
 
-    def _key(self, token: str) -> tuple[jwt.PyJWK, Sequence[str]] | None:
-        key_id, keys = jwt.get_unverified_header(token).get("kid"), self.key_set.keys
-        return next(iter(keys.values())) if key_id is None and len(keys) == 1 else keys.get(key_id)
+    def _malformed_claim(self, claims: dict[str, Any]) -> str | None:
+        for name in "exp", "iat", "nbf":
+            value = claims.get(name, 0)
+            if type(value) not in (int, float) or not 0 <= value <= min(claims["exp"], _SECONDS_MAX):
+                return name
+        if not isinstance(claims.get("iss") or "", str):
+            return "iss"
+        subject = claims[self.subject_claim]
+        if not _is_name(subject) or not subject.strip(_BLANKS).isprintable():
+            return self.subject_claim
+        scope = claims.get(self.scope_claim)
+        scopes = [scope] if isinstance(scope, str) else scope if isinstance(scope, list) else []
+        if len({one.strip(_BLANKS) for one in scopes if _is_name(one)}) < len(scopes):
+            return self.scope_claim
+        return None
+
+    def _key(self, token: str) -> tuple[_Key, Sequence[str]] | None:
+        """Return the first key that fits the header. Like Kafka, try no other if its signature differs."""
+        header = _part(token, 0)
+        algorithm = header["alg"]
+        if "crit" in header or str(header.get("cty")).lower() in ("jwt", "application/jwt"):
+            raise ValueError("extensions and nested tokens are not supported")
+        fitting = [
+            (key, algorithms)
+            for key, algorithms in self.key_set.keys.values()
+            if algorithm in _ALGORITHMS[key.entry["kty"]]
+            and header.get("kid") in (None, key.entry.get("kid"))
+            and all(
+                header.get(name) in (None, key.entry.get(name, header.get(name))) for name in _THUMBPRINTS
+            )
+        ]
+        for name, wanted in ("alg", algorithm), ("crv", _CURVES.get(algorithm)):
+            if len(fitting) > 1 and wanted:
+                fitting = [found for found in fitting if found[0].entry.get(name, wanted) == wanted]
+        return next(iter(fitting), None)
+
+
+def _is_name(value: object) -> bool:
+    return isinstance(value, str) and bool(value.strip(_BLANKS))
+
+
+def _part(token: str, index: int) -> dict[str, Any]:
+    """Return the header (0) or the claims (1). Raise ValueError if a name is repeated, which is ambiguous."""
+
+    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        if len(found := dict(pairs)) < len(pairs):
+            raise ValueError("a name is repeated")
+        return found
+
+    part = json.loads(base64url_decode(token.split(".")[index]).decode(), object_pairs_hook=unique)
+    if not isinstance(part, dict):
+        raise ValueError("not an object")
+    return part

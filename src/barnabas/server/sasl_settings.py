@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import logging
 import secrets
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import unquote, urlsplit
 
 from barnabas.base.clock import Clock
+from barnabas.config.java_options import expand_properties
 from barnabas.config.settings import Settings
 from barnabas.config.sources import SettingsError, as_latin_1, read_file, read_text_file
 from barnabas.handlers.authentication import Mechanism, SaslGate
 from barnabas.metadata.image import MetadataImage
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.reactor import Reactor
+from barnabas.security.client_config import provider_tls
 from barnabas.security.errors import SecurityConfigError
-from barnabas.security.jaas import parse_jaas, parse_jaas_file
+from barnabas.security.jaas import LoginModule, parse_jaas, parse_jaas_file, unused_options
 from barnabas.security.sasl.exchange import (
     NO_DELEGATION_TOKENS,
     OAUTHBEARER,
@@ -33,8 +37,14 @@ from barnabas.system.worker import RunBlocking
 if TYPE_CHECKING:
     from barnabas.security.tokens import TokenValidator
 
+_log = logging.getLogger("barnabas.server.settings")
 
 _BUILT_IN_CLASSES: Final = "org.apache.kafka.common.security."
+_MODULES: Final = {
+    name.upper(): f"{_BUILT_IN_CLASSES}{name.lower()}.{name}LoginModule"
+    for name in ("Plain", "Scram", "OAuthBearer")
+}
+_JAAS_FILE: Final = "java.security.auth.login.config"
 _KEY_FILE_REFRESH_MS: Final = 5000
 
 
@@ -52,21 +62,51 @@ class MechanismSettings:
 
     def login_options(self) -> dict[str, str]:
         """Return the options of the mechanism's login module, from `sasl.jaas.config` or the JAAS file."""
-        modules = []
-        if text := self["sasl.jaas.config"]:
-            modules = [parse_jaas(text)]
-        elif path := self.settings.text("java.security.auth.login.config"):
-            try:
-                sections = parse_jaas_file(as_latin_1(read_file(path, read_text_file)), path)
-            except SettingsError as error:
-                raise SecurityConfigError(str(error)) from None
-            modules = sections.get(f"{self.listener.lower()}.KafkaServer") or sections.get("KafkaServer", [])
-        wanted = f"{self.mechanism.partition('-')[0].lower()}loginmodule"
-        if not all(module.name.startswith(_BUILT_IN_CLASSES) for module in modules):
+        modules = self._modules()
+        if any(module.name not in _MODULES.values() for module in modules):
             raise SecurityConfigError(
                 "only Kafka's PlainLoginModule, ScramLoginModule and OAuthBearerLoginModule are supported"
             )
-        return next((module.options for module in modules if module.name.lower().endswith(wanted)), {})
+        options: dict[str, str] = {}
+        for module in reversed(modules):  # the first module that has an option wins
+            if module.name == _MODULES[self.mechanism.partition("-")[0]]:
+                options |= module.options
+        uses_https = self.mechanism == OAUTHBEARER and any(
+            (self[f"sasl.oauthbearer.{kind}.endpoint.url"] or "").startswith("https:")
+            for kind in (("jwks", "token") if self.settings.is_clustered else ("jwks",))
+        )
+        if unused := unused_options(self.mechanism, options, uses_https=uses_https):
+            _log.warning(
+                "listener %s: these %s login module options have no effect: %s",
+                self.listener,
+                self.mechanism,
+                ", ".join(unused),
+            )
+        return options
+
+    def _modules(self) -> list[LoginModule]:
+        key, location = "sasl.jaas.config", self.settings.text(_JAAS_FILE)
+        # Kafka reads the key only with both prefixes. Without a file, it would not start at all.
+        text = self.settings.for_listener(f"{self.listener}.{self.mechanism}", key) if location else self[key]
+        if text:
+            module = parse_jaas(str(text))
+            if module.name != _MODULES[self.mechanism.partition("-")[0]] and module.options:
+                _log.warning(
+                    "listener %s: %s ignores another mechanism's %s", self.listener, self.mechanism, key
+                )
+            return [module]
+        if not location:
+            return []
+        properties = self.settings.system_properties
+        try:
+            path = expand_properties(location, properties)
+            path = unquote(urlsplit(path).path) if path.startswith("file:") else path
+            sections = parse_jaas_file(as_latin_1(read_file(path, read_text_file)), path, properties)
+        except KeyError as error:
+            raise SecurityConfigError(f"{_JAAS_FILE}: no -D option in KAFKA_OPTS sets {error}") from None
+        except SettingsError as error:
+            raise SecurityConfigError(str(error)) from None
+        return sections.get(f"{self.listener.lower()}.KafkaServer") or sections.get("KafkaServer", [])
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +146,7 @@ class SaslListeners:
                 raise SecurityConfigError(f"{key}: the Java class {own[key]} cannot be loaded")
         options = own.login_options()
         if own.mechanism == OAUTHBEARER:
-            return partial(OAuthBearerServer, self._validator(own))
+            return partial(OAuthBearerServer, self._validator(own, options))
         if own.mechanism == PLAIN:
             digests = {
                 key.removeprefix("user_"): digest(text)
@@ -126,7 +166,7 @@ class SaslListeners:
 
         return lambda: ScramServer(scram, find, secrets.token_hex(16), secret)
 
-    def _validator(self, own: MechanismSettings) -> TokenValidator:
+    def _validator(self, own: MechanismSettings, options: dict[str, str]) -> TokenValidator:
         try:
             import cryptography  # noqa: F401, PLC0415 - without it, PyJWT would skip every key
 
@@ -148,12 +188,12 @@ class SaslListeners:
             )
             if not any((own[expected], own[waiver])):
                 raise SecurityConfigError(f"set {expected}, or {waiver}=true to accept any {claim}")
-        read = partial(documents.read_document, url)
+        read = partial(documents.read_document, url, tls=provider_tls(url, options))
         if url.startswith("file:"):
             refresh_ms = min(refresh_ms, _KEY_FILE_REFRESH_MS)
             try:
-                if not tokens.parse_keys(read()):
-                    raise OSError("the file has no RSA, EC or EdDSA signature key")
+                if not tokens.can_verify(tokens.parse_keys(read())):
+                    raise OSError("the file has no signature key: EC, EdDSA, or RSA of 2,048 bits or more")
             except OSError as error:
                 raise SecurityConfigError(f"{endpoint}.url: {error}") from None
         backoff_ms = own[f"{endpoint}.retry.backoff.ms"], own[f"{endpoint}.retry.backoff.max.ms"]
@@ -164,5 +204,6 @@ class SaslListeners:
             issuer=own["sasl.oauthbearer.expected.issuer"] or None,
             audiences=own["sasl.oauthbearer.expected.audience"],
             subject_claim=own["sasl.oauthbearer.sub.claim.name"],
+            scope_claim=own["sasl.oauthbearer.scope.claim.name"],
             clock_skew_s=own["sasl.oauthbearer.clock.skew.seconds"],
         )

@@ -37,6 +37,9 @@ def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | No
     timeout_ms = own_or_shared(settings, address.name, "ssl.handshake.timeout.ms")
     assert isinstance(timeout_ms, int)
     try:
+        if client_auth not in (None, "none"):
+            has_truststore = bool(text("ssl.truststore.location") or text("ssl.truststore.certificates"))
+            _check_java_options(settings, has_truststore=has_truststore)
         return TlsConfig(
             keystore=StoreConfig(
                 prefix="ssl.keystore",
@@ -61,3 +64,12 @@ def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | No
         )
     except TlsConfigError as error:
         raise TlsConfigError(f"listener {address.name}: {error}") from None
+
+
+def _check_java_options(settings: Settings, *, has_truststore: bool) -> None:
+    """Refuse the JVM options with which Kafka would accept fewer client certificates."""
+    properties = settings.system_properties
+    if properties.get("com.sun.net.ssl.checkRevocation", "").lower() == "true":
+        raise TlsConfigError("-Dcom.sun.net.ssl.checkRevocation: revocation checks are not supported")
+    if "javax.net.ssl.trustStore" in properties and not has_truststore:
+        raise TlsConfigError("-Djavax.net.ssl.trustStore is not read; set ssl.truststore.location")

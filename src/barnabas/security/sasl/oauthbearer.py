@@ -16,7 +16,10 @@ from barnabas.security.sasl.exchange import (
 if TYPE_CHECKING:
     from barnabas.security.tokens import TokenValidator
 
-_MESSAGE: Final = re.compile(rf"(?s){GS2_HEADER}(?=\x01).*?\x01auth=(?i:bearer) +(?P<token>[-\w.~+/=]+)\x01")
+_EXTENSIONS: Final = r"(?:(?!auth=)[A-Za-z]+=[ -~\t\r\n]+\x01)*"
+_MESSAGE: Final = re.compile(
+    rf"(?a)(?=n){GS2_HEADER}\x01{_EXTENSIONS}auth=(?i:bearer) +(?P<token>[-\w.~+/=]+)\x01{_EXTENSIONS}\x01\Z"
+)
 _REJECTION: Final = '{"status":"invalid_token"}'
 
 
@@ -34,7 +37,7 @@ class OAuthBearerServer(ServerExchange):
         if self.failure is not None:
             raise AuthenticationError(_REJECTION)
         found = _MESSAGE.match(message)
-        if found is None or not message.endswith("\x01\x01"):
+        if found is None:
             raise AuthenticationError("Authentication failed: malformed OAUTHBEARER message")
         try:
             user, self.expires_ms = self._validator.validate(found["token"])

@@ -1,0 +1,148 @@
+"""Security options are applied, warned about or refused, and no secret is printed."""
+
+import threading
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from ssl import PROTOCOL_TLS_SERVER, SSLContext
+
+import pytest
+from click.testing import CliRunner
+
+from barnabas.cli.root import root
+from barnabas.config.settings import load_settings
+from barnabas.config.sources import SettingsError
+from barnabas.net.tls_config import TlsConfigError
+from barnabas.security.client_config import ClientSecurity
+from barnabas.security.errors import AuthenticationError, SecurityConfigError
+from barnabas.server.sasl_settings import MechanismSettings
+from barnabas.server.tls_settings import listener_tls
+from harness.certificates import Certificates
+from harness.security import client_properties, jaas, write_properties
+
+FILE = "java.security.auth.login.config"
+SASL = "listeners=SASL_PLAINTEXT://127.0.0.1:0"
+
+
+def login_options(mechanism, *lines, **environ):
+    settings = load_settings(overrides=[SASL, *lines], environ=environ)
+    return MechanismSettings(settings, "SASL_PLAINTEXT", mechanism).login_options()
+
+
+@pytest.mark.parametrize(
+    ("environ", "password"),
+    [
+        ({"KAFKA_OPTS": "-Dp=a\n-Dp=b", "JAVA_TOOL_OPTIONS": "-Dp=c"}, "b"),
+        ({"KAFKA_OPTS": "-Dp=a", "_JAVA_OPTIONS": "-Dp='b c'"}, "b c"),
+        ({"KAFKA_OPTS": '-Dp="a"'}, '"a"'),
+    ],
+)
+@pytest.mark.parametrize("location", ["{}/a b", "file:{}/a%20b", "${{dir}}/a b"])
+def test_java_options_are_read_as_the_jvm_reads_them(tmp_path, environ, password, location):
+    (tmp_path / "a b").write_text(f"KafkaServer {{ {jaas('PLAIN', user_a='${p}')} }};")
+    options = f'-Ddir={tmp_path} "-D{FILE}=={location.format(tmp_path)}"'
+    assert login_options("PLAIN", JDK_JAVA_OPTIONS=options, **environ) == {"user_a": password}
+
+
+def test_settings_and_options_without_effect_are_named(tmp_path, caplog):
+    path = tmp_path / "jaas.conf"
+    path.write_text(f"KafkaServer {{ {jaas('SCRAM-SHA-256', username='a', user_b='hush')} }};")
+    login_options("SCRAM-SHA-256", "sasl.jaas.config=hush", KAFKA_OPTS=f"-D{FILE}={path} -Djdk.tls.x=hush")
+    java, setting, option = caplog.messages
+    assert java.startswith("-Djdk.tls.x in KAFKA_OPTS is ignored")
+    assert "sasl.jaas.config (the JAAS file is used" in setting
+    assert option.endswith("no effect: user_b")
+    assert "hush" not in caplog.text
+
+
+def test_a_misspelled_trust_option_is_refused():
+    module = jaas("OAUTHBEARER", **{"ssl.truststore.locaton": "x"})
+    with pytest.raises(SecurityConfigError, match=r"ssl\.truststore\.locaton is not supported"):
+        login_options(
+            "OAUTHBEARER",
+            f"sasl.jaas.config={module}",
+            "sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1",
+        )
+
+
+@pytest.mark.parametrize("option", ["-Djavax.net.ssl.trustStore=x", "-Dcom.sun.net.ssl.checkRevocation=true"])
+def test_java_options_that_restrict_certificates_are_refused(option):
+    lines = ["listeners=SSL://127.0.0.1:0", "ssl.client.auth=required", "ssl.keystore.location=x"]
+    settings = load_settings(overrides=lines, environ={"KAFKA_OPTS": option})
+    with pytest.raises(TlsConfigError, match=option.partition("=")[0]):
+        listener_tls(settings, settings.listeners[0])
+
+
+def test_a_token_endpoint_is_verified_with_the_modules_trust_store(tmp_path):
+    class Provider(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response_only(302 if self.path == "/plaintext" else 200)
+            self.send_header("Location", f"http://127.0.0.1:{self.server.server_port}/")
+            self.end_headers()
+            with suppress(OSError):
+                self.wfile.write(b'{"access_token": "t"}')
+
+    def token(path, **options):
+        properties = client_properties("", "OAUTHBEARER") | {
+            "sasl.oauthbearer.token.endpoint.url": f"https://127.0.0.1:{server.server_port}/{path}",
+            "sasl.jaas.config": jaas("OAUTHBEARER", clientId="a", clientSecret="b", **options),
+        }
+        return ClientSecurity.from_properties(properties).credentials.token()
+
+    certificates, context = Certificates(tmp_path), SSLContext(PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificates.keystore)
+    trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": certificates.truststore}
+    with ThreadingHTTPServer(("127.0.0.1", 0), Provider) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            assert token("", **trust) == "t"
+            with pytest.raises(AuthenticationError, match="CERTIFICATE_VERIFY_FAILED"):
+                token("")
+            with pytest.raises(AuthenticationError, match="HTTP status 302"):
+                token("plaintext", **trust)
+        finally:
+            server.shutdown()
+
+
+@pytest.mark.parametrize(
+    "secret", ["hush", "hush.hush", "aHush==", "hush hush", "hush:x", "hush.x=y\nhush.y=z"]
+)
+@pytest.mark.parametrize("key", ["ssl.key.password=", "ssl.key.password=the-start", "sasl.jaas.config=x"])
+def test_a_secret_on_a_line_of_its_own_is_known_only_by_its_number(tmp_path, caplog, key, secret):
+    path = tmp_path / "server.properties"
+    path.write_text(f"{key}\n{secret}\nnum.partition=3\nplugin.key=1\n")
+    result = CliRunner().invoke(root, ["serve", str(path), "--print-config", "--output", "json"])
+    printed = result.output + caplog.text
+    assert result.exit_code == 0
+    assert "hush" not in printed.lower().replace(str(tmp_path).lower(), "")
+    assert all(name in printed for name in (f"line 2 of {path}", '"num.partition"', '"plugin.key"'))
+
+
+@pytest.mark.parametrize(
+    "text", ["num.partitions=3\\\nssl.key.password=hush", "log.dirs=/a ssl.key.password=hush", "a.b=\\uhush"]
+)
+def test_a_malformed_line_is_located_but_not_quoted(text):
+    with pytest.raises(SettingsError, match="line 1") as raised:
+        load_settings(files=["f"], read_text=lambda _: text)
+    assert "hush" not in str(raised.value)
+
+
+def test_a_password_in_a_url_is_not_printed():
+    settings = load_settings(overrides=["sasl.oauthbearer.jwks.endpoint.url=https://a:hush@127.0.0.1/keys"])
+    assert "https://[hidden]@127.0.0.1/keys" in [entry.value for entry in settings.entries()]
+
+
+def test_a_command_names_what_it_does_not_use(tmp_path, secured):
+    module = jaas("PLAIN", username="alice", password="s3cret-pw", serviceName="kafka")
+    properties = client_properties("alice") | {
+        "sasl.jaas.config": module,
+        "hush.hush": "",
+        "client.rack": "a",
+    }
+    path = write_properties(tmp_path / "client.properties", properties)
+    line = ["topics", "list", "--command-config", path, "-b", f"127.0.0.1:{secured.port}"]
+    assert (
+        "not used: client.rack, line 4, serviceName in sasl.jaas.config"
+        in CliRunner().invoke(root, line).stderr
+    )
