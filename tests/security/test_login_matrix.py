@@ -1,0 +1,63 @@
+"""With the same security files and credentials, the same users get in as on Apache Kafka."""
+
+import json
+
+import pytest
+
+from tests.security.login_matrix import NO_STARTUP, RECORDING, REJECTED, prepared, record, run_barnabas
+
+RECORDED = json.loads(RECORDING.read_text())
+
+REFUSALS = {
+    "placeholder without a value": "no -DNAME=VALUE option",
+    "placeholder with an empty value": "no -DNAME=VALUE option",
+    "repeated section": "a second section",
+    "PKCS12 key store, old cipher": "keytool -importkeystore",
+    "PKCS12 from OpenSSL": "marks no certificate as trusted",
+    "PKCS12 from OpenSSL with names": "marks no certificate as trusted",
+    "PKCS12 from OpenSSL, old cipher": "keytool -importkeystore",
+    "rules RULE:^CN=Alice.*$/$1/,DEFAULT": "$1 names no group",
+    "rules RULE:^CN=(Alice).*$/${name}/,DEFAULT": "${name} names no group",
+    "rules RULE:^CN=(Alice).*$/$7$8/,DEFAULT": "$8 names no group",
+}
+"""Setup -> the cause that Barnabas gives for not starting."""
+
+DIFFERENCES = {
+    # Kafka reads the UTF-8 of a properties file as ISO 8859-1, which changes the password.
+    "UTF-8 in a setting": {"a:pä": "User:a", "a:pÃ¤": REJECTED},
+    # RFC 8725 binds a key to the algorithm that it names.
+    "restricted keys": {"another algorithm": REJECTED},
+}
+"""Setup -> login -> the result on Barnabas."""
+
+
+@pytest.fixture(scope="module")
+def table(tmp_path_factory):
+    with prepared(tmp_path_factory.mktemp("logins")) as found:
+        yield found
+
+
+def test_every_setup_is_recorded(table):
+    assert list(table[1]) == list(RECORDED)
+
+
+@pytest.mark.parametrize("name", RECORDED)
+def test_the_same_clients_get_in_as_on_kafka(table, tmp_path, caplog, name):
+    cases, setups = table
+    found, expected = run_barnabas(tmp_path, cases, setups[name], caplog), RECORDED[name]
+    if name in REFUSALS:
+        assert str(found).startswith(NO_STARTUP)
+        assert REFUSALS[name] in found
+    elif expected == NO_STARTUP:
+        assert found == dict.fromkeys(setups[name].logins, REJECTED)
+    else:
+        differences = DIFFERENCES.get(name, {})
+        assert found == expected | differences
+        assert all(expected[login] != result for login, result in differences.items())
+
+
+@pytest.mark.slow
+@pytest.mark.java
+@pytest.mark.timeout(900)
+def test_the_recording_is_what_kafka_does(tmp_path):
+    assert record(tmp_path) == RECORDED
