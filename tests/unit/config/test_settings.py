@@ -69,9 +69,9 @@ def test_variables_name_keys_as_in_kafkas_image(variable, key):
     assert variable_to_key(variable) == key
 
 
-def test_variables_of_the_launcher_are_no_settings():
+def test_variables_of_the_launcher_are_no_settings(caplog):
     settings = _load(environ={"KAFKA_HEAP_OPTS": "-Xmx1G", "KAFKA_HOME": "/opt", "HOME": "/root"})
-    assert not settings.is_set("heap.opts")
+    assert (settings.statuses(), caplog.messages) == ({}, [])
 
 
 @pytest.mark.parametrize(

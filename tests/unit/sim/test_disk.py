@@ -1,11 +1,13 @@
 """The simulated disk behaves as a file system, and loses exactly what was not synced."""
 
+import os
 import random
-from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from barnabas.sim.disk import MemoryDisk
+from barnabas.system import features
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.volume import kernel_version
 
@@ -125,9 +127,18 @@ def test_a_volume_is_synced_whole() -> None:
     assert not disk.open("/a/lock").sync_volume()
 
 
-def test_the_systems_volume_is_synced_or_says_that_it_cannot(tmp_path: Path) -> None:
-    file = OsDisk().open(str(tmp_path / "f"), create=True)
-    assert file.sync_volume() in {True, False}
+@pytest.mark.parametrize(
+    ("release", "has_call", "is_synced"), [("5.8", True, True), ("5.7", True, False), ("5.8", False, False)]
+)
+def test_the_systems_volume_is_synced_or_says_that_it_cannot(
+    tmp_path, monkeypatch, release, has_call, is_synced
+) -> None:
+    file, synced = OsDisk().open(str(tmp_path / "f"), create=True), []
+    libc = SimpleNamespace(syncfs=lambda fd: synced.append(os.fstat(fd.value).st_ino) or 0)
+    monkeypatch.setattr(features, "LINUX_LIBC", libc if has_call else None)
+    monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(release=release))
+    assert file.sync_volume() is is_synced
+    assert synced == [(tmp_path / "f").stat().st_ino] * is_synced
     file.close()
     with pytest.raises(OSError, match="Bad file descriptor"):
         file.sync_volume()
