@@ -62,7 +62,7 @@ class ClientSecurity:
 
 
 def provider_tls(url: str, options: Mapping[str, str]) -> "ssl.SSLContext | None":
-    """Return the TLS that a login module's options ask for toward a provider, or raise SecurityConfigError."""
+    """Return the TLS for a provider from a login module's options, or raise SecurityConfigError."""
     if not url.startswith("https:") or not any(name.startswith("ssl.") for name in options):
         return None
     # Java's HTTPS client checks the host name whatever the options say.

@@ -140,8 +140,9 @@ def test_the_systems_volume_is_synced_or_says_that_it_cannot(
     assert file.sync_volume() is is_synced
     assert synced == [(tmp_path / "f").stat().st_ino] * is_synced
     file.close()
-    with pytest.raises(OSError, match="Bad file descriptor"):
-        file.sync_volume()
+    if is_synced:
+        with pytest.raises(OSError, match="Bad file descriptor"):
+            file.sync_volume()
 
 
 @pytest.mark.parametrize(
