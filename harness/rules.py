@@ -1,7 +1,8 @@
 """Reads the rules in tests/rules, one TOML file each, and finds their tests by name.
 
-A test proves the rules that its name opens with: `test_f22_f42_a_reset_in_mid_slice_releases_it`. So nobody
-keeps a list of tests by hand, and a rule without one is seen.
+A test proves the rules that its name opens with: `test_f22_f42_a_reset_in_mid_slice_releases_it`. A rule's
+file can add whole test files or single tests under `tests`. Replication rules have no `says`, since
+docs/internals/replication.md states them.
 """
 
 import re
@@ -13,7 +14,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 RULES = ROOT / "tests" / "rules"
 
-_CLASS_OR_TEST = re.compile(r"^class (\w+)|^( *)def (test_(?:[fpe]\d+b?_)+\w*)\(", re.MULTILINE)
+_CLASS_OR_TEST = re.compile(r"^class (\w+)|^( *)def (test_(?:[fper]\d+b?_)+\w*)\(", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,9 +69,9 @@ def load_rules() -> list[Rule]:
         rules.append(
             Rule(
                 name=path.stem,
-                says=told["says"],
+                says=told.get("says", ""),
                 breaks=tuple(Break(**entry) for entry in told.get("break", [])),
-                tests=tuple(proofs_of_rules().get(path.stem, ())),
+                tests=(*proofs_of_rules().get(path.stem, ()), *told.get("tests", ())),
             )
         )
     return rules
@@ -87,7 +88,7 @@ def proofs_of_rules() -> dict[str, list[str]]:
                 owner = f"{match[1]}::"
                 continue
             node = f"{path.relative_to(ROOT).as_posix()}::{owner if match[2] else ''}{match[3]}"
-            tags = re.match(r"test_((?:[fpe]\d+b?_)+)", match[3])
+            tags = re.match(r"test_((?:[fper]\d+b?_)+)", match[3])
             assert tags is not None
             for tag in tags[1].rstrip("_").split("_"):
                 found.setdefault(tag[0].upper() + tag[1:], []).append(node)

@@ -1,8 +1,8 @@
 """Break each rule on purpose and see that its tests notice: `./dev mutate [RULE...]`.
 
-Every rule of the read and produce path has a file in tests/rules with small breaks: one file of src, the
-text to find there, what to put in its place. A break is put into a copy of src, and the tests that carry the
-rule's name run against the copy; they must fail, or they prove nothing. They must pass on src as it is.
+Every rule has a file in tests/rules with small breaks: one file of src, the text to find there, what to put
+in its place. A break is put into a copy of src, and the rule's tests run against the copy; they must fail, or
+they prove nothing. They must pass on an unchanged copy.
 
 Breaks name text instead of line numbers, as a patch file would, so that they survive changes near by; a
 test in tests/unit checks with every run that each still fits. Mutating every operator by a library was
@@ -17,7 +17,9 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -39,19 +41,20 @@ _TESTS_FAILED = 1  # pytest's exit status; others mean that the tests did not ru
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Break each rule and see that its tests fail.")
-    parser.add_argument("rules", nargs="*", metavar="RULE", help="F12, P3, ...; all of them without any")
+    parser.add_argument("rules", nargs="*", metavar="RULE", help="F12, or R for all of a kind; default: all")
     parser.add_argument("--jobs", type=int, default=2, help="breaks tried at the same time")
     options = parser.parse_args()
-    rules = {rule.name.upper(): rule for rule in load_rules()}
-    unknown = [name for name in options.rules if name.upper() not in rules]
+    rules, names = load_rules(), {name.upper() for name in options.rules}
+    unknown = sorted(names.difference(*({rule.name.upper(), rule.name[0]} for rule in rules)))
     if unknown:
         parser.error(f"no such rule: {', '.join(unknown)}")
     compileall.compile_dir(ROOT / "src", quiet=1)
-    chosen = [rules[name.upper()] for name in options.rules] or list(rules.values())
+    chosen = [rule for rule in rules if not names or names & {rule.name.upper(), rule.name[0]}]
 
     tests = sorted({test for rule in chosen for test in rule.tests})
     print(f"{len(tests)} tests of {len(chosen)} rules on the code as it is ...", flush=True)
-    status, output = run_tests(ROOT / "src", tests, timeout_s=600)
+    with copy_of_source() as source:
+        status, output = run_tests(source, tests, timeout_s=1800)
     if status != 0:
         print(output)
         print("mutate: these must pass before anything is broken")
@@ -67,21 +70,27 @@ def main() -> int:
     return 1 if unnoticed else 0
 
 
+@contextmanager
+def copy_of_source() -> Iterator[Path]:
+    """Yield a temporary copy of src, with its compiled files."""
+    with tempfile.TemporaryDirectory(prefix="barnabas-mutate-") as folder:
+        os.chmod(folder, 0o755)  # test brokers may run as another user
+        yield shutil.copytree(ROOT / "src", Path(folder) / "src")
+
+
 def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
     """Return a line for people, and whether a test of the rule failed."""
     started = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="barnabas-mutate-") as folder:
-        source = Path(folder) / "src"
-        shutil.copytree(ROOT / "src", source)  # compiled files too: all but one hold
+    with copy_of_source() as source:
         path = source.parent / broken.file
         path.write_text(broken.applied_to(path.read_text()))
         status, output = run_tests(source, sorted(rule.tests, key=quickness), timeout_s=BREAK_TIMEOUT_S)
     seconds = time.monotonic() - started
     if status == _TESTS_FAILED:
-        failed = next((line for line in output.splitlines() if line.startswith("FAILED")), "FAILED ?")
+        failed = next((line for line in output.splitlines() if line.startswith(("FAILED ", "ERROR tests"))), "?")
         test = failed.removeprefix("FAILED ").partition(" - ")[0].partition("[")[0]
         return f"{rule.name:4} noticed {seconds:5.1f} s  {broken.what}: {test}", True
-    tail = "\n".join(output.splitlines()[-15:])
+    tail = "\n".join(output.splitlines()[-15 if status else -1 :])
     word = "UNNOTICED" if status == 0 else f"the tests did not run (exit {status})"
     return f"{rule.name:4} {word}  {broken.what} ({broken.file})\n{tail}", False
 
@@ -97,7 +106,7 @@ def run_tests(source: Path, tests: list[str], *, timeout_s: int) -> tuple[int, s
     environment = {**os.environ, "PYTHONPATH": str(source), "PYTHONDONTWRITEBYTECODE": "1"}
     command = [
         sys.executable, "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", "--no-header", "--tb=short",
-        f"--timeout={TEST_TIMEOUT_S}", "-rf", *tests,
+        f"--timeout={TEST_TIMEOUT_S}", "-rfE", *tests,
     ]  # fmt: skip
     try:
         done = subprocess.run(

@@ -1,6 +1,7 @@
 """Every rule has tests and mutations, every mutation still fits, and the reference is up to date."""
 
 import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,8 @@ RULES = load_rules()
 NAMES = [
     *(f"F{number}" for number in range(1, 47)),
     *(f"P{number}" for number in range(1, 6)), "E1", "E2", "E3",
+    *re.findall(r"(?m)^\| (R\d+) \|", (ROOT / "docs/internals/replication.md").read_text()),
+    *(f"{area}{number + 1}" for area, count in (("T", 6), ("S", 5), ("A", 3)) for number in range(count)),
 ]  # fmt: skip
 
 
@@ -28,6 +31,9 @@ def test_no_test_names_a_rule_that_is_not_there() -> None:
 def test_a_rule_has_tests_and_breaks_that_fit(rule: Rule) -> None:
     assert rule.tests
     assert rule.breaks
+    for test in rule.tests:
+        path, _, name = test.partition("[")[0].partition("::")
+        assert f"def {name.rpartition('::')[2]}" in (ROOT / path).read_text(), test
     for broken in rule.breaks:
         text = broken.applied_to((ROOT / broken.file).read_text())
         ast.parse(text)  # a break that does not even parse would be noticed by anything

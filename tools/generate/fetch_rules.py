@@ -19,7 +19,8 @@ The rules for Fetch (F), for Produce and the protocol (P), and for end-to-end be
 
 
 def page() -> str:
-    return HEAD + "".join(f"| {rule.name} | {rule.says} |\n" for rule in load_rules())
+    rules = [rule for rule in load_rules() if rule.name[0] in "EFP"]
+    return HEAD + "".join(f"| {rule.name} | {rule.says} |\n" for rule in rules)
 
 
 if __name__ == "__main__":
