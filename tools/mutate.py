@@ -87,7 +87,9 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
         status, output = run_tests(source, sorted(rule.tests, key=quickness), timeout_s=BREAK_TIMEOUT_S)
     seconds = time.monotonic() - started
     if status == _TESTS_FAILED:
-        failed = next((line for line in output.splitlines() if line.startswith(("FAILED ", "ERROR tests"))), "?")
+        failed = next(
+            (line for line in output.splitlines() if line.startswith(("FAILED ", "ERROR tests"))), "?"
+        )
         test = failed.removeprefix("FAILED ").partition(" - ")[0].partition("[")[0]
         return f"{rule.name:4} noticed {seconds:5.1f} s  {broken.what}: {test}", True
     tail = "\n".join(output.splitlines()[-15 if status else -1 :])

@@ -300,6 +300,40 @@ def test_a_corrupt_local_segment_is_neither_copied_nor_deleted(world):
     assert (node.task.copied_end, node.log.local_log_start_offset) == (5, 5)
 
 
+def test_an_unsynced_segment_is_not_uploaded(world):
+    node = Node(world).become(0)
+    node.append(*numbered(7))
+    for one in numbered(7, 20):
+        node.log.append([one], leader_epoch=0)
+    node.partition._high_watermark = node.log.log_end_offset_metadata
+    node.settle()
+    assert (node.log.recovery_point, node.task.copied_end) == (7, 5)
+
+
+def test_a_follower_keeps_copied_segments_above_its_high_watermark(world):
+    leader, follower = Node(world).become(0), Node(world).become(0, leader=False)
+    for node in (leader, follower):
+        node.append(*numbered(20))
+    follower.partition._high_watermark = follower.log.offset_metadata(7)
+    for node in (leader, follower):
+        node.settle()
+    assert (leader.log.local_log_start_offset, follower.log.local_log_start_offset) == (15, 5)
+
+
+def test_a_leader_that_is_deposed_during_an_upload_does_not_commit_it(world):
+    node = Node(world).become(0)
+    node.append(*numbered(20))
+
+    def put(key, *arguments, **options):
+        if "/segments/" in key:
+            node.become(1, leader=False)
+        World.put(world, key, *arguments, **options)
+
+    world.put = put
+    node.settle()
+    assert node.task.objects.latest().segments == ()
+
+
 def test_copy_disable_keeps_both_tiers_as_they_are(world):
     node = Node(world).become(0)
     node.append(*numbered(12))

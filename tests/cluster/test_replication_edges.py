@@ -1,0 +1,254 @@
+"""Single conditions of the replication rules, each arranged so that no other condition hides its absence."""
+
+from dataclasses import replace
+
+import pytest
+
+from barnabas.base.errors import ApiError
+from barnabas.base.errors import ErrorCode as E
+from barnabas.cluster.membership import Membership
+from barnabas.config.cluster import RACK_AWARE_SELECTOR
+from barnabas.coordinator.transactions import markers
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.replica.partition import Partition
+from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
+from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
+from harness.batches import build_batch
+from harness.cluster import topic_request
+from tests.cluster import requests
+from tests.cluster.simulator import CONTROLLER, LAG_MS
+from tests.cluster.stage import TOPIC, Stage
+
+
+@pytest.fixture
+def stage():
+    with Stage(replica_selector_class=RACK_AWARE_SELECTOR, replica_fetch_backoff_ms=60_000) as made:
+        made.create()
+        assert made.produce(b"a") == E.NONE
+        yield made
+
+
+@pytest.fixture
+def outsider(stage):
+    """Broker 3 is outside the ISR and fetches only through `fetch_as_3`. The HW is 2."""
+    with stage.holding(3, 1):
+        assert stage.produce(b"b", timeout_ms=20_000) == E.NONE
+        assert stage.state.isr == (1, 2)
+        yield stage
+
+
+def fetch_as_3(stage, offset):
+    state = m.FetchRequestReplicaState(replica_id=3, replica_epoch=stage.image.brokers[3].broker_epoch)
+    assert stage.fetch(1, offset, replica_state=state).error_code == E.NONE
+
+
+def test_r1_a_broker_stays_fenced_until_its_logs_are_loaded(stage, monkeypatch):
+    unfence, fenced = Membership.unfence, []
+
+    def after_a_long_load(membership):
+        stage.run_for(700)
+        fenced.append(stage.image.brokers[3].fenced)
+        unfence(membership)
+
+    stage.stop(3)
+    monkeypatch.setattr(Membership, "unfence", after_a_long_load)
+    stage.start(3)
+    assert fenced == [True]
+
+
+@pytest.mark.parametrize("second", ["clean", "unclean", "left out"])
+def test_r1_a_shutdown_is_clean_only_if_it_was_in_every_directory(stage, monkeypatch, second):
+    stage.stop(3)
+    stage.start(3, log_dirs="/data,/second")
+    epoch, register, claimed = stage.image.brokers[3].broker_epoch, Membership._register, []
+    assert stage.stop(3)
+    if second == "unclean":
+        stage.disks[3].unlink(f"/second/{CLEAN_SHUTDOWN_FILE}")
+    monkeypatch.setattr(
+        Membership,
+        "_register",
+        lambda own, sent: (claimed.append(sent.previous_broker_epoch), register(own, sent)),
+    )
+    stage.start(3, log_dirs="/data" if second == "left out" else "/data,/second")
+    assert set(claimed) == {epoch if second == "clean" else -1}
+
+
+def test_r2_a_follower_that_is_always_one_batch_behind_stays_in_sync(stage):
+    with stage.holding(3, 1):
+        for offset in range(1, 30):
+            stage.produce(b"x", acks=1)
+            fetch_as_3(stage, offset)
+            stage.run_for(LAG_MS // 10)
+    assert stage.state.partition_epoch == 0
+
+
+@pytest.mark.parametrize("obstacle", [None, "below the HW", "before the epoch", "shutting down"])
+def test_r3_each_obstacle_keeps_a_follower_out(outsider, obstacle):
+    leader, brokers = outsider.replica(1), outsider.services(1).image.brokers
+    with outsider.holding(2, 1), outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION):
+        outsider.produce(b"c", acks=1)
+        if obstacle == "before the epoch":
+            leader.leader_epoch_start_offset = 3
+        brokers[3] = replace(brokers[3], in_controlled_shutdown=obstacle == "shutting down")
+        fetch_as_3(outsider, 1 if obstacle == "below the HW" else 2)
+        assert leader.replica_set.proposed == (() if obstacle else (1, 2, 3))
+
+
+def test_r4_a_lagging_follower_does_not_replace_a_pending_proposal(outsider):
+    with outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION), outsider.holding(2, 1):
+        fetch_as_3(outsider, 2)
+        outsider.produce(b"c", acks=1)
+        outsider.run_for(3 * LAG_MS)
+        assert outsider.replica(1).out_of_sync_replicas(outsider.now_ms, LAG_MS) == (2,)
+        assert outsider.replica(1).replica_set.proposed == (1, 2, 3)
+
+
+def test_r6_the_high_watermark_waits_for_a_follower_that_is_about_to_join(outsider):
+    outsider.replica(1).replica_set.proposed = (1, 2)  # so that it cannot be proposed yet
+    fetch_as_3(outsider, 2)
+    assert outsider.produce(b"c") == E.REQUEST_TIMED_OUT
+    assert outsider.produce(b"d", timeout_ms=3 * LAG_MS) == E.NONE
+
+
+def test_r6_r9_a_new_epoch_of_the_same_leader_fails_waiting_requests_and_is_followed(stage):
+    with stage.holding(3, 1):
+        pending = stage.send(1, stage.request(b"b", timeout_ms=20_000))
+        stage.run_for(50)
+        stage.ask(2, requests.reassign(TOPIC, 0, [1, 2]))
+        stage.run_until(lambda: pending)
+    assert (stage.state.leader, stage.state.leader_epoch) == (1, 1)
+    assert requests.result(pending[0]).error_code == E.NOT_LEADER_OR_FOLLOWER
+    assert stage.produce(b"c") == E.NONE
+
+
+def test_r8_a_leader_without_followers_reports_its_recovery(stage):
+    for node_id in 3, 2:
+        stage.stop(node_id)
+    stage.stop(1)
+    stage.start(3)
+    with stage.holding(3, CONTROLLER, ApiKey.ALTER_PARTITION):
+        stage.ask(3, m.ElectLeadersRequest(election_type=1, topic_partitions=None))
+        assert (stage.state.leader, stage.state.leader_recovery_state) == (3, 1)
+    stage.run_for(2000)
+    assert stage.state.leader_recovery_state == 0
+
+
+def test_r9_a_response_for_another_log_end_is_discarded(stage):
+    with stage.holding(1, 2):
+        stage.produce(b"b", acks=1)
+        stage.replica(2).truncate_to(0)
+    stage.run_for(500)
+    assert stage.values(2) == [b"a", b"b"]
+
+
+def test_r9_a_failing_partition_delays_no_other(stage, monkeypatch):
+    append = Partition.append_as_follower
+
+    def fail_one_topic(partition, records):
+        if partition.topic == "failing":
+            raise ApiError(E.CORRUPT_MESSAGE)
+        return append(partition, records)
+
+    monkeypatch.setattr(Partition, "append_as_follower", fail_one_topic)
+    failing = stage.ask(1, topic_request("failing", [(1, 2, 3)])).topics[0].topic_id
+    stage.run_for(200)
+    stage.ask(1, requests.produce(failing, 0, build_batch([b"x"]), acks=1))
+    for _ in range(20):
+        assert stage.produce(b"b", timeout_ms=100) == E.NONE
+        stage.run_for(100)
+
+
+def test_r10_a_followers_high_watermark_stops_at_its_log_end(stage):
+    stage.replica(2).follow_watermarks(100, 0)
+    assert stage.replica(2).high_watermark == 1
+
+
+def test_r11_a_follower_cuts_where_the_epoch_ends_first(stage):
+    follower = stage.replica(2)
+    follower.log.append([build_batch([b"x"] * 9)], leader_epoch=2)
+    assert [follower.divergence(0, leader_end) for leader_end in (0, 5)] == [0, 1]
+
+
+def test_r11_a_deposed_leader_forgets_an_epoch_without_records(stage):
+    follower = stage.replica(2)
+    for epoch, leader_id in (1, 2), (2, 1):
+        follower.apply_leadership(
+            leader_id=leader_id,
+            leader_epoch=epoch,
+            partition_epoch=epoch,
+            replicas=(1, 2),
+            isr=(1, 2),
+            now_ms=0,
+        )
+    assert follower.log.leader_epochs.latest_epoch == 0
+
+
+def test_r12_a_follower_with_an_unknown_epoch_cuts_to_the_leaders_end(stage):
+    stage.replica(2).log.append([build_batch([b"x"])], leader_epoch=5)
+    stage.kill(2)
+    stage.start(2)
+    stage.run_for(1000)
+    assert stage.values(2) == [b"a"]
+
+
+def test_r12_an_empty_follower_takes_a_batch_that_spans_its_start(stage):
+    follower = stage.replica(2)
+    follower.restart_at(3)
+    follower.append_as_follower(build_batch([b"x", b"y"], base_offset=2, partition_leader_epoch=0))
+    assert (follower.log.log_start_offset, follower.log.log_end_offset) == (2, 4)
+
+
+def test_r14_nobody_is_sent_to_a_replica_that_lacks_the_offset(stage):
+    with stage.holding(3, 1):
+        stage.produce(b"b", acks=1)
+        assert [stage.fetch(1, at, rack_id="rack-3").preferred_read_replica for at in (1, 2)] == [3, -1]
+
+
+@pytest.fixture
+def coordinated():
+    """Broker 1 leads the data, 2 coordinates groups and 3 transactions."""
+    with Stage(replica_lag_time_max_ms=30_000) as made:
+        for name, replicas in (OFFSETS_TOPIC, (2, 3, 1)), (TRANSACTION_TOPIC, (3, 2, 1)):
+            made.ask(1, topic_request(name, [replicas], cleanup_policy="compact"))
+        made.create()
+        yield made
+
+
+def commit_a_transaction(stage):
+    given = stage.ask(3, m.InitProducerIdRequest(transactional_id="t", transaction_timeout_ms=60_000))
+    producer = {"producer_id": given.producer_id, "producer_epoch": given.producer_epoch}
+    batch = build_batch([b"a"], base_sequence=0, is_transactional=True, **producer)
+    assert not stage.result(1, requests.produce(stage.topic_id, 0, batch, transactional_id="t")).error_code
+    assert not stage.ask(3, m.EndTxnRequest(committed=True, transactional_id="t", **producer)).error_code
+
+
+def test_r19_an_elected_coordinator_is_loading_until_its_log_is_committed(coordinated):
+    stage = coordinated
+    with stage.holding(1, 2), stage.holding(1, 3):
+        stage.ask(2, requests.commit(stage.topic_id, "g", 20))
+        stage.kill(2)
+        stage.wait_for_isr(1, 3)
+        assert stage.result(3, requests.offsets_of("g")).error_code == E.COORDINATOR_LOAD_IN_PROGRESS
+    stage.run_for(2000)
+    assert stage.result(3, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 20
+
+
+def test_r20_a_marker_follows_its_partition_to_a_new_leader(coordinated):
+    stage = coordinated
+    with stage.holding(3, 1, ApiKey.WRITE_TXN_MARKERS):
+        commit_a_transaction(stage)
+        stage.kill(1)
+        stage.wait_for_isr(2, 3)
+        stage.run_for(5000)
+        assert stage.fetch(stage.state.leader, isolation_level=1).last_stable_offset == 2
+
+
+def test_r20_a_fenced_coordinator_completes_nothing(coordinated, monkeypatch):
+    monkeypatch.setattr(
+        markers, "marker_codes", lambda led, _: dict.fromkeys(led, E.TRANSACTION_COORDINATOR_FENCED)
+    )
+    commit_a_transaction(coordinated)
+    coordinated.run_for(1000)
+    (found,) = coordinated.ask(3, m.DescribeTransactionsRequest(transactional_ids=["t"])).transaction_states
+    assert found.transaction_state == "PrepareCommit"

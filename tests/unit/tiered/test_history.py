@@ -1,0 +1,40 @@
+"""Retention by size across both tiers, and the checksums of a segment's objects."""
+
+import pytest
+
+from barnabas.protocol.checksum import crc32c
+from barnabas.storage.leader_epochs import EpochEntry
+from barnabas.storage.log_config import LogConfig
+from barnabas.storage.retention import RetentionRules
+from barnabas.tiered.history import History
+from barnabas.tiered.layout import Manifest, RemoteSegment
+from barnabas.tiered.objects import PartitionObjects
+from barnabas.tiered.store import CorruptObjectError, DirectoryStore
+
+SEGMENTS = tuple(
+    RemoteSegment(
+        base_offset=at, end_offset=at + 10, sequence=1, nonce=0, leader_epoch=0, modified_ms=0, size=100
+    )
+    for at in (0, 10, 20)
+)
+
+
+@pytest.mark.parametrize(
+    ("retention_bytes", "uncopied_bytes", "start"),
+    [(-1, 0, 0), (201, 0, 0), (200, 0, 10), (200, 99, 10), (200, 100, 20), (0, 0, 30)],
+)
+def test_a_segment_expires_when_both_tiers_hold_the_limit_without_it(retention_bytes, uncopied_bytes, start):
+    history = History(Manifest(segments=SEGMENTS), [EpochEntry(0, 0)], 40)
+    config = LogConfig(retention_ms=-1, retention_bytes=retention_bytes)
+    assert (
+        history.retained_from(0, uncopied_bytes, config, RetentionRules(now_ms=0, trusts_future=False))
+        == start
+    )
+
+
+def test_an_object_with_another_checksum_is_corrupt(tmp_path):
+    objects = PartitionObjects(DirectoryStore(tmp_path), "p/")
+    objects.put(SEGMENTS[0], "chunk", b"written")
+    assert objects.get(SEGMENTS[0], "chunk", crc32c(b"written", 0)) == b"written"
+    with pytest.raises(CorruptObjectError, match="checksum mismatch"):
+        objects.get(SEGMENTS[0], "chunk", crc32c(b"expected", 0))
