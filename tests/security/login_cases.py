@@ -132,6 +132,8 @@ class Cases:
             "setting for the mechanism": plain(in_file, *both, settings={"plain.sasl.jaas.config": inline}),
             "setting for the listener": plain(in_file, *both, settings={"sasl.jaas.config": inline}),
             "setting without a prefix": plain(in_file, *both, shared={"sasl.jaas.config": inline}),
+            "setting without a prefix or a file": plain("", *both, shared={"sasl.jaas.config": inline}),
+            "unquoted value": plain(f"{PLAIN} user_a=1!;", "a:1!", alone=True),
             "UTF-8 in a setting": plain(
                 "", "a:pä", "a:pÃ¤", settings={"plain.sasl.jaas.config": jaas("PLAIN", user_a="pä")}
             ),
@@ -180,6 +182,7 @@ class Cases:
             "PKCS12 from OpenSSL": tls(without_key([own.certificate], aes), kind="PKCS12"),
             "PKCS12 from OpenSSL with names": tls(without_key(named, aes), kind="PKCS12"),
             "PKCS12 from OpenSSL, old cipher": tls(without_key([own.certificate], old), kind="PKCS12"),
+            "PKCS12 from OpenSSL with names, old cipher": tls(without_key(named, old), kind="PKCS12"),
             "optional certificate": self._tls(own.pem, clients | {"none": None}, client_auth="requested"),
             "certificates": self._tls(
                 own.pem + signer.pem + middle.pem,
@@ -292,7 +295,10 @@ class Cases:
             "scope as a number": {"scope": 1},
         }
         trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority_store}
+        without_handler = oauth([jwk(first)], {"signed": token()})
+        del without_handler.settings["oauthbearer.sasl.server.callback.handler.class"]
         return {
+            "no callback handler": without_handler,
             "claims": oauth(
                 [jwk(first)],
                 {name: token(claims=change) for name, change in claims.items()}
@@ -350,6 +356,7 @@ class Cases:
                     jwk(second, kid="pair", alg="RS256"),
                     jwk(first, kid="one", alg="RS256"),
                     jwk(p256, kid="curve"),
+                    {"kty": "oct", "kid": "shared", "k": base64url_encode(b"k" * 32).decode()},
                 ],
                 {
                     "1,024 bits": token(weak, kid="weak"),
@@ -358,6 +365,7 @@ class Cases:
                     "for wrapping": token(kid="wrap"),
                     "chosen by algorithm": token(second, kid="pair"),
                     "another algorithm": token(first, "RS512", kid="one"),
+                    "symmetric": token(b"k" * 32, "HS256", kid="shared"),
                     "another curve": token(p256, "ES384", kid="curve"),
                 },
             ),

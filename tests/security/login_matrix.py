@@ -62,9 +62,9 @@ def configure(cases, listeners):
         }
         sections += f"{name}.KafkaServer {{\n{setup.section}\n}};\n" * bool(setup.section)
     urls = [text for key, text in properties.items() if key.endswith("endpoint.url")]
+    files = ["KafkaServer {};", sections] if sections else []  # the last option wins
     options = [
-        f"-Djava.security.auth.login.config={cases.write('KafkaServer {};')}",  # the last option wins
-        f"-Djava.security.auth.login.config={cases.write(sections)}",
+        *(f"-Djava.security.auth.login.config={cases.write(text)}" for text in files),
         f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={','.join(urls)}",
         *cases.java_options.split(),
     ]

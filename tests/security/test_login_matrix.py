@@ -25,8 +25,14 @@ REFUSALS = {
 DIFFERENCES = {
     # Kafka reads the UTF-8 of a properties file as ISO 8859-1, which changes the password.
     "UTF-8 in a setting": {"a:pä": "User:a", "a:pÃ¤": REJECTED},
-    # RFC 8725 binds a key to the algorithm that it names.
-    "restricted keys": {"another algorithm": REJECTED},
+    # RFC 8725 binds a key to the algorithm that it names, and a published symmetric key is no secret.
+    "restricted keys": {"another algorithm": REJECTED, "symmetric": REJECTED},
+    # Released setups with only one meaning, in which Kafka admits nobody who has proper credentials.
+    "setting without a prefix or a file": {"inline:pw": "User:inline"},
+    "unquoted value": {"a:1!": "User:a"},
+    "no callback handler": {"signed": "User:alice"},
+    # Under the old ciphers, this cannot be told from a trust store that keytool made.
+    "PKCS12 from OpenSSL with names, old cipher": {"own": "User:CN=a", "broker": "User:CN=broker"},
 }
 """Setup -> login -> the result on Barnabas."""
 
@@ -48,9 +54,9 @@ def test_the_same_clients_get_in_as_on_kafka(table, tmp_path, caplog, name):
     if name in REFUSALS:
         assert str(found).startswith(NO_STARTUP)
         assert REFUSALS[name] in found
-    elif expected == NO_STARTUP:
-        assert found == dict.fromkeys(setups[name].logins, REJECTED)
     else:
+        if expected == NO_STARTUP:
+            expected = dict.fromkeys(setups[name].logins, REJECTED)
         differences = DIFFERENCES.get(name, {})
         assert found == expected | differences
         assert all(expected[login] != result for login, result in differences.items())
