@@ -1,13 +1,16 @@
 """Single conditions of the replication rules, each arranged so that no other condition hides its absence."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
 from barnabas.cluster.membership import Membership
+from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
+from barnabas.config.settings import load_settings
 from barnabas.coordinator.transactions import markers
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -102,6 +105,13 @@ def test_r4_a_lagging_follower_does_not_replace_a_pending_proposal(outsider):
         outsider.run_for(3 * LAG_MS)
         assert outsider.replica(1).out_of_sync_replicas(outsider.now_ms, LAG_MS) == (2,)
         assert outsider.replica(1).replica_set.proposed == (1, 2, 3)
+
+
+def test_r4_a_replica_counts_until_its_removal_is_confirmed(outsider):
+    with outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION), outsider.holding(2, 1):
+        outsider.produce(b"c", acks=1)
+        outsider.run_for(4 * LAG_MS)
+        assert (outsider.replica(1).replica_set.proposed, outsider.replica(1).high_watermark) == ((1,), 2)
 
 
 def test_r6_the_high_watermark_waits_for_a_follower_that_is_about_to_join(outsider):
@@ -203,6 +213,17 @@ def test_r14_nobody_is_sent_to_a_replica_that_lacks_the_offset(stage):
     with stage.holding(3, 1):
         stage.produce(b"b", acks=1)
         assert [stage.fetch(1, at, rack_id="rack-3").preferred_read_replica for at in (1, 2)] == [3, -1]
+
+
+@pytest.mark.parametrize(("listed", "held"), [("0:1", [False, True]), ("0:2,1:1", [False, False])])
+def test_r16_an_exhausted_throttle_holds_back_only_listed_outsiders(outsider, listed, held):
+    source, prefix = Mock(), "leader.replication.throttled"
+    source.broker_configs().value.return_value = 10, None
+    source.image.config.return_value = {f"{prefix}.replicas": "*"}
+    throttle = ReplicationThrottle("leader", source, load_settings(), outsider.clock)
+    throttle.count(TOPIC, 0, 1000)
+    source.image.config.return_value = {f"{prefix}.replicas": listed}
+    assert [throttle.holds_back(outsider.replica(1), node_id) for node_id in (2, 3)] == held
 
 
 @pytest.fixture
