@@ -3,6 +3,8 @@
 import json
 import os
 import re
+import time
+from contextlib import closing
 
 import pytest
 from click.testing import CliRunner
@@ -17,8 +19,18 @@ from harness import security
 from harness.batches import current_batch
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
-from harness.share import ACCEPT, RELEASE, ShareRequests, acquired, offsets_request, reset_request
+from harness.share import (
+    ACCEPT,
+    RELEASE,
+    ShareRequests,
+    acquired,
+    configure_request,
+    offsets_request,
+    reset_request,
+)
 from harness.tiered import EARLIEST, EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
+from tests.scenarios.share.suite import prepare
+from tests.support.asker import UNKNOWN_ID, Asker
 from tests.support.waiting import wait_until
 
 STATE = "__share_group_state"
@@ -33,6 +45,17 @@ def broker(tmp_path_factory):
     ) as running:
         yield running
     assert "Traceback" not in running.log_path.read_text()
+
+
+@pytest.fixture(scope="module", params=["barnabas", pytest.param("kafka", marks=pytest.mark.slow)])
+def either(request, tmp_path_factory):
+    if request.param == "barnabas":
+        yield request.getfixturevalue("broker")
+        return
+    with KafkaBroker(tmp_path_factory.mktemp("kafka"), overrides=SMALL) as running:
+        with closing(Asker(running.port)) as asker:
+            prepare(asker)
+        yield running
 
 
 def connect(broker):
@@ -110,6 +133,73 @@ def test_state_and_members_survive_pruning_and_a_kill(tmp_path):
             assert take(wire, idle) == [(0, 10, 1)]
             assert take(wire, late, epoch=0) == [(10, 10, 1)]
             wait_until(lambda: wire.ask(busy.heartbeat(epoch), 1).member_epoch == epoch, "the same member")
+
+
+@pytest.mark.parametrize("chosen", range(3))
+def test_a_start_offset_for_one_partition_skips_nothing_in_the_others(either, chosen):
+    name = f"partial-{chosen}"
+    with connect(either) as wire:
+        member = ShareRequests(name, "worker", wire.make_topic(name, 3))
+        for number in range(3):
+            wait_until(lambda n=number: not wire.produce(name, current_batch(5, 9), n).error_code, "a leader")
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=[name]), 4)
+        assert wire.ask(reset_request(name, {name: {chosen: 0}}), 0).error_code == 0
+
+        def is_assigned():
+            assignment = wire.ask(member.heartbeat(0, [name]), 1).assignment
+            return assignment and sum(len(one.partitions) for one in assignment.topic_partitions) == 3
+
+        wait_until(is_assigned, "three partitions")
+        (topic,) = wire.ask(offsets_request(name), 1).groups[0].topics
+        assert [one.start_offset for one in topic.partitions] == [0, 0, 0]
+        jobs = []
+        while len(jobs) < 3:
+            jobs += take(wire, member, partitions=range(3))
+        assert jobs == [(0, 4, 1)] * 3
+
+
+def assert_error_waits(wire, member, code, **fields):
+    """Only the first response with an error may come before the fetch's wait is over."""
+
+    def errors():
+        response = wire.ask(member.fetch(max_wait_ms=100, **fields), 2)
+        return [one.error_code for one in response.responses[0].partitions if one.error_code]
+
+    wait_until(lambda: errors() == [code], "the error")
+    began = time.monotonic()
+    assert [errors(), errors()] == [[code]] * 2
+    assert time.monotonic() - began >= 0.19
+
+
+def test_an_idle_by_duration_group_waits(either):
+    with connect(either) as wire:
+        member = ShareRequests("recent", "worker", wire.make_topic("recent"))
+        wire.ask(configure_request("recent", auto_offset_reset="by_duration:PT1H"), 1)
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=["recent"]), 4)
+        wire.ask(reset_request("recent", {"recent": {0: -1}}), 0)
+        assert_error_waits(wire, member, ErrorCode.OFFSET_NOT_AVAILABLE)
+        wire.append("recent", current_batch(2, 9))
+        assert take(wire, member) == [(0, 1, 1)]
+
+
+def test_lasting_errors_wait_but_hold_up_nothing(broker):
+    with connect(broker) as wire:
+        unknown = ShareRequests("g", "a", UNKNOWN_ID)
+        assert partition(wire, unknown.fetch(max_wait_ms=100_000)).error_code == ErrorCode.UNKNOWN_TOPIC_ID
+        assert_error_waits(wire, unknown, ErrorCode.UNKNOWN_TOPIC_ID)
+        with_ack = unknown.fetch((0, 0, ACCEPT), max_wait_ms=100_000)
+        assert partition(wire, with_ack).acknowledge_error_code == ErrorCode.UNKNOWN_TOPIC_ID
+
+        member = ShareRequests("half", "worker", wire.make_topic("half", 2))
+        assert_error_waits(wire, member, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, partitions=[2])
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=["half"]), 4)
+        wire.ask(reset_request("half", {"half": {0: 0}}), 0)  # partition 1 has no state
+        member.epoch = 0
+        assert_error_waits(wire, member, ErrorCode.UNKNOWN_SERVER_ERROR, partitions=[0, 1])
+        wire.send(member.fetch(max_wait_ms=100_000), 2)
+        with connect(broker) as producer:
+            producer.append("half", current_batch(2, 9))
+        assert acquired(wire.receive()) == [(0, 1, 1)]
 
 
 def test_an_acknowledgement_that_cannot_be_stored_changes_nothing(broker):

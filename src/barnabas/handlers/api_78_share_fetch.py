@@ -5,6 +5,7 @@ Acknowledges records, then acquires more for a member of a share group (KIP-932)
 Behaviour
 - Session epoch 0 opens a session. -1 closes it and releases what the member still holds.
 - The response is sent after the acknowledgements are stored.
+- A partition's error does not end the wait if the previous response had it too.
 Versions
 - 2 exact record limits (KIP-1206); lock renewal, which fetches nothing (KIP-1222)
 """
@@ -79,14 +80,17 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
     elif not request.is_renew_ack:
         shares = yield from _share_partitions(context, session, entries)
     respond = partial(_respond, context, session, entries)
-    if not shares or request.max_records <= 0 or request.max_bytes <= 0 or not context.connection.is_open:
+    may_wait = bool(shares) or (
+        bool(entries) and not has_acks and _errors(session, entries) == session.errors
+    )
+    if not may_wait or request.max_records <= 0 or request.max_bytes <= 0 or not context.connection.is_open:
         respond([])
         return
     max_bytes, min_bytes = bounded_limits(
         request.max_bytes, request.min_bytes, context.services.settings.fetch_max_bytes
     )
     is_committed = service.context.config_of(session.group_id).isolation_level == "read_committed"
-    turn = request.share_session_epoch % len(shares)
+    turn = request.share_session_epoch % max(1, len(shares))
     Delivery(
         service.context,
         context.services.fetches,
@@ -138,12 +142,18 @@ def _share_partitions(
     return shares
 
 
+def _errors(session: ShareSession, entries: _Entries) -> dict[PartitionKey, int]:
+    return {
+        key: one.error_code for key, one in entries.items() if one.error_code and key in session.partitions
+    }
+
+
 def _respond(
     context: RequestContext, session: ShareSession, entries: _Entries, results: list[Delivered]
 ) -> None:
     service = context.services.shares.service
     for share, error, records, acquired in results:
-        entry = entries[share.partition.topic_id, share.partition.partition]
+        entry = entries[share.key]
         entry.error_code, entry.records = error, records or b""
         entry.acquired_records = [
             messages.ShareFetchResponseAcquiredRecords(
@@ -160,6 +170,7 @@ def _respond(
             }
         )
     session.unreported.clear()
+    session.errors = _errors(session, entries)
     lock_ms = service.context.config_of(session.group_id).record_lock_duration_ms
     response = messages.ShareFetchResponse(acquisition_lock_timeout_ms=lock_ms)
     share_requests.add_partitions(

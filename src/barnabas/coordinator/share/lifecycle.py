@@ -45,9 +45,8 @@ class StateLifecycle:
         def choose(shard: GroupShard) -> ShareGroup:
             group = shard.shares.group(group_id)
             for key in _keys(shard.shares.uninitialized(group, group.topics())):
-                # A partition added to a topic that the group already reads is read from its beginning.
-                is_added = key[0] in group.initialized and key[1] > max(group.initialized[key[0]])
-                offsets[key] = 0 if is_added else -1
+                # Once the group has state for part of a topic, its other partitions start at the beginning.
+                offsets[key] = 0 if key[0] in group.initialized else -1
             return group
 
         def run() -> Steps[None]:

@@ -2,6 +2,9 @@
 
 It reads through the ordinary FetchReader and waits in the fetch purgatory. Reading and acquiring happen in
 one call on the event loop, so competing fetches need no lock.
+
+An error ends the wait only if it is new to the session. Clients fetch again at once, so one that lasts would
+otherwise make them spin.
 """
 
 import logging
@@ -67,6 +70,7 @@ class Delivery:
         self._config = context.config_of(session.group_id)
         self._deadline_ms = context.clock.monotonic_ms() + params.max_wait_ms
         self._results: list[Delivered] = []
+        self._repeated: dict[SharePartition, ErrorCode] = {}
         self._cold: ColdReadError | None = None
 
     def waiting_at(self) -> tuple[FetchParams, dict[SharePartition, int | None]]:
@@ -80,7 +84,7 @@ class Delivery:
         if self.attempt(is_last=is_due) or is_due:
             self.finish()
             return
-        keys = [*self._shares, *[share.partition for share in self._shares]]
+        keys: list[object] = [*self._shares, *[share.partition for share in self._shares]] or [self._session]
         purgatory = self._context.replicas.fetch_purgatory
         purgatory.try_complete_else_watch(ParkedDelivery(self._deadline_ms, self), keys, self._owner)
 
@@ -93,7 +97,7 @@ class Delivery:
                 self._context.replicas.cold_lookups.try_later(cold, self.start, self._owner)
                 return
             cold.release()
-        self._respond(self._results)
+        self._respond(self._results + [Delivered(*one) for one in self._repeated.items()])
 
     def attempt(self, *, is_last: bool) -> bool:
         """Acquire what can be acquired now and return whether to stop waiting."""
@@ -103,6 +107,8 @@ class Delivery:
         records_left, used_bytes, reads = self._demand.max_records, 0, 0
         is_enough = is_last or params.min_bytes <= 1
         for share in self._shares:
+            if share in self._repeated:
+                continue
             try:
                 request = self._request(share)
                 if request is None:
@@ -115,6 +121,9 @@ class Delivery:
                 return True
             except Exception as error:
                 result = Delivered(share, _error_code(share, error))
+                if self._session.errors.get(share.key) == result.error:
+                    self._repeated[share] = result.error
+                    continue
             if result is not None:
                 self._results.append(result)
                 records_left -= sum([last - first + 1 for first, last, _ in result.acquired])
@@ -141,9 +150,12 @@ class Delivery:
         )
 
     def _has_min_bytes(self) -> bool:
-        if any(share.check() for share in self._shares):
+        shares = [share for share in self._shares if share not in self._repeated]
+        if any(share.check() not in (0, self._session.errors.get(share.key)) for share in shares):
             return True
-        ready = {share.partition: request for share in self._shares if (request := self._request(share))}
+        ready = {
+            one.partition: request for one in shares if not one.error and (request := self._request(one))
+        }
         if len(ready) > _READS_MAX:
             return True
         requests = list(ready.values())

@@ -62,6 +62,7 @@ class SharePartition:
         self._context = context
         self.group_id = group_id
         self.partition = partition
+        self.key = partition.topic_id, partition.partition
         self.state: InFlight | None = None
         self.error = ErrorCode.NONE
         self._leader_epoch = partition.leader_epoch
@@ -89,8 +90,9 @@ class SharePartition:
         self._context.replicas.fetch_purgatory.check_later(self)
 
     def _persist(self, api: ApiKey, done: Callable[[Any], None], **fields: Any) -> None:
-        key = self.group_id, self.partition.topic_id, self.partition.partition
-        self._context.persist(api, key, done, leader_epoch=self._leader_epoch, **fields)
+        self._context.persist(
+            api, (self.group_id, *self.key), done, leader_epoch=self._leader_epoch, **fields
+        )
 
     # Loading
 

@@ -29,6 +29,7 @@ class ShareSession:
     Attributes:
         partitions: with the name of their topic, empty if the id was never known.
         unreported: partitions that the next response lists even if they have no records.
+        errors: the partition errors in the previous response. Repeating one does not end a fetch's wait.
     """
 
     group_id: str
@@ -38,6 +39,7 @@ class ShareSession:
     is_open: bool = True
     partitions: dict[PartitionKey, str] = field(default_factory=dict)
     unreported: set[PartitionKey] = field(default_factory=set)
+    errors: dict[PartitionKey, int] = field(default_factory=dict)
 
 
 class ShareService:
@@ -120,9 +122,8 @@ class ShareService:
     def _unload(self, share: SharePartition) -> None:
         share.close(share.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
         loaded = self.partitions.get(share.group_id, {})
-        key = share.partition.topic_id, share.partition.partition
-        if loaded.get(key) is share:
-            del loaded[key]
+        if loaded.get(share.key) is share:
+            del loaded[share.key]
             if not loaded:
                 del self.partitions[share.group_id]
 
