@@ -8,6 +8,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.security import acl_request, add_acls
+from harness.share import ShareRequests, acquired, reset_request
 from harness.wire import fetch_request, produce_request
 from tests.security.secured import Secured
 from tests.support.waiting import wait_until
@@ -57,6 +58,55 @@ def test_f9_a_parked_fetch_gets_nothing_that_was_revoked_meanwhile(secured, in_s
     add_acls(secured.admin, "bob deny read topic a")
     secured.admin.produce_values("a", [b"second"])
     assert [received(wire.receive())["a"] for wire in wires] == [(0, True), (DENIED, False)] * 2
+
+
+@pytest.mark.parametrize(("revoked", "errors"), [("topic jobs", [DENIED]), ("group g", [])])
+def test_a_waiting_share_fetch_acquires_nothing_that_was_revoked_meanwhile(tmp_path, revoked, errors):
+    with Secured(tmp_path, {"share.coordinator.state.topic.num.partitions": "1"}) as secured:
+        topic_id = secured.admin.make_topic("jobs")
+        secured.admin.ask(m.FindCoordinatorRequest(coordinator_keys=["g"]), 4)
+        secured.admin.ask(reset_request("g", {"jobs": {0: 0}}), 0)
+        add_acls(secured.admin, "* allow read topic jobs", "* allow read group g")
+        bob, member = secured.connect("bob"), ShareRequests("g", "bob", topic_id)
+        bob.ask(member.fetch(), 2)
+        bob.send(member.fetch(max_wait_ms=100_000), 2)
+        wait_until(secured.in_flight, "the parked fetch")
+        add_acls(secured.admin, f"bob deny read {revoked}")
+        secured.admin.produce_values("jobs", [b"secret"])
+        entries = [one for topic in bob.receive().responses for one in topic.partitions]
+        assert [(one.error_code, one.records) for one in entries] == [(code, b"") for code in errors]
+        other = ShareRequests("g", "alice", topic_id).fetch(max_wait_ms=30_000)
+        assert acquired(secured.connect("alice").ask(other, 2)) == [(0, 0, 1)]
+
+
+def test_a_waiting_join_learns_nothing_after_its_permission_is_revoked(tmp_path):
+    with Secured(tmp_path, {"group.initial.rebalance.delay.ms": "100000"}) as secured:
+        secured.admin.ask(m.FindCoordinatorRequest(coordinator_keys=["g"]), 4)
+        wait_until(
+            lambda: secured.admin.ask(m.OffsetFetchRequest(group_id="g"), 7).error_code == 0, "a shard"
+        )
+        add_acls(secured.admin, "bob allow read group g")
+        bob = secured.connect("bob")
+        request = m.JoinGroupRequest(group_id="g", protocol_type="t", session_timeout_ms=600_000)
+        request.rebalance_timeout_ms = 100_000
+        request.protocols = [m.JoinGroupRequestJoinGroupRequestProtocol(name="p", metadata=b"")]
+        bob.send(request, 3)
+        wait_until(secured.in_flight, "the waiting join")
+        add_acls(secured.admin, "bob deny read group g")
+        secured.skip(200_000)
+        response = bob.receive()
+        assert (response.error_code, response.members) == (ErrorCode.GROUP_AUTHORIZATION_FAILED, [])
+
+
+def test_a_parked_fetch_ends_with_its_login(tmp_path):
+    with Secured(tmp_path, {"connections.max.reauth.ms": "60000"}) as secured:
+        secured.admin.make_topic("a")
+        wire, request = secured.connect("admin"), fetch_request("a", 0)
+        request.max_wait_ms = 10**9
+        wire.send(request, 12)
+        wait_until(secured.in_flight, "the parked fetch")
+        secured.skip(60_000)
+        assert received(wire.receive()) == {"a": (0, False)}
 
 
 def test_a_denied_produce_without_acks_closes_the_connection(secured):

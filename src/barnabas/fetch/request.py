@@ -207,7 +207,7 @@ class PendingFetch:
                 )
             )
             return
-        if self._permitted is not None and outcome.parked_us >= 0:
+        if self._permitted is not None:  # it may have been parked, waited for the disk or read in steps
             permitted = permitted_topics(context, self._from_follower)
             if permitted is not self._permitted:
                 outcome = without_revoked(outcome, permitted)

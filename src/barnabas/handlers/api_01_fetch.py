@@ -28,6 +28,7 @@ def handle(context: RequestContext, request: messages.FetchRequest) -> None:
     if replication is not None and (request.replica_id >= 0 or request.replica_state.replica_id >= 0):
         context.served = context.served.for_followers()
         counting = replication.leader_throttle.counting
+    request.max_wait_ms = context.wait_within_login(request.max_wait_ms)
     serve_fetch(context, request, context.services.settings.fetch_max_bytes, counting)
 
 

@@ -13,6 +13,8 @@ Versions
 
 from __future__ import annotations
 
+from functools import partial
+
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.groups import member_requests
 from barnabas.handlers.group_requests import group_client, respond_once
@@ -30,7 +32,8 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
             error_code=ErrorCode.INVALID_GROUP_ID, member_id=request.member_id
         )
         return _named(refused, version)
-    client, reply = group_client(context), respond_once(context)
+    client, failure = group_client(context), partial(error_response, request, version=version)
+    reply = respond_once(context, request.group_id, failure)
 
     def respond(response: messages.JoinGroupResponse) -> None:
         reply(_named(response, version))
@@ -39,7 +42,7 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
         request.group_id,
         lambda shard, now_ms: member_requests.join(shard, client, request, version, now_ms, respond),
         respond,
-        lambda error: reply(error_response(request, error, version)),
+        lambda error: reply(failure(error)),
     )
     return None
 

@@ -11,6 +11,8 @@ Versions
 
 from __future__ import annotations
 
+from functools import partial
+
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.groups import member_requests
 from barnabas.handlers.group_requests import group_client, respond_once
@@ -27,12 +29,13 @@ def handle(context: RequestContext, request: messages.SyncGroupRequest) -> None:
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
-    client, reply = group_client(context), respond_once(context)
+    client, failure = group_client(context), partial(error_response, request, version=version)
+    reply = respond_once(context, request.group_id, failure)
     context.services.groups.write(
         request.group_id,
         lambda shard, now_ms: member_requests.sync(shard, client, request, version, now_ms, reply),
         reply,
-        lambda error: reply(error_response(request, error, version)),
+        lambda error: reply(failure(error)),
     )
 
 

@@ -27,6 +27,7 @@ from barnabas.handlers import share_requests
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, FetchParams, bounded_limits, fetch_isolation
+from barnabas.security.resources import Operation
 from barnabas.timing.steps import Steps
 
 _FAILED_PARTITIONS_MAX: Final = 1000
@@ -97,7 +98,10 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
         session=session,
         shares=shares[turn:] + shares[:turn],
         params=FetchParams(
-            request.max_wait_ms, min_bytes, max_bytes, fetch_isolation(CONSUMER_REPLICA_ID, is_committed)
+            context.wait_within_login(request.max_wait_ms),
+            min_bytes,
+            max_bytes,
+            fetch_isolation(CONSUMER_REPLICA_ID, is_committed),
         ),
         demand=Demand(
             session.member, request.max_records, request.batch_size, request.share_acquire_mode == 1
@@ -105,6 +109,7 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
         owner=context.connection,
         client_id=context.client_id,
         respond=respond,
+        may_read=partial(context.allows, Operation.READ),
     ).start()
 
 

@@ -146,6 +146,10 @@ class SaslSession:
         self._log_failure("no login within sasl.authentication.timeout.ms")
         self._connection.close("authentication timed out")
 
+    def remaining_ms(self) -> int:
+        """Return the time until a session that is not permanent expires."""
+        return max(0, self._expires_ms - self._gate.clock.monotonic_ms())
+
     def admit(self, frame: memoryview) -> bool:
         """Return True for a frame to dispatch, and False for a bare SASL message, which is handled here.
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
-from barnabas.base.errors import ApiError
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
@@ -51,13 +51,21 @@ def java_host(host: str) -> str:
     return ":".join(groups) + percent + scope
 
 
-def respond_once(context: RequestContext) -> Callable[[Message], None]:
-    """Return a reply for an operation that keeps it: a commit timeout may have answered the request first."""
+def respond_once(
+    context: RequestContext, group_id: str, error_response: Callable[[ApiError], Message]
+) -> Callable[[Message], None]:
+    """Return a reply for an operation that keeps it: a commit timeout may have answered the request first.
+
+    A client that lost its permission during the wait learns nothing of the group.
+    """
     pending = [context]
 
     def respond(response: Message) -> None:
         if pending:
-            pending.pop().respond(response)
+            waiting = pending.pop()
+            if not waiting.allows(Operation.READ, Resource.GROUP, group_id):
+                response = error_response(ApiError(ErrorCode.GROUP_AUTHORIZATION_FAILED))
+            waiting.respond(response)
 
     return respond
 

@@ -119,6 +119,11 @@ class RequestContext:
                 self.log_entry.denied(operation.name, resource.name, name)
         return False
 
+    def wait_within_login(self, wait_ms: int) -> int:
+        """Shorten a long poll so that it ends when the connection's SASL session expires."""
+        sasl = getattr(self.connection, "sasl", None)
+        return wait_ms if sasl is None or sasl.is_permanent else min(wait_ms, sasl.remaining_ms())
+
     def authorized_operations(self, supported: int, resource: Resource, name: str = CLUSTER_NAME) -> int:
         """Return those bits of `supported` whose operations the client may perform (KIP-430)."""
         if self.services.authorizer is None:

@@ -20,6 +20,7 @@ from barnabas.fetch.share.in_flight import Demand
 from barnabas.fetch.share.partition import ShareContext, SharePartition
 from barnabas.fetch.share.service import ShareSession
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchReason, release_records
+from barnabas.security.resources import Resource
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.region import FileSlice
 from barnabas.timing.purgatory import DelayedOperation
@@ -43,7 +44,10 @@ class Delivered(NamedTuple):
 
 
 class Delivery:
-    """One fetch. `respond` is called once, unless `owner`, the connection, closes first."""
+    """One fetch. `respond` is called once, unless `owner`, the connection, closes first.
+
+    `may_read` is asked before each acquisition, because ACLs can change during the wait.
+    """
 
     def __init__(
         self,
@@ -56,6 +60,7 @@ class Delivery:
         demand: Demand,
         owner: object,
         respond: Callable[[list[Delivered]], None],
+        may_read: Callable[[Resource, str], bool] = lambda _resource, _name: True,
         client_id: str = "",
     ) -> None:
         self.client_id = client_id
@@ -67,6 +72,7 @@ class Delivery:
         self._demand = demand
         self._owner = owner
         self._respond = respond
+        self._may_read = may_read
         self._config = context.config_of(session.group_id)
         self._deadline_ms = context.clock.monotonic_ms() + params.max_wait_ms
         self._results: list[Delivered] = []
@@ -113,6 +119,8 @@ class Delivery:
                 request = self._request(share)
                 if request is None:
                     continue
+                if not self._may_read(Resource.GROUP, share.group_id):
+                    return True  # the next request is refused as a whole
                 if not (is_enough := is_enough or self._has_min_bytes()):
                     break
                 result = self._acquire(share, request, records_left, used_bytes)
@@ -168,6 +176,8 @@ class Delivery:
         self, share: SharePartition, request: FetchPartition, max_records: int, used_bytes: int
     ) -> Delivered | None:
         assert share.state is not None
+        if not self._may_read(Resource.TOPIC, request.topic):
+            raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
         params, config = self._params, self._config
         if self._fetches.verifier is not None or config.isolation_level == "read_committed":
             request.max_bytes = min(request.max_bytes, _CHECKED_BYTES_MAX)
