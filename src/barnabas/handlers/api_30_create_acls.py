@@ -43,10 +43,7 @@ def handle(context: RequestContext, request: messages.CreateAclsRequest) -> mess
             results.append(_Result(error_code=error.code, error_message=error.message))
             continue
         results.append(_Result())
-        similar = controller.image.security.acls_by_pattern.get(
-            (acl.resource_type, acl.pattern_type, acl.resource_name), {}
-        )
-        if acl not in map(Acl.of, similar.get(acl.principal, {}).values()):
+        if acl not in controller.image.security.acl_copies:
             records[acl] = messages.AccessControlEntryRecord(id=random_uuid(SystemEntropy()), **acl._asdict())
     controller.commit([VersionedRecord(record) for record in records.values()])
     return messages.CreateAclsResponse(results=results)

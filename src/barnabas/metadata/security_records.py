@@ -12,6 +12,9 @@ from typing import Any
 QuotaEntity = tuple[tuple[str, str | None], ...]
 """(entity type, entity name or None for the default) pairs, sorted by type."""
 
+HostKey = str | tuple[int, int, int]
+"""An ACL's host as written, or (address bits, host bits, network number) of a range or an IPv6 address."""
+
 _PREFIXED = 4
 
 
@@ -20,11 +23,33 @@ def quota_entity(components: list[Any]) -> QuotaEntity:
     return tuple(sorted(((one.entity_type, one.entity_name) for one in components), key=str))
 
 
+def _host_key(host: str) -> HostKey:
+    if "/" not in host and ":" not in host:
+        return host
+    from ipaddress import ip_network  # noqa: PLC0415 - not needed at most startups
+
+    try:
+        network = ip_network(host, strict=False)
+    except ValueError:
+        return host
+    host_bits = network.max_prefixlen - network.prefixlen
+    return network.max_prefixlen, host_bits, int(network.network_address) >> host_bits
+
+
+def _count(counts: Counter[Any], key: object, step: int) -> None:
+    counts[key] += step
+    if not counts[key]:
+        del counts[key]
+
+
 class SecurityRecords:
     """The security part of the metadata image."""
 
     __slots__ = (
+        "acl_copies",
+        "acl_network_sizes",
         "acl_prefix_lengths",
+        "acl_rules",
         "acls",
         "acls_by_pattern",
         "acls_revision",
@@ -40,6 +65,12 @@ class SecurityRecords:
         self.acls_by_pattern: dict[tuple[int, int, str], dict[str, dict[bytes, Any]]] = {}
         """(resource type, pattern type, name) -> principal -> the part of `acls` that has them."""
         self.acl_prefix_lengths: Counter[int] = Counter()
+        self.acl_rules: dict[tuple[object, str], dict[HostKey, Counter[tuple[int, int]]]] = {}
+        """(pattern, principal) -> host -> how many ACLs have each (operation, permission type)."""
+        self.acl_network_sizes: Counter[tuple[int, int]] = Counter()
+        """How many ACLs have a network of each (address bits, host bits)."""
+        self.acl_copies: Counter[tuple[object, ...]] = Counter()
+        """How many ids each ACL has, by its fields in the order of its record."""
         self.acls_revision = self.quotas_revision = object()
         """Replaced by every change, which invalidates what was derived from the ACLs or the quotas."""
         self.scram_credentials: dict[tuple[int, str], Any] = {}
@@ -73,8 +104,7 @@ class SecurityRecords:
         self.acls[acl_id] = acl
         pattern = acl.resource_type, acl.pattern_type, acl.resource_name
         self.acls_by_pattern.setdefault(pattern, {}).setdefault(acl.principal, {})[acl_id] = acl
-        if acl.pattern_type == _PREFIXED:
-            self.acl_prefix_lengths[len(acl.resource_name)] += 1
+        self._count_acl(acl, 1)
 
     def _remove_acl(self, acl_id: bytes) -> None:
         self.acls_revision = object()
@@ -88,8 +118,23 @@ class SecurityRecords:
             del by_principal[acl.principal]
         if not by_principal:
             del self.acls_by_pattern[pattern]
+        self._count_acl(acl, -1)
+
+    def _count_acl(self, acl: Any, step: int) -> None:
+        kind, name, host = acl.resource_type, acl.resource_name, _host_key(acl.host)
+        rule = acl.operation, acl.permission_type
+        _count(self.acl_copies, (kind, name, acl.pattern_type, acl.principal, acl.host, *rule), step)
         if acl.pattern_type == _PREFIXED:
-            self.acl_prefix_lengths -= Counter([len(acl.resource_name)])
+            _count(self.acl_prefix_lengths, len(name), step)
+        if isinstance(host, tuple):
+            _count(self.acl_network_sizes, host[:2], step)
+        owner = (kind, acl.pattern_type, name), acl.principal
+        by_host = self.acl_rules.setdefault(owner, {})
+        _count(by_host.setdefault(host, Counter()), rule, step)
+        if not by_host[host]:
+            del by_host[host]
+        if not by_host:
+            del self.acl_rules[owner]
 
     def _replay_quota(self, message: Any) -> None:
         self.quotas_revision = object()

@@ -1,18 +1,18 @@
 """Decides by the ACLs in the metadata image, with the results of Kafka's StandardAuthorizer (KIP-801).
 
-A decision costs one lookup per distinct prefix length, however many ACLs there are. It is cached per
-principal and host until an ACL changes.
+A decision costs one lookup per distinct length of name prefixes and of network masks, however many ACLs there
+are. It is cached per principal and host until an ACL changes.
 """
 
 import logging
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
-from ipaddress import ip_address, ip_network
-from typing import Any, Final
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import Final
 
 from barnabas.base.clock import Clock
 from barnabas.metadata.image import MetadataImage
-from barnabas.metadata.security_records import SecurityRecords
+from barnabas.metadata.security_records import HostKey, SecurityRecords
 from barnabas.security.acls import WILDCARD, Pattern, Permission
 from barnabas.security.resources import Operation, Resource
 
@@ -103,7 +103,16 @@ class Authorizer:
 class Access:
     """What one principal may do from one host."""
 
-    __slots__ = ("_authorizer", "_is_super", "_records", "decisions", "host", "principal", "readable")
+    __slots__ = (
+        "_authorizer",
+        "_hosts",
+        "_is_super",
+        "_records",
+        "decisions",
+        "host",
+        "principal",
+        "readable",
+    )
 
     def __init__(self, authorizer: Authorizer, records: SecurityRecords, principal: str, host: str) -> None:
         self.principal = principal
@@ -112,6 +121,7 @@ class Access:
         self.readable = _Readable(self)
         self._authorizer = authorizer
         self._records = records
+        self._hosts = _host_keys(host, records)
         self._is_super = principal in authorizer.super_users
 
     def allows(self, operation: Operation, resource: Resource, name: str | None) -> bool:
@@ -138,25 +148,23 @@ class Access:
 
     def _verdict(self, operation: Operation, patterns: Iterable[tuple[int, int, str]]) -> bool:
         index = self._records.acls_by_pattern
-        found = [index[pattern] for pattern in patterns if pattern in index]
+        found = [pattern for pattern in patterns if pattern in index]
         allowed = not found and self._authorizer.allow_without_acls
-        for by_principal in found:
-            for acl in self._own(by_principal):
-                is_named = acl.operation in (operation, Operation.ALL)
-                if acl.permission_type == Permission.ALLOW:
-                    allowed = allowed or is_named or acl.operation in _IMPLIED_BY.get(operation, ())
+        for pattern in found:
+            for named, permission in self._rules(pattern):
+                is_named = named in (operation, Operation.ALL)
+                if permission == Permission.ALLOW:
+                    allowed = allowed or is_named or named in _IMPLIED_BY.get(operation, ())
                 elif is_named:
                     return False
         return allowed
 
-    def _own(self, by_principal: dict[str, dict[bytes, Any]]) -> Iterator[Any]:
+    def _rules(self, pattern: tuple[int, int, str]) -> Iterator[tuple[int, int]]:
+        """Yield the operation and permission of a pattern's ACLs for this principal and host."""
         for principal in (self.principal, _EVERYONE):
-            for acl in by_principal.get(principal, {}).values():
-                host = acl.host
-                if host in (WILDCARD, self.host) or (
-                    ("/" in host or ":" in host) and _contains(host, self.host)
-                ):
-                    yield acl
+            if by_host := self._records.acl_rules.get((pattern, principal)):
+                for host in self._hosts & by_host.keys():
+                    yield from by_host[host]
 
     def _decide_any(self, operation: Operation, resource: Resource) -> bool:
         """Look for a pattern that is allowed and that no denial covers entirely (KIP-679)."""
@@ -181,13 +189,17 @@ class _Readable(dict[str, bool]):
         return allowed
 
 
-@lru_cache(maxsize=4096)
-def _contains(pattern: str, host: str) -> bool:
-    """Return whether an IPv6 address in any spelling, or a CIDR range, includes the host."""
-    try:
-        return ip_address(host) in ip_network(pattern, strict=False)
-    except ValueError:
-        return False
+def _host_keys(host: str, records: SecurityRecords) -> set[HostKey]:
+    """Return the keys under which ACLs for this host can be indexed."""
+    keys: set[HostKey] = {WILDCARD, host}
+    with suppress(ValueError):
+        address = ip_address(host)
+        keys.update(
+            (bits, host_bits, int(address) >> host_bits)
+            for bits, host_bits in records.acl_network_sizes
+            if bits == address.max_prefixlen
+        )
+    return keys
 
 
 def _printable(text: str) -> str:
