@@ -61,9 +61,9 @@ def offset_at(wire, topic, timestamp, partition=0):
 
 
 def test_other_clients_are_served_while_a_huge_batch_is_validated_and_searched(broker, wire):
-    wire.make_topic("huge")
+    wire.make_topic("huge", compression_type="gzip", max_message_bytes="2000000")
     count = 200_000
-    batch = batch_of(EMPTY * (count - 1) + encode_record(60_000, 0, None, None), count, Codec.GZIP)
+    batch = batch_of(EMPTY * (count - 1) + encode_record(60_000, 0, None, None), count)
     with Wire(broker.port) as slow:
         slow.sock.sendall(frame_of(produce_request("huge", batch), 9))
         assert [wire.produce("huge", ONE).base_offset for _ in range(3)] == [0, 1, 2]
@@ -82,7 +82,8 @@ def test_a_search_by_time_continues_over_many_batches(wire):
 def test_a_producer_without_acks_may_leave_during_validation(broker, wire, reset):
     topic, count = f"left{reset}", limits.INLINE_BATCH_RECORDS_MAX + 1
     wire.make_topic(topic)
-    request = frame_of(produce_request(topic, batch_of(EMPTY * count, count, Codec.GZIP), acks=0), 9)
+    records = b"".join(encode_record(0, number, None, None) for number in range(count))
+    request = frame_of(produce_request(topic, batch_of(records, count, Codec.GZIP), acks=0), 9)
     with Wire(broker.port) as leaving:
         leaving.end_offset(topic)
         leaving.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", reset, 0))

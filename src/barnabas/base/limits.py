@@ -45,6 +45,14 @@ INLINE_COMPRESSED_BYTES_MAX = 256 * 1024
 INLINE_BATCH_RECORDS_MAX = 20_000
 """A record batch beyond any of these three is inspected on a worker thread."""
 
+INLINE_ONE_BY_ONE_RECORDS_MAX = 1000
+ONE_BY_ONE_RECORDS_MAX = 20_000
+"""Renumbering records or naming the wrong ones takes microseconds each. Above the first number it is done
+on a worker thread; above the second, only for as many records as the batch could hold uncompressed."""
+
+SIZE_CHECKED_RECORDS_MAX = 1_000_000
+"""In a batch whose records have to be compared with max.decompressed.message.bytes."""
+
 FETCH_PARTITIONS_MAX = 100_000
 """In one fetch session, which can grow with every request."""
 

@@ -6,7 +6,6 @@ For batches that `record_walk.summarize_records` has found something in; all oth
 from collections.abc import Iterator
 
 from barnabas.base.errors import DecodeError
-from barnabas.protocol.record_walk import read_record
 from barnabas.protocol.varint import decode_varint, decode_varlong, encode_varint
 from barnabas.system.disk import Buffer
 
@@ -39,8 +38,11 @@ def iter_record_facts(section: Buffer, records_count: int) -> Iterator[tuple[int
     end = len(section)
     position = 0
     for index in range(records_count):
-        position, delta, _, has_key = read_record(section, position, end)
-        yield index, delta, has_key
+        size, start = decode_varint(section, position, end)
+        position = start + size  # skips the headers, of which there can be millions
+        delta, start = decode_varlong(section, start + 1, position)
+        _, start = decode_varint(section, start, position)
+        yield index, delta, decode_varint(section, start, position)[0] >= 0
 
 
 def renumber_records(section: Buffer, records_count: int) -> bytes:

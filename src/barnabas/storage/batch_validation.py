@@ -19,6 +19,8 @@ On purpose different from Apache Kafka 4.4:
 - The LogAppendTime bit is cleared on a CreateTime topic, as in Kafka, but the records' own timestamps are
   then checked and indexed. Kafka takes the header's max timestamp for every record's.
 - At most RECORD_ERRORS_MAX record errors are named.
+- A few compressed kilobytes can hold millions of records, so the work per record is limited by the size of
+  the batch as it was sent (`_may_go_one_by_one`).
 """
 
 from dataclasses import dataclass
@@ -60,6 +62,7 @@ _MAGIC_POSITION = 16
 _LENGTH_MIN = 14  # of any magic
 _INT64_MAX = (1 << 63) - 1
 _ZSTD_VERSION_MIN = 7
+_KEYLESS = "a record of a compacted topic needs a key"
 
 # Looking a member up in its enum costs more than any check below it, so the hot path uses these.
 _CODECS = tuple(Codec)
@@ -190,6 +193,8 @@ def validate_produced_records(  # noqa: PLR0912 - every produce passes here, and
             raise SlowValidationError
         delta_max, delta_min, keyless_index, misplaced_index = walk_records(section, count)
         if codec is not _NONE and len(section) > rules.max_decompressed_message_bytes:
+            if count > limits.SIZE_CHECKED_RECORDS_MAX:
+                raise ApiError(_INVALID_RECORD, f"{count} records are too many to check their sizes")
             check_record_sizes(section, rules.max_decompressed_message_bytes)
     except DecodeError as error:
         raise ApiError(ErrorCode.INVALID_RECORD, f"malformed records: {error}") from None
@@ -208,17 +213,36 @@ def validate_produced_records(  # noqa: PLR0912 - every produce passes here, and
         )
         largest = highest if highest > NO_TIMESTAMP else NO_TIMESTAMP
     if is_mistimed or (rules.is_compacted and keyless_index >= 0):
-        _refuse_wrong_records(fields, section, (delta_min, delta_max), rules, now_ms)
+        if _may_go_one_by_one(count, stored, quickly):
+            _refuse_wrong_records(fields, section, (delta_min, delta_max), rules, now_ms)
+        elif is_mistimed and not highest == base_timestamp + delta_min == NO_TIMESTAMP:
+            raise ApiError(ErrorCode.INVALID_TIMESTAMP, f"some of {count} timestamps are out of range")
+        elif rules.is_compacted and keyless_index >= 0:
+            first = RecordError(batch_index=keyless_index, message=_KEYLESS)
+            raise RecordsRejectedError(_INVALID_RECORD, f"some of {count} records were refused", [first])
 
     if misplaced_index >= 0 or (rules.codec is not None and rules.codec is not codec):
         if quickly and _is_slow_to_rewrite(len(section), rules):
             raise SlowValidationError
         if misplaced_index >= 0:
+            if not _may_go_one_by_one(count, stored, quickly):
+                raise ApiError(
+                    _INVALID_RECORD, f"record {misplaced_index} of {count} has a wrong offset delta"
+                )
             section = renumber_records(section, count)
         return _rewritten(fields, section, largest, codec if rules.codec is None else rules.codec, rules)
     if largest != max_timestamp or by_append_time or attributes & TIMESTAMP_TYPE_BIT:
         return _restamped(BatchHeader._make(fields), stored, rules.timestamp_type, largest)
     return fields, (frame,)
+
+
+def _may_go_one_by_one(count: int, stored: memoryview, quickly: bool) -> bool:
+    """Return whether the records may be visited in Python, or raise SlowValidationError."""
+    if count > max(limits.ONE_BY_ONE_RECORDS_MAX, len(stored) // RECORD_BYTES_MIN):
+        return False
+    if quickly and count > limits.INLINE_ONE_BY_ONE_RECORDS_MAX:
+        raise SlowValidationError
+    return True
 
 
 def _is_slow_to_rewrite(size_bytes: int, rules: ValidationRules) -> bool:
@@ -311,7 +335,7 @@ def _refuse_wrong_records(
     for index, delta, has_key in iter_record_facts(section, header.records_count):
         timestamp = wrap_int64(header.base_timestamp + delta)
         if rules.is_compacted and not has_key:
-            message = "a record of a compacted topic needs a key"
+            message = _KEYLESS
         elif checks_time and timestamp != NO_TIMESTAMP and not lowest <= timestamp <= highest:
             code = ErrorCode.INVALID_TIMESTAMP
             message = f"timestamp {timestamp} is not between {max(lowest, -_INT64_MAX - 1)} and {highest}"

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
+from barnabas.base import limits
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, compress
@@ -20,9 +21,11 @@ from barnabas.protocol.record_batch import (
     parse_records,
 )
 from barnabas.protocol.records import Record, encode_record
+from barnabas.storage import batch_validation
 from barnabas.storage.batch_validation import (
     RECORD_ERRORS_MAX,
     RecordsRejectedError,
+    SlowValidationError,
     ValidationRules,
     validate_produced_records,
 )
@@ -342,3 +345,28 @@ def test_coordinators_may_write_control_batches() -> None:
     batch = build(golden_records(), is_control=True)
     assert refused(batch) is ErrorCode.INVALID_RECORD
     assert validate(batch, origin=AppendOrigin.COORDINATOR).header.is_control
+
+
+def tiny_records(count, timestamp=NOW_MS, step=1, key=b"k"):
+    """A compressed batch; with a step of 0 all offset deltas are 0."""
+    records = b"".join(encode_record(0, number * step, key, None) for number in range(count))
+    stored = compress(Codec.GZIP, records)
+    rest = (Codec.GZIP, count - 1, timestamp, timestamp, -1, -1, -1, count)
+    crc = crc32c(HEADER.pack(0, 0, -1, 2, 0, *rest)[21:] + stored, 0)
+    return HEADER.pack(0, HEADER_BYTES - 12 + len(stored), -1, 2, crc, *rest) + stored
+
+
+def test_a_small_batch_of_many_records_is_not_walked_in_python(monkeypatch):
+    monkeypatch.setattr(limits, "ONE_BY_ONE_RECORDS_MAX", 2000)
+    monkeypatch.setattr(limits, "SIZE_CHECKED_RECORDS_MAX", 2000)
+    assert validate(tiny_records(2000, step=0)).header.records_count == 2000
+    with pytest.raises(SlowValidationError):
+        validate(tiny_records(2000, step=0), quickly=True)
+    for name in "renumber_records", "iter_record_facts", "check_record_sizes":
+        monkeypatch.delattr(batch_validation, name)
+    recent = ValidationRules(timestamp_before_max_ms=1000)
+    assert refused(tiny_records(2001, step=0)) == ErrorCode.INVALID_RECORD
+    assert refused(tiny_records(2001, key=None), COMPACTED) == ErrorCode.INVALID_RECORD
+    assert refused(tiny_records(2001, timestamp=5), recent) == ErrorCode.INVALID_TIMESTAMP
+    assert refused(tiny_records(2001), replace(RULES, max_decompressed_message_bytes=99)) == 87
+    assert validate(tiny_records(2001, timestamp=-1), recent).header.max_timestamp == -1
