@@ -1,5 +1,6 @@
 """Quotas. The rates are so low that a throttle ends only when the test moves the broker's clock."""
 
+import heapq
 import json
 import socket
 import struct
@@ -7,12 +8,16 @@ import struct
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.handlers.metering import Metering
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages as m
+from barnabas.protocol.compression import Codec
+from barnabas.protocol.records import encode_record
 from barnabas.quotas.clients import ClientQuotas, Window
 from barnabas.quotas.entities import PRODUCE
 from barnabas.sim.clock import ManualClock
 from harness.batches import build_batch
+from harness.large_requests import batch_of
 from harness.security import set_quota
 from harness.wire import fetch_request, produce_request
 from tests.security.secured import Secured
@@ -64,6 +69,58 @@ def test_a_greedy_client_gets_its_rate_over_a_minute(size):
     assert bucket.credit(10**9) == 10e6
 
 
+class Consumer:
+    is_open = True
+
+
+@pytest.mark.parametrize("sizes", [[1, 4], [4, 1], [0.01, 50], [0.1] * 30 + [4], [1, 1, 1, 30]])
+@pytest.mark.parametrize("batch", [16_000, 1_000_000])
+def test_consumers_that_share_a_quota_all_progress_within_its_rate(sizes, batch):
+    quotas, rate, end_ms = quotas_with(), 2_000_000, 60_000
+    clock, metering = quotas.clock, Metering(quotas, None)
+    began_ms = clock.monotonic_ms()
+    bucket, consumers = Window().bucket(rate, began_ms), [Consumer() for _ in sizes]
+    due, received = [(began_ms, number) for number in range(len(sizes))], [0] * len(sizes)
+    while due[0][0] < began_ms + end_ms:
+        now_ms, number = due[0]
+        clock.advance_ms(now_ms - clock.monotonic_ms())
+        size = max(batch, min(int(sizes[number] * 1e6), metering.fetch_bytes_max(consumers[number], bucket)))
+        wait_ms = metering.charge_fetch(consumers[number], bucket, size)
+        received[number] += 0 if wait_ms else size
+        heapq.heapreplace(due, (now_ms + wait_ms + 1, number))
+    assert sum(received) == pytest.approx(rate * end_ms / 1000, rel=0.1)
+    assert min(received) >= 1_000_000
+    for consumer in consumers:
+        metering.connection_gone(consumer)
+    assert (bucket.reservations, bucket.credit(clock.monotonic_ms()) >= 0) == (0, True)
+
+
+def test_small_fetches_do_not_starve_a_large_one(tmp_path):
+    with Secured(tmp_path, {"quota.window.size.seconds": "100"}) as broker:
+        for topic, size in ("small", 1000), ("large", 4000):
+            broker.admin.make_topic(topic, retention_ms="-1")
+            broker.admin.append(topic, build_batch([bytes(size)]))
+        set_quota(broker.admin, ADMIN, consumer_byte_rate=20)
+        wires = {topic: broker.connect("admin") for topic in ("small", "large")}
+        due, received = [(0, "small"), (1, "large")], dict.fromkeys(wires, 0)
+        while due[0][0] < 2_000_000:
+            now_ms, topic = due[0]
+            broker.skip(now_ms - broker.clock.skipped_ms)
+            response = wires[topic].ask(fetch_request(topic, 0), 12)
+            received[topic] += sum(len(one.partitions[0].records) for one in response.responses)
+            heapq.heapreplace(due, (now_ms + response.throttle_time_ms + 1, topic))
+        assert min(received.values()) > 5000
+        assert sum(received.values()) == pytest.approx(40_000, rel=0.1)
+
+
+def test_time_on_a_worker_thread_counts_as_request_time(secured, monkeypatch):
+    readings = iter([0, 10**12])
+    monkeypatch.setattr("barnabas.handlers.metering.thread_time_ns", readings.__next__)
+    set_quota(secured.admin, ADMIN, request_percentage=100)
+    request = produce_request("a", batch_of(encode_record(0, 0, None, bytes(2_000_000)), 1, Codec.GZIP))
+    assert secured.connect("admin").ask(request, 9).throttle_time_ms == 1000
+
+
 @pytest.mark.parametrize("version", [3, 9])
 def test_a_producer_that_ignores_its_throttle_time_is_muted(secured, version):
     set_quota(secured.admin, ADMIN, producer_byte_rate=10)
@@ -100,6 +157,7 @@ def test_a_muted_connection_that_is_reset_is_dropped(secured):
         wait_until(secured.in_flight, "the held request")
         wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     wait_until(lambda: not secured.in_flight(), "the connection's end")
+    wait_until(lambda: not secured.running.broker.services.metering._muted, "its timer's end")
 
 
 def test_f4_f39_a_consumer_reads_what_its_quota_covers(tmp_path, request_log):

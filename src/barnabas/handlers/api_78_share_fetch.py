@@ -87,8 +87,9 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
     if not may_wait or request.max_records <= 0 or request.max_bytes <= 0 or not context.connection.is_open:
         respond([])
         return
+    quota_bytes = context.fetch_quota.fetch_bytes_max() if context.fetch_quota else None
     max_bytes, min_bytes = bounded_limits(
-        request.max_bytes, request.min_bytes, context.services.settings.fetch_max_bytes
+        request.max_bytes, request.min_bytes, context.services.settings.fetch_max_bytes, quota_bytes
     )
     is_committed = service.context.config_of(session.group_id).isolation_level == "read_committed"
     turn = request.share_session_epoch % max(1, len(shares))

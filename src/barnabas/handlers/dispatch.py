@@ -77,6 +77,8 @@ class Dispatcher:
     def connection_closed(self, connection: "Connection") -> None:
         """Drop what is parked for a connection that is gone (F31)."""
         self.services.replicas.connection_gone(connection)
+        if self.services.metering is not None:
+            self.services.metering.connection_gone(connection)
         if self.services.made_shares is not None:
             self.services.made_shares.service.connection_gone(connection)
 

@@ -2,12 +2,17 @@
 
 The response goes out at once with a throttle time. The connection's next request is held until that time has
 passed, and while it is held the connection is not read.
+
+A Fetch that the credit does not cover gets no records, but is charged at once: it reserves its bytes.
+Consumers that share a quota are thus served in order of arrival. Otherwise small fetches would use up all
+credit before it covered a large one.
 """
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache
-from typing import Any, Final
+from functools import cache, partial
+from time import thread_time_ns
+from typing import Any, Final, NamedTuple
 
 from barnabas.handlers.request import RequestContext
 from barnabas.net.connection import Connection
@@ -19,12 +24,19 @@ from barnabas.quotas.bucket import Bucket
 from barnabas.quotas.clients import ClientQuotas
 from barnabas.quotas.entities import FETCH, MUTATION, PRODUCE, REQUEST
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps
+from barnabas.system.worker import Done, Work
+from barnabas.timing.steps import StepRunner, Steps, Wait
 
 _US_PER_PERCENT: Final = 10_000
 _MUTE_MS_MAX: Final = 600_000
 """A muted connection is not read, so its descriptor can outlive the client by this long."""
 _MUTATING: Final = (ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.DELETE_TOPICS)
+
+
+class _Reservation(NamedTuple):
+    bucket: Bucket
+    size_bytes: int
+    due_ms: int
 
 
 class Metering:
@@ -41,6 +53,7 @@ class Metering:
         self.throttled_ms: Counter[str] = Counter()
         self._call_later = call_later
         self._muted: dict[Connection, Timer] = {}
+        self._reserved: dict[Connection, _Reservation] = {}
 
     def admit(
         self, context: RequestContext, header: RequestHeader, frame: memoryview
@@ -78,8 +91,48 @@ class Metering:
 
     def unmute_all(self) -> None:
         """End every wait, because the quotas have changed or the broker is stopping."""
+        for connection in list(self._reserved):
+            self._refund(connection)
         for connection in list(self._muted):
             self._unmute(connection)
+
+    def connection_gone(self, connection: Connection) -> None:
+        """Forget a closed connection."""
+        self._refund(connection)
+        if (timer := self._muted.pop(connection, None)) is not None:
+            timer.cancel()
+
+    def fetch_bytes_max(self, connection: Connection, bucket: Bucket) -> int:
+        """Return how much a connection's fetch may read."""
+        reserved = self._reserved.get(connection)
+        if reserved is None or reserved.bucket is not bucket:
+            return self.quotas.fetch_bytes_max(bucket)
+        return reserved.size_bytes + max(0, int(bucket.credit(self.quotas.clock.monotonic_ms())))
+
+    def charge_fetch(self, connection: Connection, bucket: Bucket, size_bytes: int) -> int:
+        """Pay for records. Return 0 if they may be sent, or else the time for which they are reserved."""
+        now_ms = self.quotas.clock.monotonic_ms()
+        reserved = self._refund(connection)
+        if not size_bytes:
+            return 0
+        if reserved is not None and reserved.bucket is bucket and size_bytes <= reserved.size_bytes:
+            wait_ms = max(0, reserved.due_ms - now_ms)
+        else:
+            wait_ms = bucket.wait_ms(now_ms, size_bytes)
+        bucket.take(size_bytes, now_ms)
+        if wait_ms:
+            bucket.reservations += 1
+            self._reserved[connection] = _Reservation(bucket, size_bytes, now_ms + wait_ms)
+            if not connection.is_open:
+                self._refund(connection)
+        return wait_ms
+
+    def _refund(self, connection: Connection) -> _Reservation | None:
+        reserved = self._reserved.pop(connection, None)
+        if reserved is not None:
+            reserved.bucket.reservations -= 1
+            reserved.bucket.take(-reserved.size_bytes, self.quotas.clock.monotonic_ms())
+        return reserved
 
 
 class MeteredContext(RequestContext):
@@ -105,7 +158,7 @@ class MeteredContext(RequestContext):
         super().run(request, self._timed(steps) if REQUEST in self._buckets else steps)
 
     def _timed(self, steps: Steps[None]) -> Steps[None]:
-        """Count the time that the request takes in later loop iterations."""
+        """Count the time that the request takes in later loop iterations and on worker threads."""
         now_us = self.services.clock.monotonic_us
         resume: Callable[[Any], Any] = steps.send
         value = None
@@ -118,9 +171,20 @@ class MeteredContext(RequestContext):
             if self.parked_us >= 0:
                 self._steps_us += now_us() - began_us
             try:
-                resume, value = steps.send, (yield wait)
+                resume, value = steps.send, (yield wait and partial(self._timed_wait, wait))
             except Exception as error:
                 resume, value = steps.throw, error
+
+    def _timed_wait(self, wait: Wait, runner: StepRunner, resume: Callable[[Any], None]) -> None:
+        def run_blocking(work: Work, done: Done) -> None:
+            def timed() -> None:
+                began_ns = thread_time_ns()
+                work()
+                self._steps_us += (thread_time_ns() - began_ns) // 1000
+
+            runner.run_blocking(timed, done)
+
+        wait(StepRunner(call_soon=runner.call_soon, run_blocking=run_blocking), resume)
 
     @property
     def fetch_quota(self) -> "MeteredContext | None":  # type: ignore[override]
@@ -128,15 +192,12 @@ class MeteredContext(RequestContext):
 
     def fetch_bytes_max(self) -> int:
         """Return how much this fetch may read."""
-        return self._metering.quotas.fetch_bytes_max(self._buckets[FETCH])
+        return self._metering.fetch_bytes_max(self.connection, self._buckets[FETCH])
 
     def charge_fetch(self, size_bytes: int) -> int:
         """Pay for records and return 0, or return how long it takes until they are affordable (F39)."""
-        bucket, now_ms = self._buckets[FETCH], self.services.clock.monotonic_ms()
-        wait_ms = self._waits[FETCH] = bucket.wait_ms(now_ms, size_bytes)
-        if not wait_ms:
-            bucket.take(size_bytes, now_ms)
-        return wait_ms
+        self._waits[FETCH] = self._metering.charge_fetch(self.connection, self._buckets[FETCH], size_bytes)
+        return self._waits[FETCH]
 
     def respond_parts(self, parts: Sequence[Any]) -> None:
         key = self.spec.key

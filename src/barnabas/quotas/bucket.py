@@ -11,12 +11,17 @@ _WAIT_MS_MAX: Final = 2**31 - 1
 
 
 class Bucket:
-    """Credit that grows by `rate` per second, up to `window_s` seconds' worth. Times are monotonic."""
+    """Credit that grows by `rate` per second, up to `window_s` seconds' worth. Times are monotonic.
 
-    __slots__ = ("_credit", "_updated_ms", "_window_s", "rate")
+    Attributes:
+        reservations: how many consumers have paid for a fetch that they have not received yet.
+    """
+
+    __slots__ = ("_credit", "_updated_ms", "_window_s", "rate", "reservations")
 
     def __init__(self, rate: float, *, window_s: float, initial_s: float, now_ms: int) -> None:
         self.rate = rate
+        self.reservations = 0
         self._window_s = window_s
         self._credit = rate * initial_s
         self._updated_ms = now_ms

@@ -92,8 +92,9 @@ class ClientQuotas:
         return buckets
 
     def fetch_bytes_max(self, bucket: Bucket) -> int:
-        """Return the credit, which is at most the quota window, but at least one sample's worth (F4)."""
-        return int(max(bucket.credit(self.clock.monotonic_ms()), bucket.rate * self.window.sample_s))
+        """Return the credit, but at least an equal share of one sample among those who wait (F4)."""
+        share = bucket.rate * self.window.sample_s / (bucket.reservations + 1)
+        return int(max(bucket.credit(self.clock.monotonic_ms()), share, 1))
 
     def admits(self, address: str) -> bool:
         """Count a new connection, unless its address is over its rate (KIP-612)."""

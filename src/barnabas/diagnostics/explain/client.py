@@ -26,7 +26,7 @@ def authorization(authorizer: Authorizer, question: FetchQuestion) -> tuple[Perm
 
 def throttling(bucket: Bucket, now_ms: int, size_bytes: int) -> ExplainStep:
     """Return whether the client's quota covers a read, without charging it."""
-    wait_ms, credit = bucket.wait_ms(now_ms, size_bytes), int(bucket.credit(now_ms))
+    wait_ms, credit = size_bytes and bucket.wait_ms(now_ms, size_bytes), int(bucket.credit(now_ms))
     result = f"throttled for {wait_ms} ms, and the response has no topics" if wait_ms else "not throttled"
     return ExplainStep(
         name="quota",
