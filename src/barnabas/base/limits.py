@@ -12,6 +12,24 @@ OUTPUT_QUEUE_BYTES_MAX = 1024 * 1024
 """Heap bytes (file slices do not count) queued on one connection before its requests are left alone: what one
 turn sends. A peer that pipelines and does not read holds that much and one answer more."""
 
+CONNECTION_MEMORY_BYTES_MAX = 512 * 1024 * 1024
+"""The default of connections.max.memory.bytes."""
+
+LOGIN_MEMORY_BYTES_MAX = 128 * 1024 * 1024
+LOGIN_BYTES = 16 * 1024
+LOGIN_RECEIVED_FACTOR = 6
+"""What connections that have not logged in may hold together, and what each counts as: a fixed amount, and
+a multiple of what it has sent, because a SASL exchange keeps messages as text."""
+
+LOGIN_REQUESTS_MAX = 32
+"""Requests of one login. SCRAM after two ApiVersions requests takes five."""
+
+TLS_HANDSHAKES_MAX = 2048
+"""Under way at once. OpenSSL holds up to about 200 KiB for each."""
+
+KEPT_NAME_CHARS_MAX = 255
+"""Of a client's name that is kept only for display."""
+
 REQUEST_OBJECTS_MAX = 2_000_000
 """Array entries in any decoded message, stored records and responses included. Requests have lower limits."""
 
@@ -55,6 +73,16 @@ SIZE_CHECKED_RECORDS_MAX = 1_000_000
 
 FETCH_PARTITIONS_MAX = 100_000
 """In one fetch session, which can grow with every request."""
+
+SESSION_PARTITIONS_MAX = 1_000_000
+"""In the fetch sessions of all consumers: a thousand in each of the default slots, about 400 bytes each."""
+
+SHARE_SESSION_PARTITIONS_MAX = 500_000
+"""Partitions in all share sessions, plus the share partitions that are loaded."""
+
+FAILED_SESSION_PARTITIONS_MAX = 1000
+FAILED_SESSION_CHARS_MAX = 32_000
+"""Unknown or denied partitions that one session keeps, and their topics' names. Clients can make them up."""
 
 INLINE_FETCH_PARTITIONS_MAX = 2000
 """A fetch that has to read more partitions is read in steps and encoded on a worker thread."""

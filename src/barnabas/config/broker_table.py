@@ -767,6 +767,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Whether fetches verify batch CRCs and return CORRUPT_MESSAGE on a mismatch. Implies fetch.mode=heap."),
     ("fetch.tls.read.bytes", INT, "65536", LOW, "1024..131072", "own listener", APPLIED,
      "Size of each log read that is encrypted for a TLS listener."),
+    ("connections.max.memory.bytes", LONG, "536870912", LOW, "1..", "own", APPLIED,
+     "Memory for the requests and responses of all connections, above which the slowest are closed."),
     ("log.flush.threads", INT, "8", LOW, "1..64", "own", APPLIED,
      "Worker threads for flushes that producers wait for (flush.messages)."),
     ("log.retention.future.timestamps", STRING, "keep", LOW, "in keep,mtime", "own", APPLIED,

@@ -277,13 +277,14 @@ class FetchService:
     ) -> Steps[None]:
         outcome = FetchOutcome(requests, [], FetchReason.ERROR, 0)
         removals = self._partitions.removals
-        notable = yield from self._read_in_steps(params, outcome, is_first=True)
+        notable = yield from self._read_in_steps(params, outcome, is_first=True, owner=owner)
+        if not getattr(owner, "is_open", True):
+            outcome.release()
+            return
         if self.reader.remote_wait_ms and not outcome.records_bytes:
             self.reader.wait_for_downloads(params, outcome.results)
         reason = reason_to_answer_now(params, len(requests), outcome.records_bytes, notable)
-        if not getattr(owner, "is_open", True):
-            outcome.release()
-        elif reason is None and self._partitions.removals == removals:
+        if reason is None and self._partitions.removals == removals:
             outcome.release()
             self._park(params, session, requests, outcome.results, respond, owner)
             if session is not None:  # its idle partitions may have changed during the read
@@ -300,12 +301,12 @@ class FetchService:
         yield from self._respond_in_steps(params, outcome, respond)
 
     def _read_in_steps(
-        self, params: FetchParams, outcome: FetchOutcome, *, is_first: bool
+        self, params: FetchParams, outcome: FetchOutcome, *, is_first: bool, owner: Hashable | None = None
     ) -> Steps[FetchReason | None]:
         """Fill in the outcome's results; return what, besides bytes, calls for a response now."""
         notable = None
         yield from next_iteration()
-        while (done := len(outcome.results)) < len(outcome.partitions):
+        while (done := len(outcome.results)) < len(outcome.partitions) and getattr(owner, "is_open", True):
             some = outcome.partitions[done : done + _PARTITIONS_PER_STEP]
             try:
                 results, outcome.records_bytes, found = self.reader.read(

@@ -14,6 +14,7 @@ Versions
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.handlers.client_information import ClientInformation
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.features import KRAFT_VERSION
@@ -56,7 +57,8 @@ def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> mes
         raise ApiError(ErrorCode.REBOOTSTRAP_REQUIRED)
     if version >= _FIRST_WITH_SOFTWARE:
         context.connection.context = ClientInformation(
-            request.client_software_name, request.client_software_version
+            request.client_software_name[:KEPT_NAME_CHARS_MAX],
+            request.client_software_version[:KEPT_NAME_CHARS_MAX],
         )
     response = _served_apis(context)
     if version >= _FIRST_WITH_SOFTWARE:

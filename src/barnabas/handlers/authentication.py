@@ -10,6 +10,7 @@ from typing import Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
+from barnabas.base.limits import LOGIN_REQUESTS_MAX
 from barnabas.net.connection import Connection
 from barnabas.net.contracts import ConnectionHandler, Timer
 from barnabas.net.log_throttle import LogThrottle
@@ -88,6 +89,7 @@ class SaslGate:
     def connection_opened(self, connection: Connection) -> None:
         connection.sasl = SaslSession(self, connection)
         self.inner.connection_opened(connection)
+        connection.set_logging_in(True)
 
     def request_received(self, connection: Connection, frame: memoryview) -> None:
         session: SaslSession = connection.sasl
@@ -120,6 +122,7 @@ class SaslSession:
         "_gate",
         "_is_raw",
         "_mechanism",
+        "_requests_left",
         "_user",
         "deadline",
         "is_authenticated",
@@ -141,6 +144,7 @@ class SaslSession:
     def _await_login(self) -> None:
         self.is_authenticated = False
         self.deadline = self._gate.call_later(self._gate.timeout_ms, self._timed_out)
+        self._requests_left = LOGIN_REQUESTS_MAX
 
     def _timed_out(self) -> None:
         self._log_failure("no login within sasl.authentication.timeout.ms")
@@ -164,6 +168,9 @@ class SaslSession:
         key = int.from_bytes(frame[:2], "big")
         if self.is_authenticated and key != ApiKey.SASL_HANDSHAKE:
             raise ProtocolError("the SASL session has expired")
+        self._requests_left -= not self.is_authenticated
+        if self._requests_left < 0:
+            raise ProtocolError(f"no login within {LOGIN_REQUESTS_MAX} requests")
         if len(frame) > self._gate.frame_bytes_max:
             raise ProtocolError("a frame before authentication is larger than sasl.server.max.receive.size")
         if self._exchange is not None and self._is_raw:
@@ -188,6 +195,7 @@ class SaslSession:
             raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
         if self.is_authenticated:
             self._await_login()
+            self._connection.set_logging_in(True)
         offered = [self._mechanism] if self._mechanism else list(self._gate.mechanisms)
         response = messages.SaslHandshakeResponse(mechanisms=offered)
         if mechanism not in offered:
@@ -242,6 +250,7 @@ class SaslSession:
         self.is_authenticated, self.is_permanent = True, not lifetime_ms
         connection.principal = f"User:{user}"
         connection.frame_bytes_max = connection.traffic.config.socket_request_max_bytes
+        connection.set_logging_in(False)
         return lifetime_ms
 
     def _close_after(self, respond: Callable[[], None]) -> None:

@@ -60,6 +60,7 @@ MODULES: Final = (
     "barnabas.net.acceptor",
     "barnabas.net.connection",
     "barnabas.net.handshakes",
+    "barnabas.net.memory_limit",
     "barnabas.net.reactor",
     "barnabas.net.request_budget",
     "barnabas.quotas.clients",

@@ -122,7 +122,9 @@ class _ChunkContext(RequestContext):
             yield from wait_for(self._resume.append)
         response, is_large = self.result
         if response is not None:
+            before = joined.size_bytes
             yield from joined.add(response, depth, is_large)
+            self.hold(joined.size_bytes - before)
         yield None
 
     def allow_pipelining(self, **_: bool) -> None:

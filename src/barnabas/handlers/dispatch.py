@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
 from barnabas.base.limits import INLINE_ENTRIES_MAX, REFUSED_ENTRIES_MAX
@@ -37,6 +37,11 @@ _PRODUCE = int(ApiKey.PRODUCE)
 # The entries of a large request can each be large (batches, names to hash), so its chunks are small.
 _BULKY_BYTES_MIN = 1280 * 1024
 _BULKY_CHUNK_SIZE = 16
+
+# Estimates of what a request in flight keeps besides its frame. A fetched partition is the worst case.
+_UNCOUNTED_BYTES_MAX = 2048
+_ENTRY_BYTES = 600
+_DECODED_FACTOR = 32
 
 
 class Dispatcher:
@@ -117,6 +122,8 @@ class Dispatcher:
             # A producer with acks=0 may leave at once, with more requests behind this one.
             connection.outlives_peer = header.api_key == _PRODUCE and (request is None or request.acks == 0)
             context.parked_us = services.clock.monotonic_us()
+            if len(frame) > _UNCOUNTED_BYTES_MAX:
+                context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))
 
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
         """Return the times of all requests so far, or of one API's, by API and version."""
@@ -173,6 +180,14 @@ class Dispatcher:
         self.services.fetches.complete_parked_fetches(connection)
 
 
+def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:
+    if request is None:
+        return 0
+    if request.api_key == _PRODUCE:  # its records are views of the frame
+        return _ENTRY_BYTES * sum([1 + len(topic.partition_data) for topic in request.topic_data])
+    return min(_DECODED_FACTOR * frame_bytes, frame_bytes + _ENTRY_BYTES * entries_max)
+
+
 def _serve(context: RequestContext, request: messages.Message, size_bytes: int) -> None:
     request_log = context.services.request_log
     if request_log.on:
@@ -204,6 +219,8 @@ def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -
     elif (request := (yield from in_thread(partial(decode, bound.entries_max)))) is None:
         why = f"The request has more than {bound.entries_max} entries."
     else:
+        context.hold(_decoded_bytes(request, len(frame), bound.entries_max))
+        yield None
         if context.services.authorizer is not None:
             from barnabas.handlers.authorization.ahead import decide_ahead  # noqa: PLC0415
 
@@ -218,5 +235,7 @@ def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -
         if not any(one.attribute == "error_code" and context.api_version in one.versions for one in fields):
             raise ProtocolError(why)
         request = route.request()
+    else:
+        context.hold(_decoded_bytes(request, len(frame), REFUSED_ENTRIES_MAX))
     _log.warning("Refusing %s: %s", context, why)
     yield from context.refuse(request, ApiError(ErrorCode.INVALID_REQUEST, why))

@@ -11,7 +11,6 @@ credit before it covered a large one.
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
-from time import thread_time_ns
 from typing import Any, Final, NamedTuple
 
 from barnabas.handlers.request import RequestContext
@@ -176,11 +175,13 @@ class MeteredContext(RequestContext):
                 resume, value = steps.throw, error
 
     def _timed_wait(self, wait: Wait, runner: StepRunner, resume: Callable[[Any], None]) -> None:
+        now_us = self.services.clock.monotonic_us
+
         def run_blocking(work: Work, done: Done) -> None:
             def timed() -> None:
-                began_ns = thread_time_ns()
+                began_us = now_us()
                 work()
-                self._steps_us += (thread_time_ns() - began_ns) // 1000
+                self._steps_us += now_us() - began_us
 
             runner.run_blocking(timed, done)
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
+from barnabas.handlers.abortable import Abortable, EvictedError
 from barnabas.handlers.brokers import broker_endpoint
 from barnabas.handlers.pipeline import Pipeline
 from barnabas.handlers.request_times import count_at_once, count_request
@@ -156,10 +157,18 @@ class RequestContext:
     def run(self, request: "Message | None", steps: Steps[None]) -> None:
         """Continue in steps, which must respond, and serve other clients in between.
 
-        The steps run to their end even if the client disconnects. What they raise becomes an error response
-        to `request`, or closes the connection if there is none.
+        The steps run to their end even if the client disconnects, unless its connection is evicted. What
+        they raise becomes an error response to `request`, or closes the connection if there is none.
         """
-        self.served.steps.run(self._guarded(request, steps))
+        steps = self._guarded(request, steps)
+        if hasattr(self.connection, "add_task"):
+            steps = Abortable(steps, self.connection)
+        self.served.steps.run(steps)
+
+    def hold(self, size_bytes: int) -> None:
+        """Count memory that this request keeps until its response. The connection may be evicted for it."""
+        if hasattr(self.connection, "hold"):
+            self.connection.hold(size_bytes)
 
     def _guarded(self, request: "Message | None", steps: Steps[None]) -> Steps[None]:
         try:
@@ -169,6 +178,8 @@ class RequestContext:
                 if request is None or isinstance(raised, ProtocolError):
                     raise
                 yield from self.refuse(request, self._api_error(raised))
+        except EvictedError:
+            return
         except Exception as raised:
             is_ours = not isinstance(raised, ProtocolError)
             _log.warning("Closing the connection of %s: %s", self, raised, exc_info=is_ours)

@@ -27,10 +27,17 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from struct import Struct
 from typing import Any
+from weakref import ref
 
 from barnabas.base.errors import ProtocolError
-from barnabas.base.limits import OUTPUT_QUEUE_BYTES_MAX
-from barnabas.net.contracts import ConnectionHandler, ConnectionLoop, Part, Transport
+from barnabas.base.limits import (
+    LOGIN_BYTES,
+    LOGIN_RECEIVED_FACTOR,
+    OUTPUT_QUEUE_BYTES_MAX,
+    READ_CHUNK_BYTES,
+    STEP_US,
+)
+from barnabas.net.contracts import ConnectionHandler, ConnectionLoop, Part, Task, Transport
 from barnabas.net.frame_reader import LENGTH_BYTES, FrameReader, split_frames
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.output import (
@@ -51,7 +58,14 @@ from barnabas.system.region import FileSlice
 log = logging.getLogger(__name__)
 
 REQUESTS_PER_TURN_MAX = 32
-"""Requests of one pipelining connection that are answered before the others have their turn."""
+"""Requests of one pipelining connection that are answered before the others have their turn, unless they
+take longer than STEP_US."""
+
+FRAME_OVERHEAD_BYTES = 400
+"""The objects around a frame that waits; one read can hold thousands of frames."""
+
+TASK_BYTES_MIN = 64 * 1024
+"""What the unfinished work of a closed connection counts as, at least."""
 
 STAGE_ANSWERS_MAX = 16
 """Answers that are made before the first of them is sent."""
@@ -131,18 +145,22 @@ class Connection:
         "_answer_sent",
         "_budget",
         "_corked",
+        "_counted_bytes",
         "_deaf",
         "_frames",
         "_handler",
         "_interest",
+        "_login_from",
         "_loop",
         "_muted",
         "_output",
         "_peer_half_closed",
         "_pumping",
         "_reader",
+        "_request_bytes",
         "_sent",
         "_state",
+        "_tasks",
         "_told_waiting",
         "active_ms",
         "bytes_received",
@@ -217,6 +235,10 @@ class Connection:
         self._advancing = False  # a turn was asked for
         self._peer_half_closed = False  # and its end is polled for no more
         self._deaf = False  # the peer takes no more answers, but what it had sent is still handled
+        self._counted_bytes = 0  # what its memory limit knows of
+        self._request_bytes = 0  # kept by the requests in flight
+        self._login_from: int | None = None  # bytes_received when a login began
+        self._tasks: tuple[ref[Task], ...] = ()  # weak, because a task that waits may be dropped
 
     # What the handler uses
 
@@ -287,6 +309,8 @@ class Connection:
                 self._answer_sent = when_sent
             else:
                 self._tell(when_sent)
+        if self._counted_bytes or self._output is not None:
+            self._request_done()
         if self.requests_ahead:
             self._shift_pipeline()
 
@@ -330,6 +354,8 @@ class Connection:
         Raises:
             RuntimeError: no request is in hand.
         """
+        if self._counted_bytes and self.request_in_hand:
+            self._request_done()
         if self.requests_ahead:
             self._shift_pipeline()
         elif self.request_in_hand:
@@ -345,6 +371,7 @@ class Connection:
         # A producer with acks=0 may have sent its last requests and left.
         self._muted = self._told_waiting = self.outlives_peer = True
         self._update_interest()
+        self._count_memory()
 
     def unmute(self) -> None:
         """Continue with the request that `mute` took back, if there is one."""
@@ -370,6 +397,7 @@ class Connection:
             self.bytes_sent += self._output.end_bulk()
             self._output.discard()
             self._output = None
+        self._count_memory()
         self._loop.forget(self)
         self.transport.close()
         try:
@@ -409,6 +437,65 @@ class Connection:
             + (len(self._answer) if self._answer else 0),
             idle_ms=self._loop.now_ms - self.active_ms,
         )
+
+    # Memory (see `memory_limit`). Counting it may close this connection or any other.
+
+    def hold(self, size_bytes: int) -> None:
+        """Count more memory for the request in flight, until its response."""
+        if self.request_in_hand or self._state is ConnectionState.CLOSED:
+            self._request_bytes += size_bytes
+            self._count_memory()
+
+    def add_task(self, task: Task) -> None:
+        """Keep counting the request's memory while this runs, even after the connection has closed."""
+        self._tasks += (ref(task),)
+
+    def end_task(self, task: Task) -> None:
+        """Note that a task has finished."""
+        self._tasks = tuple([one for one in self._tasks if one() not in (task, None)])
+        if self._state is ConnectionState.CLOSED:
+            self._count_memory()
+
+    def set_logging_in(self, is_logging_in: bool) -> None:
+        """Count this connection against the limit for logins, or against the ordinary one again."""
+        self._note_memory(0)
+        self._login_from = self.bytes_received if is_logging_in else None
+        self._count_memory()
+
+    def evict(self, reason: str) -> None:
+        """Close, and end the work on its requests."""
+        tasks, self._tasks = self._tasks, ()
+        self.close(reason)
+        self._note_memory(0)
+        for one in tasks:
+            if (task := one()) is not None:
+                task.abort()
+
+    def _request_done(self) -> None:
+        self._request_bytes -= self._request_bytes // (self.requests_ahead + 1)
+        self._count_memory(is_new=self._login_from is None)
+
+    def _count_memory(self, *, is_new: bool = False) -> None:
+        size_bytes = self._request_bytes
+        if self._state is ConnectionState.CLOSED:
+            is_busy = any(one() is not None for one in self._tasks)
+            size_bytes = max(size_bytes, TASK_BYTES_MIN) if is_busy else 0
+        elif self._login_from is not None:
+            size_bytes += LOGIN_BYTES + LOGIN_RECEIVED_FACTOR * (self.bytes_received - self._login_from)
+        if self._reader is not None:
+            size_bytes += self._reader.buffered_bytes
+        if (frames := self._frames) is not None:  # those after the first came with one read
+            size_bytes += len(frames[0]) + len(frames) * FRAME_OVERHEAD_BYTES
+            size_bytes += READ_CHUNK_BYTES if len(frames) > 1 else 0
+        if self._output is not None:
+            size_bytes += self._output.heap_bytes + len(self._output) * FRAME_OVERHEAD_BYTES
+        if size_bytes != self._counted_bytes or is_new:
+            self._note_memory(size_bytes, is_new=is_new)
+
+    def _note_memory(self, size_bytes: int, *, is_new: bool = False) -> None:
+        self._counted_bytes = size_bytes
+        limit = self._loop.memory if self._login_from is None else self._loop.login_memory
+        limit.note(self, size_bytes, is_new=is_new)
 
     # What the loop calls
 
@@ -550,6 +637,8 @@ class Connection:
             self._frames = deque((frame,))
             self._loop.handle_received()  # what came before it
             self._pump()
+        else:
+            self._count_memory()
 
     def _receive_pieces(self, count: int) -> None:
         """Handle bytes that are not just one whole request."""
@@ -571,6 +660,8 @@ class Connection:
         if frames or (reader is not None and reader.failure is not None):
             self._loop.handle_received()  # what came before these
             self._pump()
+        else:
+            self._count_memory()
 
     def _drop_input(self) -> None:
         if self._budget is not None:
@@ -605,6 +696,7 @@ class Connection:
             return
         self._pumping = True
         budget = REQUESTS_PER_TURN_MAX
+        until_ms = self._loop.monotonic_ms() + STEP_US // 1000
         while self._state is not ConnectionState.CLOSED:
             frames, output = self._frames, self._output
             if self._deaf and self.request_in_hand and not self.outlives_peer:
@@ -626,6 +718,8 @@ class Connection:
             elif deliverable:
                 budget -= 1
                 self._deliver(frames)
+                if self._frames is not None and self._loop.monotonic_ms() > until_ms:
+                    budget = 0
             elif self.request_in_hand and not self._told_waiting:
                 self._tell_waiting(frames)
             else:
@@ -682,6 +776,7 @@ class Connection:
                 if self._frames is not None:
                     self._ask_for_turn()
         self._update_interest()
+        self._count_memory()
 
     def _finish(self) -> None:
         """Close after the last answer such that it arrives."""

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from barnabas.net.connection import Connection
     from barnabas.net.frame_memory import FrameMemory
     from barnabas.net.log_throttle import LogThrottle
+    from barnabas.net.memory_limit import MemoryLimit
     from barnabas.system.cold_reads import ColdReads
 
 Part = bytes | bytearray | memoryview | FileSlice
@@ -67,6 +68,13 @@ class Timers(Protocol):
 
     def advance(self, now_ms: int, fires_max: int | None = None) -> int:
         """Fire at most `fires_max` due timers and return how many."""
+
+
+class Task(Protocol):
+    """Work on a request that continues after its connection has closed."""
+
+    def abort(self) -> None:
+        """End it and free its memory."""
 
 
 class Transport(Protocol):
@@ -127,6 +135,10 @@ class ConnectionLoop(Protocol):
     receive_buffer: bytearray
     receive_view: memoryview
     frame_memory: "FrameMemory"
+    memory: "MemoryLimit"
+    login_memory: "MemoryLimit"
+    """A separate limit for connections that have not logged in, so that they cannot evict the others."""
+    monotonic_ms: Callable[[], int]
     staging: memoryview
     throttle: "LogThrottle"
     is_stopping: bool

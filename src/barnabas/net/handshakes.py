@@ -11,6 +11,7 @@ import socket
 import ssl
 from collections.abc import Callable
 
+from barnabas.base.limits import TLS_HANDSHAKES_MAX
 from barnabas.net.contracts import Timer
 from barnabas.net.listener import Listener
 from barnabas.net.log_throttle import LogThrottle
@@ -94,6 +95,8 @@ class Handshakes:
         """
         tls = listener.traffic.tls
         assert tls is not None
+        if len(self._under_way) >= TLS_HANDSHAKES_MAX:
+            self._fail(next(iter(self._under_way)), f"it is the oldest of {TLS_HANDSHAKES_MAX} under way")
         fd = accepted.fileno()
         try:
             transport = TlsTransport(accepted, tls.context)

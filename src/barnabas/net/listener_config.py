@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from barnabas.base.limits import CONNECTION_MEMORY_BYTES_MAX
 from barnabas.net.creation_rate import UNLIMITED
 from barnabas.net.tls_config import TLS_READ_BYTES, TlsConfig
 
@@ -92,6 +93,7 @@ class ConnectionLimits:
         connection_creation_rate: connections a second; further ones wait in the backlog.
         creation_window_ms: over which such rates hold, the listeners' too.
         queued_max_request_bytes: memory for large requests being received; 0 or less for no limit.
+        memory_bytes_max: for the requests and responses of all connections; see `memory_limit`.
     """
 
     max_connections: int = _INT_MAX
@@ -101,6 +103,7 @@ class ConnectionLimits:
     connection_creation_rate: int = UNLIMITED
     creation_window_ms: int = 10_000
     queued_max_request_bytes: int = -1
+    memory_bytes_max: int = CONNECTION_MEMORY_BYTES_MAX
 
     def __post_init__(self) -> None:
         _require(self.max_connections >= 0, "max.connections must be at least 0")

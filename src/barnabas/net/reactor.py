@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable
 from threading import RLock
 
 from barnabas.base.clock import Clock, SystemClock
-from barnabas.base.limits import READ_CHUNK_BYTES
+from barnabas.base.limits import LOGIN_MEMORY_BYTES_MAX, READ_CHUNK_BYTES
 from barnabas.net.acceptor import Acceptor
 from barnabas.net.bulk_send import send_spans
 from barnabas.net.connection import READ_INTEREST, Connection, ConnectionStatistics
@@ -31,6 +31,7 @@ from barnabas.net.idle_connections import IdleConnections
 from barnabas.net.listener import Listener
 from barnabas.net.listener_config import STAGING_BYTES, ConnectionLimits, ListenerConfig
 from barnabas.net.log_throttle import LogThrottle
+from barnabas.net.memory_limit import MemoryLimit
 from barnabas.net.reactor_state import TRANSITIONS, ReactorState, ReactorStatistics
 from barnabas.net.request_budget import RequestBudget
 from barnabas.system.cold_reads import ColdReads
@@ -65,7 +66,7 @@ class Reactor:
         small_answer_ms: `now_ms` when a small answer last went out; large ones then take smaller turns.
         cold_reads: who brings cold slices into memory (F44), set before the loop runs; None: nobody.
         resolvers: threads that look up the host names of outbound connections.
-        received, is_gathering, gathered: see `contracts.ConnectionLoop`.
+        memory, login_memory, received, is_gathering, gathered: see `contracts.ConnectionLoop`.
     """
 
     def __init__(
@@ -95,6 +96,13 @@ class Reactor:
         limits = limits or ConnectionLimits()
         queued_bytes = limits.queued_max_request_bytes
         self._budget = RequestBudget(queued_bytes, self.call_later) if queued_bytes > 0 else None
+        self.monotonic_ms = now_ms = self._clock.monotonic_ms
+        self.memory = MemoryLimit(
+            limits.memory_bytes_max, "connections.max.memory.bytes", now_ms, self.throttle
+        )
+        self.login_memory = MemoryLimit(
+            LOGIN_MEMORY_BYTES_MAX, "the memory for logins", now_ms, self.throttle
+        )
         max_idle_ms = limits.connections_max_idle_ms
         self._idle: IdleConnections[Connection] | None = (
             IdleConnections(max(1, max_idle_ms)) if max_idle_ms >= 0 else None

@@ -80,6 +80,10 @@ def connection_limits(settings: Settings) -> ConnectionLimits:
         connections_max_idle_ms=settings.integer("connections.max.idle.ms"),
         connection_creation_rate=settings.integer("max.connection.creation.rate"),
         queued_max_request_bytes=settings.integer("queued.max.request.bytes"),
+        memory_bytes_max=max(
+            settings.integer("connections.max.memory.bytes"),
+            2 * settings.integer("socket.request.max.bytes") + settings.integer("queued.max.request.bytes"),
+        ),
         # Kafka's windows less the one that is being filled.
         creation_window_ms=1000
         * max(1, settings.integer("quota.window.num") - 1)

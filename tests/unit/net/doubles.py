@@ -10,6 +10,7 @@ from barnabas.net.frame_memory import FrameMemory
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.log_throttle import LogThrottle
+from barnabas.net.memory_limit import MemoryLimit
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.poller import EPOLLIN
 from barnabas.system.region import FileSlice, LeasedFile
@@ -119,6 +120,10 @@ class ScriptedLoop:
         self.frame_memory = FrameMemory()
         self.staging = memoryview(bytearray(128 * 1024))
         self.throttle = LogThrottle(lambda: self.now_ms)
+        self.monotonic_ms = lambda: self.now_ms
+        self.memory, self.login_memory = (
+            MemoryLimit(2**40, "", self.monotonic_ms, self.throttle) for _ in "ab"
+        )
         self.is_stopping = False
         self.cold_reads: ColdReads | None = None
         self.received: list[tuple[Connection, memoryview]] = []

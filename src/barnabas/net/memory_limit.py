@@ -1,0 +1,57 @@
+"""A total bound on the memory that connections hold for requests and responses.
+
+Past the bound, connections are evicted in order of bytes times how long they have held them. A client that
+sends its request and reads its response holds memory only briefly, so it goes last. Making newcomers wait
+instead would let a few stalled peers hold up everybody.
+"""
+
+import logging
+from collections.abc import Callable
+from typing import Protocol
+
+from barnabas.net.log_throttle import LogThrottle
+
+_log = logging.getLogger(__name__)
+
+
+class Holder(Protocol):
+    """What the limit needs of a connection."""
+
+    id: str
+
+    def evict(self, reason: str) -> None: ...
+
+
+class MemoryLimit:
+    """What the connections of one event loop hold. `name` identifies the limit in the log."""
+
+    def __init__(self, bytes_max: int, name: str, now_ms: Callable[[], int], throttle: LogThrottle) -> None:
+        self.held_bytes = 0
+        self._bytes_max = bytes_max
+        self._name = name
+        self._now_ms = now_ms
+        self._throttle = throttle
+        self._held: dict[Holder, tuple[int, int]] = {}  # bytes, and since when
+
+    def note(self, holder: Holder, size_bytes: int, *, is_new: bool = False) -> None:
+        """Record what a holder has now. This may evict any holder, that one too.
+
+        Args:
+            is_new: it has completed a request, so its time starts over.
+        """
+        before, since_ms = self._held.pop(holder, (0, 0))
+        self.held_bytes += size_bytes - before
+        if size_bytes:
+            self._held[holder] = size_bytes, self._now_ms() if is_new or not before else since_ms
+        if size_bytes > before and self.held_bytes > self._bytes_max:
+            self._make_room()
+
+    def _make_room(self) -> None:
+        now_ms = self._now_ms()
+        ranked = sorted(self._held.items(), key=lambda item: item[1][0] * (item[1][1] - now_ms - 1))
+        for holder, (size_bytes, _) in ranked:
+            if self.held_bytes <= self._bytes_max * 7 // 8:  # with room to spare, so that sorting is rare
+                return
+            reason = f"it holds {size_bytes} bytes, and all connections exceed {self._name}"
+            self._throttle.warning(_log, "Evicting connection %s: %s", holder.id, reason)
+            holder.evict(reason)
