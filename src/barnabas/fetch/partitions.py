@@ -6,6 +6,7 @@ Apart from the handler, since a fetch session keeps such partitions and changes 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from sys import getsizeof
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from barnabas.base.errors import ErrorCode
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from barnabas.protocol import messages
 
 P = TypeVar("P", bound=FetchPartition)
+V = TypeVar("V")
+K = TypeVar("K")
 
 PartitionKey = tuple[str | bytes, int]
 """(topic id or name, partition): which of the two depends on the request's version."""
@@ -62,6 +65,11 @@ def change_partition(partition: FetchPartition, part: messages.FetchRequestFetch
         part.last_fetched_epoch if part.last_fetched_epoch >= 0 else NO_LEADER_EPOCH
     )
     partition.log_start_offset = part.log_start_offset
+
+
+def shrunk(partitions: dict[K, V]) -> dict[K, V]:
+    """Return a session's table, or a copy if it is mostly empty: a dict keeps the room of removed keys."""
+    return dict(partitions.items()) if getsizeof(partitions) > 4096 + 256 * len(partitions) else partitions
 
 
 def sort_out(

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from itertools import chain
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import FETCH_PARTITIONS_MAX
+from barnabas.base.limits import FAILED_SESSION_CHARS_MAX, FAILED_SESSION_PARTITIONS_MAX, FETCH_PARTITIONS_MAX
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.encoding import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.partitions import PartitionKey, asked_partitions, sort_out
@@ -73,6 +73,7 @@ def serve_fetch(
             )
             context.respond(messages.FetchResponse(error_code=error))
             return
+        size = len(session.partitions)
         session.update(request.topics, request.forgotten_topics_data)
         if not sessions.advance(session, context.received_us // 1000):
             session = None
@@ -83,6 +84,10 @@ def serve_fetch(
     elif request.session_id != INVALID_SESSION_ID:
         sessions.close(request.session_id)
     fetch = PendingFetch(context, request, params, session)
+    if session is not None and request.topics and not fetch.fits_session(len(session.partitions) > size):
+        sessions.close(session.id)  # the client continues with full fetches
+        context.respond(messages.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
+        return
     if request.isolation_level not in _ISOLATION_LEVELS and len(fetch.readable):
         # Checked this late, as in Apache Kafka: the session epoch advances, and so does the client's.
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
@@ -184,6 +189,25 @@ class PendingFetch:
         """The partitions that it waits for, including the idle ones of its session."""
         return self.readable if self._session is None else self._session.partitions.values()
 
+    def fits_session(self, has_grown: bool) -> bool:
+        """Return whether a session may keep the partitions of this fetch."""
+        failed, context = self._failed, self._context
+        if not (failed or has_grown):
+            return True
+        if len(failed) > FAILED_SESSION_PARTITIONS_MAX:
+            return False
+        # By identity: each request brings its own copy of a name.
+        if sum({id(one.topic): len(one.topic) for one, _ in failed}.values()) > FAILED_SESSION_CHARS_MAX:
+            return False
+        sessions = context.services.fetch_sessions
+        return not has_grown or sessions.make_partition_room(
+            0, self._is_privileged, context.received_us // 1000
+        )
+
+    @property
+    def _is_privileged(self) -> bool:
+        return self._from_follower and self._permitted is not NOTHING
+
     def respond_within_quota(self, outcome: FetchOutcome) -> None:
         """Send what was read if the client's quota covers it, and otherwise a throttle time."""
         assert self._context.fetch_quota is not None
@@ -215,7 +239,7 @@ class PendingFetch:
         if session is not None:
             partitions, results = session.news(partitions, results, self._failed)  # type: ignore[arg-type]
             context.services.fetches.settle(session.reading, outcome)
-        elif self._epoch == INITIAL_EPOCH:
+        elif self._epoch == INITIAL_EPOCH and self.fits_session(False):
             session_id = self._open_session(outcome)
         shared = outcome.read if type(outcome) is SharedOutcome else None
         write_response(context, session_id, partitions, results, self._failed, self._from_follower, shared)
@@ -234,7 +258,7 @@ class PendingFetch:
         session = context.services.fetch_sessions.open(
             partitions,
             uses_topic_ids=with_ids,
-            privileged=self._from_follower and self._permitted is not NOTHING,
+            privileged=self._is_privileged,
             now_ms=context.services.clock.monotonic_ms(),
             client_id=context.client_id,
             client_host=context.connection.peer_host,

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch.partitions import PartitionKey, change_partition, sort_out
+from barnabas.fetch.partitions import PartitionKey, change_partition, shrunk, sort_out
 from barnabas.fetch.permissions import Permitted
 from barnabas.fetch.session_partitions import SessionPartition, SessionPartitions
 from barnabas.replica.fetch import (
@@ -158,6 +158,7 @@ class FetchSession:
                 dropped = partitions.pop((name, index), None)
                 if dropped is not None and not self.reading.discard(dropped):
                     self._resolved = None  # it was not there, or not sorted out yet
+            self.partitions = partitions = shrunk(partitions)
 
     def resolve(
         self, image: MetadataImage, *, in_order: bool, permitted: Permitted | None = None

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ErrorCode
+from barnabas.base.limits import KEPT_NAME_CHARS_MAX, SESSION_PARTITIONS_MAX
 from barnabas.fetch.partitions import PartitionKey
 from barnabas.fetch.session import FINAL_EPOCH, CachedPartition, FetchSession, next_session_epoch
 
@@ -124,15 +125,31 @@ class FetchSessionCache:
         """
         shard = self._shards[self._next_shard]
         self._next_shard = (self._next_shard + 1) % SESSION_SHARDS
-        if not shard.make_room(privileged, len(partitions), now_ms):
+        is_full = not self.make_partition_room(len(partitions), privileged, now_ms)
+        if is_full or not shard.make_room(privileged, len(partitions), now_ms):
             self._refused += 1
             return None
         session = FetchSession(
-            shard.unused_id(), partitions, uses_topic_ids, privileged, now_ms, client_id, client_host
+            shard.unused_id(),
+            partitions,
+            uses_topic_ids,
+            privileged,
+            now_ms,
+            client_id[:KEPT_NAME_CHARS_MAX],
+            client_host,
         )
         shard.add(session)
         self._created += 1
         return session
+
+    def make_partition_room(self, count: int, privileged: bool, now_ms: int) -> bool:
+        """Return whether so many more partitions fit in the cache, after evicting unused sessions."""
+        excess = sum([shard.partition_count for shard in self._shards]) + count - SESSION_PARTITIONS_MAX
+        excess -= SESSION_PARTITIONS_MAX // 4 if privileged else 0  # consumers cannot crowd out followers
+        for shard in self._shards:
+            while excess > 0 and (size := shard.evict_unused(now_ms)) is not None:
+                excess -= size
+        return excess <= 0
 
     def resume(
         self, session_id: int, epoch: int, *, uses_topic_ids: bool
@@ -261,19 +278,21 @@ class _Shard:
 
     def make_room(self, privileged: bool, size: int, now_ms: int) -> bool:
         """Return whether there is a slot for a new session, after another has given way if need be."""
-        if len(self.sessions) < self.slots:
-            return True
-        longest_unused = next(iter(self.sessions.values()), None)
-        if longest_unused is None:
-            return False
-        if now_ms - longest_unused.last_used_ms > EVICTION_MS:
-            self._evict(longest_unused)
+        if len(self.sessions) < self.slots or self.evict_unused(now_ms) is not None:
             return True
         evictable = self._evictable_by_privileged if privileged else self._evictable_by_all
         if not evictable or (privileged, size, INVALID_SESSION_ID) < evictable[0]:
             return False
         self._evict(self.sessions[evictable[0][2]])
         return True
+
+    def evict_unused(self, now_ms: int) -> int | None:
+        """Evict the session that was unused longest, if that is long enough, and return its size."""
+        longest_unused = next(iter(self.sessions.values()), None)
+        if longest_unused is not None and now_ms - longest_unused.last_used_ms > EVICTION_MS:
+            self._evict(longest_unused)
+            return longest_unused.counted_size
+        return None
 
     def _evict(self, session: FetchSession) -> None:
         self.remove(session)

@@ -18,7 +18,8 @@ from functools import partial
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
+from barnabas.base.limits import FAILED_SESSION_PARTITIONS_MAX, INLINE_FETCH_PARTITIONS_MAX
+from barnabas.fetch.partitions import shrunk
 from barnabas.fetch.share.delivery import Delivered, Delivery
 from barnabas.fetch.share.in_flight import Demand
 from barnabas.fetch.share.partition import SharePartition
@@ -29,9 +30,6 @@ from barnabas.protocol import messages
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, FetchParams, bounded_limits, fetch_isolation
 from barnabas.security.resources import Operation
 from barnabas.timing.steps import Steps
-
-_FAILED_PARTITIONS_MAX: Final = 1000
-"""A session forgets failing partitions beyond these, so that made-up ones cannot fill the memory."""
 
 _FULL_WAIT_MS_MAX: Final = 1000
 _Entries = dict[PartitionKey, messages.ShareFetchResponsePartitionData]
@@ -56,6 +54,12 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
     service = share_requests.share_groups(context).service
     try:
         session = share_requests.session_of(context, request)
+        added = [key for key in batches if key not in session.partitions]
+        if request.is_renew_ack:  # it skips the step that forgets failing partitions
+            added = [key for key in added if service.loaded(session.group_id, key)]
+        if added and request.share_session_epoch != CLOSE_EPOCH and not service.has_room(len(added)):
+            yield from service.close(session)
+            raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, "Share sessions have too many partitions.")
     except ApiError as error:
         # Clients retry at once when the sessions are used up.
         is_full = error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED
@@ -65,7 +69,7 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
         else:
             refuse()
         return
-    _update_session(session, batches, request)
+    _update_session(session, added, request)
     entries: _Entries = defaultdict(_new_entry)
     if has_acks:
         errors = yield from share_requests.acknowledge(
@@ -118,9 +122,8 @@ def _update_session(
     session: ShareSession, added: Iterable[PartitionKey], request: messages.ShareFetchRequest
 ) -> None:
     for key in added:
-        if key not in session.partitions:
-            session.partitions[key] = ""
-            session.unreported.add(key)
+        session.partitions[key] = ""
+        session.unreported.add(key)
     for topic in request.forgotten_topics_data:
         for number in topic.partitions:
             session.partitions.pop((bytes(topic.topic_id), number), None)
@@ -142,8 +145,8 @@ def _share_partitions(
             shares.append(service.loaded(session.group_id, key) or service.load(session.group_id, key))
         except ApiError as error:
             entries[key].error_code = error.code
-            if (failures := failures + 1) > _FAILED_PARTITIONS_MAX:
-                del session.partitions[key]
+            if (failures := failures + 1) > FAILED_SESSION_PARTITIONS_MAX:
+                session.partitions.pop(key, None)
         yield None
     return shares
 
@@ -176,6 +179,7 @@ def _respond(
             }
         )
     session.unreported.clear()
+    session.partitions = shrunk(session.partitions)
     session.errors = _errors(session, entries)
     lock_ms = service.context.config_of(session.group_id).record_lock_duration_ms
     response = messages.ShareFetchResponse(acquisition_lock_timeout_ms=lock_ms)

@@ -6,9 +6,11 @@ unloaded with its last session, so that an offset reset or a deletion of the gro
 
 from collections.abc import Hashable
 from dataclasses import dataclass, field
+from sys import intern
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import SHARE_SESSION_PARTITIONS_MAX
 from barnabas.fetch.share.partition import ShareContext, SharePartition
 from barnabas.metadata.image import MetadataImage
 from barnabas.replica.fetch import NO_LEADER_EPOCH
@@ -70,7 +72,7 @@ class ShareService:
                 self._remove(session)
             if self.session_count >= self._sessions_max:
                 raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED)
-            session = ShareSession(group_id, member, connection)
+            session = ShareSession(intern(group_id), member, connection)
             self._sessions.setdefault(group_id, {})[member] = session
             self._by_connection.setdefault(connection, {})[session] = None
             self.session_count += 1
@@ -81,6 +83,11 @@ class ShareService:
         elif epoch != CLOSE_EPOCH:
             raise ApiError(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
         return session
+
+    def has_room(self, count: int) -> bool:
+        """Return whether the sessions may have so many more partitions."""
+        count += sum([len(one.partitions) for group in self._sessions.values() for one in group.values()])
+        return count + sum(map(len, self.partitions.values())) <= SHARE_SESSION_PARTITIONS_MAX
 
     def close(self, session: ShareSession) -> Steps[None]:
         """End a session and release the member's records."""
