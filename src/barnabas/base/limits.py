@@ -90,8 +90,14 @@ INLINE_FETCH_PARTITIONS_MAX = 2000
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 """Partitions plus each member's topics, beyond which an assignor runs on a worker thread."""
 
+PENDING_ASSIGNMENTS_SIZE_MAX = 1_000_000
+"""The same measure, of all such runs and of the results that wait for a heartbeat."""
+
 COORDINATOR_WRITE_BYTES_MAX = 16 * 1024 * 1024
 """Uncompressed records of one atomic coordinator write. Every record repeats the group id."""
+
+COORDINATOR_STATE_BYTES_MAX = 512 * 1024 * 1024
+"""The default of coordinator.max.state.bytes: about a million committed offsets."""
 
 CONFIG_CHANGES_MAX = 500
 """Keys of one resource in one request: more than any resource has."""

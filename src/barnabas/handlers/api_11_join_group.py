@@ -32,7 +32,11 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
             error_code=ErrorCode.INVALID_GROUP_ID, member_id=request.member_id
         )
         return _named(refused, version)
-    client, failure = group_client(context), partial(error_response, request, version=version)
+    # The reply can outlast the connection, and must not keep the request in memory.
+    client, failure = (
+        group_client(context),
+        partial(error_response, messages.JoinGroupRequest(), version=version),
+    )
     reply = respond_once(context, request.group_id, failure)
 
     def respond(response: messages.JoinGroupResponse) -> None:

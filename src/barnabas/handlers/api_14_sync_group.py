@@ -29,7 +29,11 @@ def handle(context: RequestContext, request: messages.SyncGroupRequest) -> None:
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
-    client, failure = group_client(context), partial(error_response, request, version=version)
+    # The reply can outlast the connection, and must not keep the request in memory.
+    client, failure = (
+        group_client(context),
+        partial(error_response, messages.SyncGroupRequest(), version=version),
+    )
     reply = respond_once(context, request.group_id, failure)
     context.services.groups.write(
         request.group_id,

@@ -40,6 +40,7 @@ MODULES: Final = (
     "barnabas.coordinator.runtime.log_loader",
     "barnabas.coordinator.offsets.cleanup",
     "barnabas.coordinator.runtime.runtime",
+    "barnabas.coordinator.runtime.state_size",
     "barnabas.coordinator.share.lifecycle",
     "barnabas.coordinator.share.membership",
     "barnabas.fetch.share.delivery",

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
@@ -58,6 +59,7 @@ def respond_once(
 
     A client that lost its permission during the wait learns nothing of the group.
     """
+    context.client_id = context.client_id[:KEPT_NAME_CHARS_MAX]
     pending = [context]
 
     def respond(response: Message) -> None:

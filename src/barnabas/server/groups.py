@@ -61,6 +61,7 @@ def make_group_coordinator(
             partition_count=settings.integer("offsets.topic.num.partitions"),
             commit_timeout_ms=settings.integer("offsets.commit.timeout.ms"),
             codec=Codec(settings.integer("offsets.topic.compression.codec")),
+            state_bytes_max=settings.integer("coordinator.max.state.bytes"),
         ),
         topic=offsets_topic(settings),
         config_of=configs.of,

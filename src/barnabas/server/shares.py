@@ -18,6 +18,7 @@ from barnabas.coordinator.share.state import StateConfig, StateShard
 from barnabas.fetch.share.partition import ShareContext
 from barnabas.fetch.share.service import ShareService
 from barnabas.handlers.services import Services
+from barnabas.protocol import messages
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.structures import Message
 from barnabas.replica.produce import SHARE_STATE_TOPIC
@@ -79,6 +80,8 @@ def make_share_groups(
             partition_count=creation.num_partitions,
             commit_timeout_ms=setting("write.timeout.ms"),
             codec=Codec(setting("state.topic.compression.codec")),
+            state_bytes_max=settings.integer("coordinator.max.state.bytes"),
+            uncounted_types=(messages.ShareUpdateKey.api_key,),
         ),
         codec=RecordCodec("share_records"),
         replicas=replicas,

@@ -112,6 +112,7 @@ class ClassicJoins:
             return _refused(ErrorCode.COORDINATOR_NOT_AVAILABLE, attempt.member_id)
         if not group.supports(attempt.protocol_type, [name for name, _ in attempt.protocols]):
             return _refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, attempt.member_id)
+        self._admit(group, attempt)
         if attempt.member_id:
             return self._join_known(group, attempt)
         if attempt.group_instance_id is not None:
@@ -127,6 +128,15 @@ class ClassicJoins:
             lambda now_ms: self._rebalances.pending_expired(group, member_id, now_ms),
         )
         return _refused(ErrorCode.MEMBER_ID_REQUIRED, member_id)
+
+    def _admit(self, group: ClassicGroup, attempt: JoinAttempt) -> None:
+        """Raise ApiError if there is no memory for the join. One that changes nothing needs none."""
+        instance_id, client_id = attempt.group_instance_id, attempt.client.client_id
+        member = group.members.get(attempt.member_id)
+        if member is None or member.protocols != attempt.protocols:
+            # A new member's id repeats its instance id or client id.
+            names = group.group_id, instance_id or client_id, instance_id, client_id, attempt.protocol_type
+            self._context.admit_member(names, attempt.protocols, not (group.members or attempt.member_id))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
         """Whether group.max.size lets this one in. During a rebalance it is first come, first served."""

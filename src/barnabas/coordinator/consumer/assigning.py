@@ -5,10 +5,11 @@ The next heartbeat of any member takes the result if the assignor's input is sti
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from barnabas.base.limits import INLINE_ASSIGNMENT_SIZE_MAX
+from barnabas.base.limits import INLINE_ASSIGNMENT_SIZE_MAX, PENDING_ASSIGNMENTS_SIZE_MAX
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.assignor import ASSIGNORS
 from barnabas.coordinator.model.group import GroupContext
@@ -18,17 +19,28 @@ from barnabas.timing.steps import Steps, in_thread
 _KEEP_MS: Final = 600_000
 """A result that no member has come for is dropped."""
 
+_KEEP_MS_MIN: Final = 15_000
+"""The same when its memory is needed: the longest heartbeat interval by default."""
+
+
+@dataclass(slots=True)
+class _Run:
+    given: object
+    size: int
+    began_ms: int
+    is_running: bool = True
+    targets: dict[str, Partitions] | None = None
+
 
 class Assigner:
     """The assignor runs of one shard."""
 
     def __init__(self, context: GroupContext) -> None:
         self._context = context
-        self._running: set[str] = set()
-        self._results: dict[str, tuple[object, dict[str, Partitions]]] = {}
+        self._runs: dict[str, _Run] = context.assignor_runs
 
     def is_running(self, group_id: str) -> bool:
-        return group_id in self._running
+        return group_id in self._runs and self._runs[group_id].is_running
 
     def assign(
         self,
@@ -49,22 +61,36 @@ class Assigner:
         """As `assign`, for any assignor. `size` counts partitions and subscriptions."""
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
-        given = (work.func, work.args)
+        given, runs = (work.func, work.args), self._runs
 
-        def compute() -> Steps[None]:
-            self._running.add(group_id)
+        def compute(run: _Run) -> Steps[None]:
             try:
-                self._results[group_id] = given, (yield from in_thread(work))
+                run.targets = yield from in_thread(work)
             finally:
-                self._running.discard(group_id)
+                run.is_running = False
 
         def forget(_now_ms: int) -> Outcome[None]:
-            self._results.pop(group_id, None)
+            if not self.is_running(group_id):
+                runs.pop(group_id, None)
             return Outcome()
 
-        computed_for, targets = self._results.pop(group_id, (None, None))
-        if computed_for != given:
+        run = runs.pop(group_id, None)
+        if run is None or run.given != given or run.targets is None:
+            if not self._make_room(size):
+                return None
+            run = runs[group_id] = _Run(given, size, self._context.clock.monotonic_ms())
             self._context.timers.schedule(("consumer assignment", group_id), _KEEP_MS, forget)
-            self._context.steps.run(compute())
-            _, targets = self._results.pop(group_id, (None, None))  # a runner without threads is done
-        return targets
+            self._context.steps.run(compute(run))
+            if not run.is_running:  # a runner without threads is done
+                del runs[group_id]
+        return run.targets
+
+    def _make_room(self, size: int) -> bool:
+        """Drop old results until another run fits; False if it has to wait for a later heartbeat."""
+        runs = self._runs
+        excess = size + sum([run.size for run in runs.values()]) - PENDING_ASSIGNMENTS_SIZE_MAX
+        now_ms = self._context.clock.monotonic_ms()
+        for group_id, run in list(runs.items()):
+            if excess > 0 and not run.is_running and now_ms - run.began_ms > _KEEP_MS_MIN:
+                excess -= runs.pop(group_id).size
+        return excess <= 0 or not runs

@@ -64,6 +64,8 @@ def heartbeat(
     else:
         group = core.group(request.group_id, "Consumer group")
     check_room(group, config, request.member_id, request.instance_id)
+    if is_joining and request.member_id not in group.members:
+        core.context.check_memory(is_new_group=request.group_id not in core.groups)
     owned = _owned(request)
     # Before version 1 it was the coordinator that made the id.
     member_id = request.member_id or uuid_text(random_uuid(core.context.entropy))

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
+from barnabas.coordinator.classic.member_memory import MemberMemory
 from barnabas.coordinator.groups.record_codec import GroupRecordCodec
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.config import GroupConfig
@@ -25,7 +26,9 @@ from barnabas.coordinator.runtime.config import RuntimeConfig
 from barnabas.coordinator.runtime.internal_topic import InternalTopic
 from barnabas.coordinator.runtime.outcome import Outcome, Reply, Timers
 from barnabas.coordinator.runtime.runtime import CoordinatorRuntime, RuntimeStatistics
+from barnabas.coordinator.runtime.state_size import StateLimit
 from barnabas.metadata.image import MetadataDelta
+from barnabas.net.log_throttle import LogThrottle
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.system.cold_reads import ColdReads
 from barnabas.timing.timer_wheel import TimerWheel
@@ -74,6 +77,12 @@ class GroupCoordinator:
             make_shard=self._make_shard,
             cold_reads=cold_reads,
         )
+        self._assignor_runs: dict[str, Any] = {}
+        self._members = MemberMemory(
+            StateLimit("classic group members", config.state_bytes_max // 2, LogThrottle(clock.monotonic_ms)),
+            lambda: (group for shard in self.active_shards() for group in shard.groups.values()),
+            clock,
+        )
         self._follow_topic()
 
     def _make_shard(self, partition: int, timers: Timers) -> GroupShard:
@@ -84,6 +93,9 @@ class GroupCoordinator:
             entropy=self._entropy,
             timers=timers,
             steps=self._steps,
+            admit_member=self._members.admit,
+            state_refusal=self._runtime.state_limit.refusal,
+            assignor_runs=self._assignor_runs,
             metadata_offset=lambda: self._controller.metadata_offset,
         )
         return GroupShard(context, partition)

@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.errors import ApiError
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Timers
 from barnabas.timing.steps import StepRunner
@@ -53,6 +54,9 @@ class GroupContext:
         image: the live image; topics, partitions and their ids.
         config_of: the configuration of a group as it is now (KIP-848 group configs over the broker's).
         timers: of this shard.
+        admit_member: `MemberMemory.admit`.
+        state_refusal: `StateLimit.refusal`.
+        assignor_runs: of all shards, by group id.
         metadata_offset: of the last record in the image; kept beside what was derived from it.
     """
 
@@ -63,6 +67,14 @@ class GroupContext:
     timers: Timers
     metadata_offset: Callable[[], int]
     steps: StepRunner = field(default_factory=StepRunner)
+    admit_member: Callable[..., None] = lambda *_: None
+    state_refusal: Callable[..., ApiError | None] = lambda **_: None
+    assignor_runs: dict[str, Any] = field(default_factory=dict)
+
+    def check_memory(self, *, is_new_group: bool) -> None:
+        """Refuse a new member before anything is done for it that a refused write would leave behind."""
+        if error := self.state_refusal(is_new=is_new_group):
+            raise error
 
 
 OffsetCommitCheck = Callable[[str, bytes, int], None]

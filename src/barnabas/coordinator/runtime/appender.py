@@ -86,6 +86,13 @@ class Appender:
                 ApiError(told_error(ErrorCode.MESSAGE_TOO_LARGE), "the records are too large for one batch")
             )
             return
+        is_transactional = outcome.producer is not None
+        if not outcome.is_required and (
+            full := hosted.size.refusal(outcome.records, encoded, is_transactional)
+        ):
+            self.failures += 1
+            ended(full)
+            return
         if outcome.is_atomic:
             self._append_records(hosted, outcome.records, encoded, outcome, ended)
             return
@@ -115,6 +122,7 @@ class Appender:
         )
 
         def replay(_offset: int) -> None:
+            hosted.size.end_transaction(marker.producer_id)
             hosted.shard.replay_transaction_end(marker.producer_id, committed=marker.committed)
 
         self._append(hosted, batch, replay, ended)
@@ -144,6 +152,9 @@ class Appender:
     ) -> None:
         def replay(base_offset: int) -> ApiError | None:
             self.records += len(records)
+            producer_id = NO_PRODUCER_ID if outcome.producer is None else outcome.producer[0]
+            for record, (key, value) in zip(records, encoded, strict=True):
+                hosted.size.add(record, key, value, producer_id)
             return self._replay(hosted, records, base_offset, outcome)
 
         self._append(hosted, self._batch(encoded, outcome.producer), replay, ended)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from barnabas.base.limits import COORDINATOR_STATE_BYTES_MAX
 from barnabas.protocol.compression import Codec
 
 
@@ -17,6 +18,8 @@ class RuntimeConfig:
         commit_timeout_ms: how long an append may wait for in-sync replicas (`offsets.commit.timeout.ms`).
         codec: of the batches that are appended.
         load_slice_ms: how long a load may hold the loop in one turn.
+        state_bytes_max: `coordinator.max.state.bytes`.
+        uncounted_types: record types that do not count towards it, because no tombstone ends them.
     """
 
     topic: str
@@ -24,3 +27,5 @@ class RuntimeConfig:
     commit_timeout_ms: int = 5000
     codec: Codec = Codec.NONE
     load_slice_ms: int = 5
+    state_bytes_max: int = COORDINATOR_STATE_BYTES_MAX
+    uncounted_types: tuple[int | None, ...] = ()

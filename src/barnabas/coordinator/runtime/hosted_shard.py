@@ -17,6 +17,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.runtime.log_loader import LogLoader
 from barnabas.coordinator.runtime.shard import Shard
 from barnabas.coordinator.runtime.shard_timers import ShardTimers
+from barnabas.coordinator.runtime.state_size import StateSize
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 
@@ -55,13 +56,14 @@ class HostedShard(Generic[ShardT]):
         uncommitted: for each append that waits for in-sync replicas, in order: what follows.
     """
 
-    __slots__ = ("leader_epoch", "loader", "partition", "shard", "state", "timers", "uncommitted")
+    __slots__ = ("leader_epoch", "loader", "partition", "shard", "size", "state", "timers", "uncommitted")
 
     def __init__(self, partition: Partition) -> None:
         self.partition = partition
         self.leader_epoch = partition.leader_epoch
         self.state = ShardState.INITIAL
         self.shard: ShardT
+        self.size: StateSize
         self.timers: ShardTimers
         self.loader: LogLoader
         self.uncommitted: deque[list[Committed]] = deque()
@@ -101,6 +103,7 @@ class HostedShard(Generic[ShardT]):
         was_active = self.state is ShardState.ACTIVE
         self.become(ShardState.CLOSED)
         self.timers.close()
+        self.size.close()
         gone = ApiError(ErrorCode.NOT_COORDINATOR)
         while self.uncommitted:
             for follows in self.uncommitted.popleft():

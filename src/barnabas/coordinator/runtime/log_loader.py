@@ -18,6 +18,7 @@ from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.base.limits import COLD_READ_TRIES_MAX
 from barnabas.coordinator.runtime.record_codec import RecordCodec, UnknownRecordError
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID, Shard
+from barnabas.coordinator.runtime.state_size import StateSize
 from barnabas.protocol.control_records import ControlType, parse_control_type
 from barnabas.protocol.record_batch import BatchHeader, crc_matches, iter_batches, parse_records
 from barnabas.protocol.records import Record
@@ -63,6 +64,7 @@ class LogLoader:
         "_log",
         "_now_us",
         "_shard",
+        "_size",
         "_steps",
         "bytes_read",
         "end_offset",
@@ -77,12 +79,14 @@ class LogLoader:
         *,
         codec: RecordCodec,
         shard: Shard,
+        size: StateSize,
         now_us: Callable[[], int],
         cold_reads: ColdReads | None = None,
     ) -> None:
         self._log = log
         self._codec = codec
         self._shard = shard
+        self._size = size
         self._now_us = now_us
         self._cold_reads = cold_reads
         self._cold: ColdReadError | tuple[LeasedFile, int, int] | None = None
@@ -207,11 +211,14 @@ class LogLoader:
                 self._damaged(record.offset, error)
                 continue
             if kind in (ControlType.COMMIT, ControlType.ABORT):
+                self._size.end_transaction(header.producer_id)
                 self._shard.replay_transaction_end(header.producer_id, committed=kind is ControlType.COMMIT)
 
     def _replay_record(self, record: Record, producer_id: int) -> None:
         try:
-            self._shard.replay(self._codec.decode(record.key, record.value), record.offset, producer_id)
+            decoded = self._codec.decode(record.key, record.value)
+            self._shard.replay(decoded, record.offset, producer_id)
+            self._size.add(decoded, record.key or b"", record.value, producer_id)
         except UnknownRecordError as error:
             if not self.unknown_count:
                 _log.warning(

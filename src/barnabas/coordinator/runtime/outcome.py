@@ -54,6 +54,7 @@ class Outcome(Generic[Response]):
         producer: (producer id, producer epoch) of a transaction the records belong to.
         is_atomic: False lets records that do not fit one batch go into several, each appended or not on its
             own: for clean-ups that can be done again.
+        is_required: it finishes what was begun, so the coordinator's memory limit does not refuse it.
     """
 
     records: Sequence[CoordinatorRecord] = ()
@@ -62,6 +63,7 @@ class Outcome(Generic[Response]):
     appended: Callable[[ApiError | None], None] | None = None
     producer: tuple[int, int] | None = None
     is_atomic: bool = True
+    is_required: bool = False
 
 
 class Timers(Protocol):

@@ -33,6 +33,8 @@ from barnabas.coordinator.runtime.partition_for import partition_for
 from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard import Shard
 from barnabas.coordinator.runtime.shard_timers import ShardTimers
+from barnabas.coordinator.runtime.state_size import StateLimit, StateSize
+from barnabas.net.log_throttle import LogThrottle
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.system.cold_reads import ColdReads
 from barnabas.timing.timer_wheel import TimerWheel
@@ -43,6 +45,7 @@ ShardT = TypeVar("ShardT", bound=Shard)
 Response = TypeVar("Response")
 
 KEYS_REMEMBERED_MAX: Final = 4096
+KEY_CHARS_REMEMBERED_MAX: Final = 1_000_000
 """Keys whose partition is remembered; the hash of a key takes as long as ten look-ups."""
 
 FIRST_LOAD_US: Final = 20_000
@@ -107,6 +110,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._make_shard = make_shard
         self._cold_reads = cold_reads
         self._appender = Appender(config=config, codec=codec, replicas=replicas, clock=clock)
+        self.state_limit = StateLimit(config.topic, config.state_bytes_max, LogThrottle(clock.monotonic_ms))
         self._hosted: dict[int, HostedShard[ShardT]] = {}
         self._loading: deque[HostedShard[ShardT]] = deque()
         self._is_load_due = False
@@ -119,6 +123,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._partition_count = config.partition_count
         self._topic_id = NULL_UUID
         self._partitions: dict[str, int] = {}
+        self._key_chars = 0
         self._loads = 0
         self._load_us = 0
         self.on_loaded: Callable[[], None] | None = None
@@ -129,8 +134,9 @@ class CoordinatorRuntime(Generic[ShardT]):
         """Return the partition that coordinates a key."""
         known = self._partitions.get(key)
         if known is None:
-            if len(self._partitions) >= KEYS_REMEMBERED_MAX:
-                self._partitions.clear()
+            if len(self._partitions) >= KEYS_REMEMBERED_MAX or self._key_chars > KEY_CHARS_REMEMBERED_MAX:
+                self._partitions, self._key_chars = {}, 0
+            self._key_chars += len(key)
             known = self._partitions[key] = partition_for(key, self._partition_count)
         return known
 
@@ -382,10 +388,12 @@ class CoordinatorRuntime(Generic[ShardT]):
             run=lambda key, operation: self._run_timer(number, key, operation),
         )
         hosted.shard = self._make_shard(number, hosted.timers)
+        hosted.size = StateSize(self.state_limit, self.config.uncounted_types)
         hosted.loader = LogLoader(
             partition.log,
             codec=self._codec,
             shard=hosted.shard,
+            size=hosted.size,
             now_us=self._clock.monotonic_us,
             cold_reads=self._cold_reads,
         )

@@ -80,6 +80,8 @@ class ShareMembership:
                 f"The share group has reached its maximum capacity of {config.max_size} members.",
             )
         member = _member(group, request)
+        if member_id not in group.members:
+            self._context.check_memory(is_new_group=group_id not in self._groups)
         before, names = member.subscription, request.subscribed_topic_names
         topics = before.topics if names is None else frozenset(names)
         subscription = Subscription(request.rack_id or before.rack_id, client.client_id, client.host, topics)

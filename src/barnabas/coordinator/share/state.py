@@ -99,7 +99,7 @@ class StateShard:
         if request.leader_epoch == state.leader_epoch:
             return Outcome(response=response)
         record = _snapshot(key, replace(state, leader_epoch=request.leader_epoch), now_ms)
-        return Outcome(records=[record], response=response)
+        return Outcome(records=[record], response=response, is_required=True)
 
     def write(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
         """Store transitions. A write that arrives late cannot move the start offset back."""
@@ -127,7 +127,9 @@ class StateShard:
                 ),
             )
         return Outcome(
-            records=[record], response=messages.WriteShareGroupStateResponsePartitionResult(partition=key[2])
+            records=[record],
+            response=messages.WriteShareGroupStateResponsePartitionResult(partition=key[2]),
+            is_required=True,
         )
 
     def delete(self, key: ShareKey, _request: Any, _now_ms: int) -> Outcome[Any]:
@@ -235,7 +237,7 @@ class StateShard:
         self._timers.schedule(
             "snapshot", _STEP_MS if len(records) == _RECORDS_PER_STEP else interval_ms, self._snapshot_cold
         )
-        return Outcome(records=records, is_atomic=False)
+        return Outcome(records=records, is_atomic=False, is_required=True)
 
     def _prune_log(self, _now_ms: int) -> Outcome[None]:
         # One interval late, so that the newer snapshots have reached the disk before the older ones go.

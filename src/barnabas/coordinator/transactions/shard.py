@@ -166,6 +166,7 @@ class TransactionShard:
         return Outcome(
             records=[self._propose(decided)],
             response=changes.completed(decided, now_ms=now_ms).producer,
+            is_required=True,
             appended=lambda error: self._decided(decided, error),
         )
 
@@ -283,7 +284,7 @@ class TransactionShard:
             return Outcome()
         if metadata.state is TransactionState.ONGOING:
             return self._fence(metadata, now_ms, None)
-        return Outcome(records=[self._propose(metadata)])
+        return Outcome(records=[self._propose(metadata)], is_required=True)
 
     # Deadlines
 
@@ -338,6 +339,7 @@ class TransactionShard:
         return Outcome(
             records=[self._propose(decided)],
             response=response,
+            is_required=True,
             appended=lambda error: self._decided(decided, error),
         )
 
@@ -383,7 +385,7 @@ class TransactionShard:
         metadata = self.transactions.get(transactional_id)
         if metadata is None or metadata.state not in PREPARED:
             return Outcome()
-        return Outcome(records=[self._propose(changes.completed(metadata, now_ms=now_ms))])
+        return Outcome(records=[self._propose(changes.completed(metadata, now_ms=now_ms))], is_required=True)
 
 
 def _check_id(transactional_id: str) -> None:

@@ -1,0 +1,106 @@
+"""Bounds a coordinator's memory (coordinator.max.state.bytes) by an estimate from its live records.
+
+A key counts with the largest value it has had, until its tombstone. So whatever a client has written before
+it can write again, however full the coordinator is. Loading is never refused.
+"""
+
+import logging
+from collections.abc import Collection, Iterable
+from typing import Any, Final
+
+from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord
+from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
+from barnabas.net.log_throttle import LogThrottle
+from barnabas.protocol.structures import Struct
+from barnabas.system.disk import Buffer
+
+_log = logging.getLogger(__name__)
+
+_RECORD_BYTES: Final = 400
+_ENTRY_BYTES: Final = 120
+_FLAT_BYTES_MAX: Final = 64
+"""Shorter values, such as most offsets, are not searched for arrays."""
+
+Encoded = tuple[Buffer, Buffer | None]
+
+
+class StateLimit:
+    """The total of one coordinator. Past `bytes_max`, what exists may still grow by a quarter."""
+
+    def __init__(self, name: str, bytes_max: int, throttle: LogThrottle) -> None:
+        self.name = name
+        self.bytes_max = bytes_max
+        self.used_bytes = 0
+        self._throttle = throttle
+
+    def refusal(self, *, is_new: bool) -> ApiError | None:
+        """Return the error for a request that adds state, if there is no room for it."""
+        if self.used_bytes < (self.bytes_max if is_new else self.bytes_max * 5 // 4):
+            return None
+        why = f"The memory for {self.name} is used up; raise coordinator.max.state.bytes."
+        self._throttle.warning(_log, "Refusing a request: %s", why)
+        return ApiError(ErrorCode.POLICY_VIOLATION, why)
+
+
+class StateSize:
+    """One shard's part of a limit. Records of the `uncounted` types are ignored."""
+
+    def __init__(self, limit: StateLimit, uncounted: Collection[int | None]) -> None:
+        self._limit = limit
+        self._uncounted = uncounted
+        self._by_key: dict[int, int] = {}  # by hash, because keys can be long
+        self._by_producer: dict[int, int] = {}  # open transactions keep their own copies
+
+    def refusal(
+        self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
+    ) -> ApiError | None:
+        """Return why these records may not be appended, if they add to a state that is too large."""
+        if self._limit.used_bytes < self._limit.bytes_max:
+            return None
+        growth, is_new = 0, True
+        for record, (key, value) in zip(records, encoded, strict=True):
+            before = self._by_key.get(hash(bytes(key)), 0)
+            is_new = is_new and not before
+            growth += -before if value is None else max(0, _size(record, key, value) - before)
+        return self._limit.refusal(is_new=is_new) if growth > 0 or is_transactional else None
+
+    def add(self, record: CoordinatorRecord, key: Buffer, value: Buffer | None, producer_id: int) -> None:
+        """Count a record that is replayed."""
+        name = hash(bytes(key))
+        if value is None:
+            self._limit.used_bytes -= self._by_key.pop(name, 0)
+        elif record.key.api_key not in self._uncounted:
+            size, before = _size(record, key, value), self._by_key.get(name, 0)
+            if size > before:
+                self._by_key[name] = size
+                self._limit.used_bytes += size - before
+            if producer_id != NO_PRODUCER_ID:
+                self._by_producer[producer_id] = self._by_producer.get(producer_id, 0) + size
+                self._limit.used_bytes += size
+
+    def end_transaction(self, producer_id: int) -> None:
+        """Uncount a transaction's own copies."""
+        self._limit.used_bytes -= self._by_producer.pop(producer_id, 0)
+
+    def close(self) -> None:
+        """Uncount everything."""
+        for sizes in self._by_key, self._by_producer:
+            self._limit.used_bytes -= sum(sizes.values())
+            sizes.clear()
+
+
+def _size(record: CoordinatorRecord, key: Buffer, value: Buffer) -> int:
+    entries = _entries(record.value) if len(value) > _FLAT_BYTES_MAX else 0
+    return _RECORD_BYTES + len(key) + len(value) + _ENTRY_BYTES * entries
+
+
+def _entries(struct: Any) -> int:
+    count = 0
+    for name in struct.__slots__:
+        field = getattr(struct, name, None)
+        if isinstance(field, list | tuple) and field:
+            count += len(field) + (sum(map(_entries, field)) if isinstance(field[0], Struct) else 0)
+        elif isinstance(field, Struct):
+            count += _entries(field)
+    return count

@@ -1,0 +1,246 @@
+"""What repeated requests can make the broker keep. The limits are lowered to keep the tests quick."""
+
+import sys
+import threading
+import weakref
+from contextlib import suppress
+
+import pytest
+
+from barnabas.base import limits
+from barnabas.base.errors import ErrorCode
+from barnabas.handlers import api_00_produce
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.compression import Codec
+from barnabas.protocol.records import encode_record
+from harness.large_requests import array_paths, batch_of, filled
+from harness.share import RENEW, ShareRequests, reset_request
+from harness.wire import fetch_request, frame_of, produce_request
+from tests.security.secured import Secured
+from tests.support.asker import UNKNOWN_ID
+from tests.support.waiting import wait_until
+
+FULL = ErrorCode.POLICY_VIOLATION
+NO_SESSION = ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+ONE_SHARD = {"transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
+
+
+def request_of(key, version, *counts, text=lambda _: "a", **values):
+    path = next((one for one in array_paths(key, version) if len(one) == len(counts)), ())
+    return filled(key, version, path, list(counts), text, values)
+
+
+def fetch(wire, *counts, **values):
+    return wire.ask(request_of(ApiKey.FETCH, 12, *counts, **{"session_epoch": 0} | values), 12)
+
+
+def test_connections_that_never_log_in_evict_only_each_other(tmp_path, monkeypatch):
+    monkeypatch.setattr("barnabas.net.reactor.LOGIN_MEMORY_BYTES_MAX", 10_000_000)
+    with Secured(tmp_path) as secured:
+        secured.admin.make_topic("a")
+        parked, request = secured.connect("admin"), request_of(ApiKey.FETCH, 12, 1, 200, partition=0)
+        request.max_wait_ms, request.min_bytes = 100_000, 1
+        request.topics[0].partitions[-1].partition_max_bytes = 1000
+        parked.send(request, 12)
+        strangers = [secured.connect() for _ in range(10)]
+        for wire in strangers:
+            with suppress(ConnectionError):
+                wire.sock.sendall((500_000).to_bytes(4) + bytes(499_999))
+        wait_until(lambda: sum(wire.is_readable(0) for wire in strangers) >= 7, "evictions")
+        secured.connect("admin").produce_values("a", [b"first"])
+        assert parked.receive().responses[0].partitions[0].records
+
+
+def test_a_login_has_few_requests(secured):
+    wire = secured.connect()
+    for _ in range(limits.LOGIN_REQUESTS_MAX):
+        assert wire.ask(m.ApiVersionsRequest(), 0).error_code == 0
+    wire.send(m.ApiVersionsRequest(), 0)
+    assert wire.hung_up()
+
+
+def test_parked_fetches_count_as_connection_memory(tmp_path):
+    small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
+    with Secured(tmp_path, small) as secured:
+        secured.admin.make_topic("a")
+        request = request_of(ApiKey.FETCH, 12, 1, 500, partition=0, max_wait_ms=10**9, min_bytes=1)
+        wires = [secured.connect("admin") for _ in range(10)]
+        for wire in wires:
+            wire.send(request, 12)
+        wait_until(lambda: sum(wire.is_readable(0) for wire in wires) >= 7, "evictions")
+        assert secured.admin.ask(fetch_request("a", 0), 12).error_code == 0
+
+
+def test_eviction_frees_requests_that_wait_for_a_worker_thread(tmp_path, monkeypatch):
+    started, frames, go_on = [], [], threading.Event()
+    validate = api_00_produce.validate_produced_records
+
+    def blocked(records, *args, quickly=False, **options):
+        if quickly:
+            frames.append(weakref.ref(records))
+            raise api_00_produce.SlowValidationError
+        started.append(None)
+        go_on.wait(60)
+        return validate(records, *args, **options)
+
+    monkeypatch.setattr(api_00_produce, "validate_produced_records", blocked)
+    small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
+    request = produce_request("a", batch_of(encode_record(0, 0, None, bytes(300_000)), 1, Codec.NONE), acks=0)
+    with Secured(tmp_path, small) as secured:
+        secured.callback(go_on.set)
+        secured.admin.make_topic("a")
+        for count in range(1, 21):
+            with secured.connect("admin") as wire:
+                wire.sock.sendall(frame_of(request, 9))
+                wait_until(lambda count=count: len(frames) == count, "the request")
+        assert sum(one() is not None for one in frames) <= 2 + 7
+        go_on.set()
+        memory = secured.running.broker._reactor.memory
+        wait_until(lambda: memory.held_bytes == 0, "the remaining requests")
+        assert 1 <= secured.admin.end_offset("a") <= 7
+        assert len(started) <= 2 + 7
+
+
+def test_a_fetch_session_keeps_few_partitions_that_it_cannot_read(secured):
+    wire, most = secured.connect("bob"), limits.FAILED_SESSION_PARTITIONS_MAX
+    assert fetch(wire, 1, most + 1).session_id == 0
+    assert fetch(wire, 2, 1, text=lambda n: str(n) * 20_000).session_id == 0
+    session_id = fetch(wire, 1, most).session_id
+    assert fetch(wire, session_id=session_id, session_epoch=1).error_code == 0
+    assert fetch(wire, 1, most + 1, session_id=session_id, session_epoch=2).error_code == NO_SESSION
+    assert secured.running.broker.services.fetch_sessions.statistics().partition_count == 0
+
+
+def test_a_fetch_session_keeps_no_room_for_forgotten_partitions(secured):
+    session_id = fetch(secured.admin, 1, 1).session_id
+    request = request_of(ApiKey.FETCH, 12, 1, 5000, session_id=session_id, session_epoch=1)
+    request.forgotten_topics_data = [m.FetchRequestForgottenTopic(topic="a", partitions=[*range(1, 5000)])]
+    assert secured.admin.ask(request, 12).error_code == 0
+    sessions = secured.running.broker.services.fetch_sessions
+    assert sys.getsizeof(sessions.resume(session_id, 2, uses_topic_ids=False)[0].partitions) < 5000
+
+
+def test_fetch_sessions_share_one_limit_on_partitions(secured, monkeypatch):
+    monkeypatch.setattr("barnabas.fetch.session_cache.SESSION_PARTITIONS_MAX", 100)
+    wire = secured.admin
+    first, second, third = (fetch(wire, 1, 50).session_id for _ in range(3))
+    assert (bool(first), bool(second), third) == (True, True, 0)
+    assert fetch(wire, 1, 51, session_id=second, session_epoch=1).error_code == NO_SESSION
+    assert fetch(wire, 1, 75, replica_id=2).session_id
+    assert not fetch(wire, 1, 100).session_id
+    secured.skip(121_000)
+    assert fetch(wire, 1, 100).session_id
+
+
+def test_share_sessions_share_one_limit_and_renewals_add_nothing_unknown(secured, monkeypatch):
+    monkeypatch.setattr("barnabas.fetch.share.service.SHARE_SESSION_PARTITIONS_MAX", 100)
+    wire, (first, second) = secured.admin, (ShareRequests("g", name, UNKNOWN_ID) for name in "ab")
+    assert wire.ask(first.fetch(partitions=range(60)), 2).error_code == 0
+    renewal = {"is_renew_ack": True, "min_bytes": 0, "max_bytes": 0, "max_records": 0}
+    assert wire.ask(first.fetch((0, 0, RENEW), partitions=range(99), **renewal), 2).error_code == 0
+    assert len(wire.ask(first.fetch(partitions=[]), 2).responses[0].partitions) == 60
+    assert wire.ask(second.fetch(partitions=range(41)), 2).error_code == ErrorCode.SHARE_SESSION_LIMIT_REACHED
+    assert wire.ask(second.fetch(partitions=range(40), epoch=0), 2).error_code == 0
+
+
+def commit(wire, name, **values):
+    request = request_of(ApiKey.OFFSET_COMMIT, 8, 1, 1, group_id=name, member_id="", **values)
+    return wire.ask(request, 8).topics[0].partitions[0].error_code
+
+
+def join(wire, name):
+    request = request_of(ApiKey.JOIN_GROUP, 5, 1, group_id="g", member_id="", session_timeout_ms=60_000)
+    code = wire.ask(request, 5).error_code
+    return 0 if code == ErrorCode.MEMBER_ID_REQUIRED else code
+
+
+def heartbeat(wire, name):
+    request = m.ConsumerGroupHeartbeatRequest(group_id=name, member_id="m", rebalance_timeout_ms=1000)
+    request.subscribed_topic_names, request.topic_partitions = ["a"], []
+    return wire.ask(request, 1).error_code
+
+
+def share_heartbeat(wire, name):
+    return wire.ask(ShareRequests(name, "m").heartbeat(0, ["unknown"]), 1).error_code
+
+
+def share_offsets(wire, name):
+    response = wire.ask(reset_request(name, {"a": {0: 0}}), 0)
+    return response.error_code or response.responses[0].partitions[0].error_code
+
+
+def init_producer(wire, name):
+    return wire.ask(
+        m.InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=60_000), 4
+    ).error_code
+
+
+def small_coordinators(directory):
+    secured = Secured(directory, ONE_SHARD | {"coordinator.max.state.bytes": "20000"})
+    wire = secured.admin
+    if wire.ask(m.MetadataRequest(topics=None), 12).topics == []:
+        wire.make_topic("a")
+    for key_type in 0, 1:
+        wire.ask(m.FindCoordinatorRequest(key_type=key_type), 3)
+    wait_until(lambda: wire.ask(m.OffsetFetchRequest(group_id="g"), 7).error_code == 0, "the groups")
+    wait_until(lambda: init_producer(wire, "0") == 0, "the transactions")
+    return secured
+
+
+def fill(wire, add):
+    codes = [add(wire, str(number)) for number in range(60)]
+    assert (set(codes[:4]), set(codes[-4:]), set(codes)) == ({0}, {FULL}, {0, FULL})
+    return codes.count(0)
+
+
+@pytest.mark.parametrize("add", [heartbeat, share_heartbeat, share_offsets, join])
+def test_groups_are_bounded(tmp_path, add):
+    with small_coordinators(tmp_path) as secured:
+        fill(secured.admin, add)
+        timers = secured.running.broker.services.groups.statistics().timers
+        assert add(secured.admin, "more") == FULL
+        assert secured.running.broker.services.groups.statistics().timers == timers
+        if add is join:
+            secured.skip(61_000)
+            wait_until(lambda: join(secured.admin, "") == 0, "the unused member ids to expire")
+
+
+def test_results_of_the_assignor_that_nobody_collects_are_bounded(secured, monkeypatch):
+    monkeypatch.setattr("barnabas.coordinator.consumer.assigning.INLINE_ASSIGNMENT_SIZE_MAX", 0)
+    monkeypatch.setattr("barnabas.coordinator.consumer.assigning.PENDING_ASSIGNMENTS_SIZE_MAX", 6)
+    wire = secured.admin
+    wire.ask(m.FindCoordinatorRequest(), 3)
+    for number in range(10):
+        wait_until(lambda number=number: heartbeat(wire, str(number)) == 0, "the group")
+    runs = secured.running.broker.services.groups._assignor_runs
+    assert list(runs) == ["0", "1", "2"]
+    secured.skip(16_000)
+    wait_until(lambda: heartbeat(wire, "9") == 0 and "9" in runs, "its turn")
+    assert len(runs) <= 3
+
+
+def test_a_full_coordinator_serves_what_it_has_and_deletion_makes_room(tmp_path):
+    with small_coordinators(tmp_path) as secured:
+        count = fill(secured.admin, commit)
+    with small_coordinators(tmp_path) as secured:
+        wire = secured.admin
+        assert commit(wire, "new") == FULL
+        codes = [commit(wire, str(number), committed_metadata="m" * 4000) for number in range(count)]
+        assert (codes[0], codes[-1]) == (0, FULL)
+        assert {commit(wire, str(number), committed_offset=5) for number in range(count)} == {0}
+        wire.ask(m.DeleteGroupsRequest(groups_names=list("0123")), 2)
+        assert commit(wire, "new") == 0
+
+
+def test_a_full_coordinator_still_ends_transactions(tmp_path):
+    with small_coordinators(tmp_path) as secured:
+        wire = secured.admin
+        producer = wire.ask(m.InitProducerIdRequest(transactional_id="a", transaction_timeout_ms=60_000), 4)
+        own = {"producer_id": producer.producer_id}
+        wire.ask(request_of(ApiKey.ADD_PARTITIONS_TO_TXN, 4, 1, 1, 1, **own), 4)
+        fill(wire, init_producer)
+        secured.running.broker.services.transactions._runtime.state_limit.used_bytes *= 2
+        assert wire.ask(request_of(ApiKey.END_TXN, 5, committed=True, **own), 5).error_code == 0
+        wait_until(lambda: wire.end_offset("a") == 1, "the marker")
+        wait_until(lambda: init_producer(wire, "a") == 0, "the completion")
