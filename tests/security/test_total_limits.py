@@ -1,5 +1,6 @@
 """What repeated requests can make the broker keep. The limits are lowered to keep the tests quick."""
 
+import gc
 import sys
 import threading
 import weakref
@@ -144,6 +145,19 @@ def test_share_sessions_share_one_limit_and_renewals_add_nothing_unknown(secured
     assert wire.ask(second.fetch(partitions=range(40), epoch=0), 2).error_code == 0
 
 
+def test_failed_acknowledgements_leave_no_cycles(secured):
+    member = ShareRequests("g", "a", UNKNOWN_ID)
+    secured.admin.ask(member.fetch(), 2)
+    gc.collect()
+    gc.disable()
+    try:
+        secured.admin.ask(member.acknowledge((0, 0, RENEW), partitions=range(2000)), 2)
+        secured.admin.ask(member.fetch(), 2)
+        assert gc.collect() < 2000
+    finally:
+        gc.enable()
+
+
 def commit(wire, name, **values):
     request = request_of(ApiKey.OFFSET_COMMIT, 8, 1, 1, group_id=name, member_id="", **values)
     return wire.ask(request, 8).topics[0].partitions[0].error_code
@@ -177,7 +191,7 @@ def init_producer(wire, name):
 
 
 def small_coordinators(directory):
-    secured = Secured(directory, ONE_SHARD | {"coordinator.max.state.bytes": "20000"})
+    secured = Secured(directory, ONE_SHARD | {"coordinator.max.state.bytes": "40000"})
     wire = secured.admin
     if wire.ask(m.MetadataRequest(topics=None), 12).topics == []:
         wire.make_topic("a")
@@ -189,8 +203,8 @@ def small_coordinators(directory):
 
 
 def fill(wire, add):
-    codes = [add(wire, str(number)) for number in range(60)]
-    assert (set(codes[:4]), set(codes[-4:]), set(codes)) == ({0}, {FULL}, {0, FULL})
+    codes = [add(wire, str(number)) for number in range(120)]
+    assert (set(codes[:3]), set(codes[-4:]), set(codes)) == ({0}, {FULL}, {0, FULL})
     return codes.count(0)
 
 
@@ -226,10 +240,10 @@ def test_a_full_coordinator_serves_what_it_has_and_deletion_makes_room(tmp_path)
     with small_coordinators(tmp_path) as secured:
         wire = secured.admin
         assert commit(wire, "new") == FULL
-        codes = [commit(wire, str(number), committed_metadata="m" * 4000) for number in range(count)]
+        codes = [commit(wire, str(number), committed_metadata="m" * 2000) for number in range(count)]
         assert (codes[0], codes[-1]) == (0, FULL)
         assert {commit(wire, str(number), committed_offset=5) for number in range(count)} == {0}
-        wire.ask(m.DeleteGroupsRequest(groups_names=list("0123")), 2)
+        wire.ask(m.DeleteGroupsRequest(groups_names=list(map(str, range(10)))), 2)
         assert commit(wire, "new") == 0
 
 

@@ -770,7 +770,7 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("connections.max.memory.bytes", LONG, "536870912", LOW, "1..", "own", APPLIED,
      "Memory for the requests and responses of all connections, above which the slowest are closed."),
     ("coordinator.max.state.bytes", LONG, "536870912", LOW, "1..", "own", APPLIED,
-     "Memory of each of the group, transaction and share coordinators, above which new state is refused."),
+     "Memory for groups and offsets; transactional ids, share state and classic members get a quarter each."),
     ("log.flush.threads", INT, "8", LOW, "1..64", "own", APPLIED,
      "Worker threads for flushes that producers wait for (flush.messages)."),
     ("log.retention.future.timestamps", STRING, "keep", LOW, "in keep,mtime", "own", APPLIED,

@@ -44,6 +44,7 @@ from barnabas.timing.steps import Steps, in_thread, map_in_steps
 
 _FIRST_WITH_NULL_FOR_ALL = 1
 _FIRST_WITH_TOPIC_IDS_ASKED = 12
+_CHECKS_PER_STEP = 1000
 _CREATIONS_PER_STEP = 32
 _OPENING_MS_MAX = 5000  # the request has no timeout of its own
 _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -55,9 +56,18 @@ def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
 
 
 def _respond(context: RequestContext, request: messages.MetadataRequest) -> Steps[None]:
-    _check(context, request)
     services = context.services
     topics_asked = request.topics
+    ids: dict[bytes, None] = {}
+    distinct: dict[str, None] = {}
+    for number, asked in enumerate(topics_asked or (), 1):
+        _check(context, asked)
+        if asked.topic_id != NULL_UUID:
+            ids[asked.topic_id] = None
+        elif asked.name is not None:
+            distinct[asked.name] = None
+        if not number % _CHECKS_PER_STEP:
+            yield None
     found: list[TopicImage | bytes]
     if topics_asked is None or (not topics_asked and context.api_version < _FIRST_WITH_NULL_FOR_ALL):
         known = list(services.image.topics.values())
@@ -67,12 +77,11 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
             )
             known = list(compress(known, visible))
         found = [*known]
-    elif any(asked.topic_id != NULL_UUID for asked in topics_asked):
+    elif ids:
         # Names beside ids are passed over, as Apache Kafka does.
-        ids = dict.fromkeys(asked.topic_id for asked in topics_asked if asked.topic_id != NULL_UUID)
         found = yield from map_in_steps(partial(_by_id, context), list(ids))
     else:
-        names = list(dict.fromkeys(asked.name for asked in topics_asked if asked.name is not None))
+        names = list(distinct)
         errors = yield from _create_missing(context, request, names)
         found = yield from map_in_steps(partial(_by_name, context, request, errors), names)
     topics = yield from _encoded(context, request, found)
@@ -110,17 +119,14 @@ def error_response(
     )
 
 
-def _check(context: RequestContext, request: messages.MetadataRequest) -> None:
+def _check(context: RequestContext, asked: messages.MetadataRequestMetadataRequestTopic) -> None:
     if context.api_version >= _FIRST_WITH_TOPIC_IDS_ASKED:
-        for asked in request.topics or ():
-            if asked.name is None and asked.topic_id == NULL_UUID:
-                raise ApiError(ErrorCode.INVALID_REQUEST, "a topic needs a name or an id")
-        return
-    for asked in request.topics or ():
-        if asked.name is None:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "a topic name may not be null in this version")
-        if asked.topic_id != NULL_UUID:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "topic ids cannot be requested in this version")
+        if asked.name is None and asked.topic_id == NULL_UUID:
+            raise ApiError(ErrorCode.INVALID_REQUEST, "a topic needs a name or an id")
+    elif asked.name is None:
+        raise ApiError(ErrorCode.INVALID_REQUEST, "a topic name may not be null in this version")
+    elif asked.topic_id != NULL_UUID:
+        raise ApiError(ErrorCode.INVALID_REQUEST, "topic ids cannot be requested in this version")
 
 
 def _may_describe(context: RequestContext, name: str, *, quiet: bool = False) -> bool:

@@ -108,7 +108,7 @@ def acknowledge(
             error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "No records have been acquired.")
             done(error if acks else None)
         except ApiError as error:
-            done(error)
+            done(error.with_traceback(None))  # which refers to the results, and would make a cycle
 
     return gather(batches, start)
 

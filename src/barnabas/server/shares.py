@@ -80,7 +80,7 @@ def make_share_groups(
             partition_count=creation.num_partitions,
             commit_timeout_ms=setting("write.timeout.ms"),
             codec=Codec(setting("state.topic.compression.codec")),
-            state_bytes_max=settings.integer("coordinator.max.state.bytes"),
+            state_bytes_max=settings.integer("coordinator.max.state.bytes") // 4,
             uncounted_types=(messages.ShareUpdateKey.api_key,),
         ),
         codec=RecordCodec("share_records"),

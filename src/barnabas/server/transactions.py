@@ -49,7 +49,7 @@ def make_transaction_coordinator(
             topic=TRANSACTION_TOPIC,
             partition_count=settings.integer("transaction.state.log.num.partitions"),
             commit_timeout_ms=settings.integer("request.timeout.ms"),
-            state_bytes_max=settings.integer("coordinator.max.state.bytes"),
+            state_bytes_max=settings.integer("coordinator.max.state.bytes") // 4,
         ),
         topic=transaction_topic(settings),
         new_producer_id=new_producer_id,

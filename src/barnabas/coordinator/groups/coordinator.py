@@ -79,7 +79,7 @@ class GroupCoordinator:
         )
         self._assignor_runs: dict[str, Any] = {}
         self._members = MemberMemory(
-            StateLimit("classic group members", config.state_bytes_max // 2, LogThrottle(clock.monotonic_ms)),
+            StateLimit("classic group members", config.state_bytes_max // 4, LogThrottle(clock.monotonic_ms)),
             lambda: (group for shard in self.active_shards() for group in shard.groups.values()),
             clock,
         )

@@ -18,7 +18,7 @@ class RuntimeConfig:
         commit_timeout_ms: how long an append may wait for in-sync replicas (`offsets.commit.timeout.ms`).
         codec: of the batches that are appended.
         load_slice_ms: how long a load may hold the loop in one turn.
-        state_bytes_max: `coordinator.max.state.bytes`.
+        state_bytes_max: its part of `coordinator.max.state.bytes`.
         uncounted_types: record types that do not count towards it, because no tombstone ends them.
     """
 
