@@ -1,11 +1,14 @@
 """How long one expensive request delays another client (docs/reference/limits.md). Linux only.
 
-    python -m benchmarks.micro.request_isolation [--only REGEX] [--partitions N] [--all-levels]
+    python -m benchmarks.micro.request_isolation [--only REGEX] [--partitions N] [--all-levels] [--repeated]
 
 The broker runs in 2 GB of address space. One client sends the requests below, one at a time, while a second
 one produces a small compressed batch every few milliseconds. `delay` is the second client's longest round
 trip. `cpu` is the most processor time that the broker used during one round trip, which a busy machine
 distorts less. The exit status is 1 if a delay misses the target or a request past a limit is not refused.
+
+With `--repeated`, the loads of `repeated_requests.py` take the place of single requests, all on one broker
+with an authorizer. Their delays add up by design, so the target is higher.
 """
 
 import argparse
@@ -14,13 +17,13 @@ import re
 import resource
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from barnabas.base import limits
 from barnabas.handlers.routes import ROUTES
@@ -28,12 +31,15 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.records import encode_record
+from benchmarks.micro.repeated_requests import loads
 from harness.broker import BarnabasBroker
+from harness.kafka import free_ports
 from harness.large_requests import array_paths, batch_of, filled
-from harness.security import AUTHORIZER
+from harness.security import AUTHORIZER, sasl_listener
 from harness.wire import Wire, frame_of, produce_request
 
 TARGET_MS = 250
+REPEATED_TARGET_MS = 2000
 MEMORY_BYTES = 2 * 10**9
 WIDE = 9_999
 """Partitions of the largest topic that one request can create."""
@@ -142,8 +148,14 @@ def batch_cases(wire: Wire) -> Iterator[Case]:
     def one(value: bytes, codec: Codec = Codec.NONE) -> bytes:
         return batch_of(encode_record(0, 0, None, value), 1, codec)
 
-    late = encode_record(60_000, 0, None, None)
-    yield produce("4M empty records, gzip", lambda: batch_of(EMPTY * 3_999_999 + late, 4_000_000, Codec.GZIP))
+    def numbered(count: int) -> bytes:
+        records = (
+            encode_record(60_000 * (number == count - 1), number, None, None) for number in range(count)
+        )
+        return batch_of(b"".join(records), count, Codec.GZIP)
+
+    yield produce("20,000 wrong offset deltas, gzip", lambda: batch_of(EMPTY * 20_000, 20_000, Codec.GZIP))
+    yield produce("4M empty records, gzip", partial(numbered, 4_000_000))
     yield case("the last of 4M records", ApiKey.LIST_OFFSETS, 1, 1, timestamp=-3, **big)
     for codec in list(Codec)[1:]:
         yield produce(f"127 MiB decompressed, {codec.name}", partial(one, bytes(127 * MIB), codec))
@@ -288,26 +300,23 @@ def exchange(port: int, request: bytes) -> str:
     return f"{size:,} bytes" if size and not left else "closed"
 
 
-def measure(broker: BarnabasBroker, request: bytes) -> tuple[float, float, float, str]:
-    """Return delay and cpu in ms, then the request's own seconds and its result."""
+def measure(broker: BarnabasBroker, load: Callable[[], str]) -> tuple[float, float, float, str]:
+    """Return delay and cpu in ms, then the load's own seconds and its result."""
     cpu_s = partial(time.clock_gettime, ~broker.pid << 3 | 2)  # clock_getcpuclockid(3)
     probe = produce_request("probe", batch_of(EMPTY, 1, Codec.GZIP))
     began = time.monotonic()
-    results: list[tuple[str, float]] = []
-    sender = threading.Thread(
-        target=lambda: results.append((exchange(broker.port, request), time.monotonic()))
-    )
     delay = cpu = 0.0
-    with Wire(broker.port, 300) as wire:
-        sender.start()
+    with Wire(broker.port, 300) as wire, ThreadPoolExecutor(1) as pool:
+        sender = pool.submit(lambda: (load(), time.monotonic()))
         idle = 0
         while idle < 5:  # work can continue after the response
             start, start_cpu = time.monotonic(), cpu_s()
             assert wire.ask(probe, 9).responses[0].partition_responses[0].error_code == 0
             delay, cpu = max(delay, time.monotonic() - start), max(cpu, cpu_s() - start_cpu)
             time.sleep(0.003)
-            idle = 0 if sender.is_alive() or cpu_s() - start_cpu > 0.002 else idle + 1
-    return delay * 1000, cpu * 1000, results[0][1] - began, results[0][0]
+            idle = 0 if not sender.done() or cpu_s() - start_cpu > 0.002 else idle + 1
+    result, ended = sender.result()
+    return delay * 1000, cpu * 1000, ended - began, result
 
 
 def main() -> int:
@@ -318,10 +327,19 @@ def main() -> int:
     parser.add_argument("--partitions", type=int, default=100_000, help="size of the large broker")
     parser.add_argument("--all-levels", action="store_true", help="also fill the outer arrays")
     parser.add_argument("--authorizer", action="store_true", help="check ACLs, which allow everything")
+    parser.add_argument("--repeated", action="store_true", help="send many requests on many connections")
     options = parser.parse_args()
     overrides = {"group.initial.rebalance.delay.ms": "0", "group.consumer.assignment.interval.ms": "0"}
     if options.authorizer:
         overrides |= AUTHORIZER | {"super.users": "", "allow.everyone.if.no.acl.found": "true"}
+    target_ms, ports = REPEATED_TARGET_MS if options.repeated else TARGET_MS, free_ports(1)
+    if options.repeated:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        overrides |= AUTHORIZER | sasl_listener("SASL_PLAINTEXT", "alice", "bob")
+        overrides |= {
+            "listeners": f"PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:{ports[0]}",
+            "allow.everyone.if.no.acl.found": "false",
+        }
     delays, failures = [], []
     with (
         tempfile.TemporaryDirectory() as directory,
@@ -334,17 +352,23 @@ def main() -> int:
             wire.ask(m.FindCoordinatorRequest(key_type=key_type), 3)
         first = case(f"{WIDE:,} partitions", ApiKey.CREATE_TOPICS, 1, num_partitions=WIDE)
         print(f"{'request':64}{'delay ms':>9}{'cpu ms':>8}{'took s':>8}  response")
-        for title, make in chain(
-            [first],
-            state_cases(wire),
-            batch_cases(wire),
-            limit_cases(options.all_levels),
-            scale_cases(options.partitions),
-        ):
+        cases: Iterable[tuple[str, Callable[[], bytes | str]]] = (
+            loads(wire, ports[0], frame, EMPTY)
+            if options.repeated
+            else chain(
+                state_cases(wire),
+                batch_cases(wire),
+                limit_cases(options.all_levels),
+                scale_cases(options.partitions),
+            )
+        )
+        for title, make in chain([first], cases):
             if make is not first[1] and not re.search(options.only, title):
                 continue
+            is_load = options.repeated and make is not first[1]
+            load: Any = make if is_load else partial(exchange, broker.port, cast("bytes", make()))
             logged = broker.log_path.stat().st_size
-            delay_ms, cpu_ms, took_s, result = measure(broker, make())
+            delay_ms, cpu_ms, took_s, result = measure(broker, load)
             log = broker.log_path.read_bytes()[logged:]
             is_refused = b"The request " in log
             if b"Traceback" in log or ("past the" in title and not is_refused):
@@ -356,10 +380,10 @@ def main() -> int:
             delays.append((delay_ms, title))
         peak = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid}/status").read_text())[0]
         broker.kill()
-    missed = sum(delay_ms > TARGET_MS for delay_ms, _ in delays)
+    missed = sum(delay_ms > target_ms for delay_ms, _ in delays)
     print("longest delay: {:.0f} ms ({})".format(*max(delays)))
     print(
-        f"{missed} of {len(delays)} requests above {TARGET_MS} ms; peak memory {int(peak) // 1024} MiB",
+        f"{missed} of {len(delays)} cases above {target_ms} ms; peak memory {int(peak) // 1024} MiB",
         *failures,
         sep="\n",
     )
