@@ -66,5 +66,6 @@ nav:
       - docs/internals/data-safety.md
       - docs/internals/testing.md
       - docs/internals/adr/README.md
+      - SECURITY.md
       - CONTRIBUTING.md
 not_in_nav: /docs/internals/adr/0*.md
