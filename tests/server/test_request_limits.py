@@ -80,10 +80,9 @@ def test_a_search_by_time_continues_over_many_batches(wire):
 
 @pytest.mark.parametrize("reset", [0, 1])
 def test_a_producer_without_acks_may_leave_during_validation(broker, wire, reset):
-    topic, count = f"left{reset}", limits.INLINE_BATCH_RECORDS_MAX + 1
+    topic, count = f"left{reset}", limits.ONE_BY_ONE_RECORDS_MAX
     wire.make_topic(topic)
-    records = b"".join(encode_record(0, number, None, None) for number in range(count))
-    request = frame_of(produce_request(topic, batch_of(records, count, Codec.GZIP), acks=0), 9)
+    request = frame_of(produce_request(topic, batch_of(EMPTY * count, count, Codec.GZIP), acks=0), 9)
     with Wire(broker.port) as leaving:
         leaving.end_offset(topic)
         leaving.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", reset, 0))

@@ -53,7 +53,7 @@ def java_host(host: str) -> str:
 
 
 def respond_once(
-    context: RequestContext, group_id: str, error_response: Callable[[ApiError], Message]
+    context: RequestContext, group_id: str = "", error_response: Callable[[ApiError], Message] | None = None
 ) -> Callable[[Message], None]:
     """Return a reply for an operation that keeps it: a commit timeout may have answered the request first.
 
@@ -65,7 +65,7 @@ def respond_once(
     def respond(response: Message) -> None:
         if pending:
             waiting = pending.pop()
-            if not waiting.allows(Operation.READ, Resource.GROUP, group_id):
+            if error_response and not waiting.allows(Operation.READ, Resource.GROUP, group_id):
                 response = error_response(ApiError(ErrorCode.GROUP_AUTHORIZATION_FAILED))
             waiting.respond(response)
 

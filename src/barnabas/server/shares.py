@@ -56,19 +56,7 @@ def make_share_groups(
         except ApiError as error:
             _log.warning("%s-%d cannot be pruned: %s", SHARE_STATE_TOPIC, number, error)
 
-    creation = TopicCreation(
-        name=SHARE_STATE_TOPIC,
-        num_partitions=setting("state.topic.num.partitions"),
-        replication_factor=setting("state.topic.replication.factor"),
-        configs={
-            "cleanup.policy": "delete",
-            "compression.type": "producer",
-            "min.insync.replicas": str(setting("state.topic.min.isr")),
-            "retention.ms": "-1",
-            "retention.bytes": "-1",
-            "segment.bytes": str(setting("state.topic.segment.bytes")),
-        },
-    )
+    creation = _state_topic(setting)
     config = StateConfig(
         updates_per_snapshot=setting("snapshot.update.records.per.snapshot"),
         cold_snapshot_interval_ms=setting("cold.partition.snapshot.interval.ms"),
@@ -110,3 +98,19 @@ def make_share_groups(
     )
     shares.partitions_changed()
     return shares
+
+
+def _state_topic(setting: Callable[[str], int]) -> TopicCreation:
+    return TopicCreation(
+        name=SHARE_STATE_TOPIC,
+        num_partitions=setting("state.topic.num.partitions"),
+        replication_factor=setting("state.topic.replication.factor"),
+        configs={
+            "cleanup.policy": "delete",
+            "compression.type": "producer",
+            "min.insync.replicas": str(setting("state.topic.min.isr")),
+            "retention.ms": "-1",
+            "retention.bytes": "-1",
+            "segment.bytes": str(setting("state.topic.segment.bytes")),
+        },
+    )

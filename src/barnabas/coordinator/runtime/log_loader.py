@@ -79,7 +79,7 @@ class LogLoader:
         *,
         codec: RecordCodec,
         shard: Shard,
-        size: StateSize,
+        size: StateSize | None = None,
         now_us: Callable[[], int],
         cold_reads: ColdReads | None = None,
     ) -> None:
@@ -211,14 +211,16 @@ class LogLoader:
                 self._damaged(record.offset, error)
                 continue
             if kind in (ControlType.COMMIT, ControlType.ABORT):
-                self._size.end_transaction(header.producer_id)
+                if self._size is not None:
+                    self._size.end_transaction(header.producer_id)
                 self._shard.replay_transaction_end(header.producer_id, committed=kind is ControlType.COMMIT)
 
     def _replay_record(self, record: Record, producer_id: int) -> None:
         try:
             decoded = self._codec.decode(record.key, record.value)
             self._shard.replay(decoded, record.offset, producer_id)
-            self._size.add(decoded, record.key or b"", record.value, producer_id)
+            if self._size is not None:
+                self._size.add(decoded, record.key or b"", record.value, producer_id)
         except UnknownRecordError as error:
             if not self.unknown_count:
                 _log.warning(
