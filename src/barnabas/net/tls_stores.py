@@ -21,6 +21,8 @@ STORE_BYTES_MAX = 16 * 1024 * 1024
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _ASN1_SEQUENCE = b"\x30"
 _PEM_LINE_CHARS = 64
+# No possessive quantifier: early releases of Python 3.11 match it wrongly around a lookahead.
+_PEM_BLOCK = r"(#[# \t]*)?-----BEGIN ([A-Z0-9 ]+)-----([^-]*(?:-(?!----)[^-]*)*)(-----END \2-----)?"
 _PEM_HEADER = r"(?a)(Proc-Type|DEK-Info): *([\w,-]+)"
 _KEY_LABEL = "PRIVATE KEY-----"
 _CERTIFICATE_BEGIN = "-----BEGIN CERTIFICATE-----"
@@ -88,9 +90,7 @@ def _pem_text(store: StoreConfig) -> str:
 def _on_lines(text: str, store: StoreConfig) -> str:
     """Return only the PEM blocks, as OpenSSL wants them: a properties file may join their lines."""
     found = []
-    for block in re.finditer(
-        r"(#[# \t]*)?-----BEGIN ([A-Z0-9 ]+)-----((?:[^-]|-(?!----))*+)(-----END \2-----)?", text
-    ):
+    for block in re.finditer(_PEM_BLOCK, text):
         is_commented_out, label, body, end = block.groups()
         if is_commented_out:
             continue
