@@ -93,7 +93,7 @@ class Cases:
 
     def setups(self, provider_url):
         """`provider_url` serves `published_keys` with the certificate of `server`."""
-        return self._passwords() | self._stores() | self._names() | self._tokens(provider_url)
+        return self._passwords() | self._stores() | self._names() | self._claims() | self._keys(provider_url)
 
     def _passwords(self):
         def plain(section, *logins, settings=(), **more):
@@ -236,39 +236,34 @@ class Cases:
             for rule in rules
         }
 
-    def _tokens(self, provider_url):
-        first, second, weak = self._rsa, self._other_rsa, rsa.generate_private_key(65537, 1024)
-        p256, p384 = (ec.generate_private_key(curve) for curve in (ec.SECP256R1(), ec.SECP384R1()))
-        edwards, now = ed25519.Ed25519PrivateKey.generate(), int(time.time())
-        certificate = Identity("CN=provider", key=second).certificate
-        chain = [b64encode(certificate.public_bytes(DER)).decode()]
-        thumbprint = base64url_encode(certificate.fingerprint(hashes.SHA1())).decode()
+    def _token(self, key=None, alg="RS256", *, claims=(), repeated="", **header):
+        now = int(time.time())
+        given = {"sub": "alice", "iss": "issuer", "aud": "kafka", "iat": now - 900, "exp": now + 3600}
+        given = {name: value for name, value in (given | dict(claims)).items() if value is not None}
+        parts = json.dumps({"alg": alg, **header}), "{" + repeated + json.dumps(given)[1:]
+        signed = b".".join(base64url_encode(part.encode()) for part in parts)
+        signature = jwt.get_algorithm_by_name(alg).sign(signed, key or self._rsa)
+        return f"{signed.decode()}.{base64url_encode(signature).decode()}"
 
-        def token(key=first, alg="RS256", *, claims=(), repeated="", **header):
-            given = {"sub": "alice", "iss": "issuer", "aud": "kafka", "iat": now - 900, "exp": now + 3600}
-            given = {name: value for name, value in (given | dict(claims)).items() if value is not None}
-            parts = json.dumps({"alg": alg, **header}), "{" + repeated + json.dumps(given)[1:]
-            signed = b".".join(base64url_encode(part.encode()) for part in parts)
-            signature = jwt.get_algorithm_by_name(alg).sign(signed, key)
-            return f"{signed.decode()}.{base64url_encode(signature).decode()}"
+    def _oauth(self, keys, tokens, options=(), **messages):
+        url = keys if isinstance(keys, str) else "file:" + self.write(json.dumps({"keys": keys}))
+        handler = MODULES["OAUTHBEARER"].replace("LoginModule", "ValidatorCallbackHandler")
+        options = {"unsecuredLoginStringClaim_sub": "broker", **dict(options)}  # Kafka logs itself in
+        settings = {
+            "sasl.enabled.mechanisms": "OAUTHBEARER",
+            "oauthbearer.sasl.server.callback.handler.class": handler,
+            "oauthbearer.sasl.jaas.config": jaas("OAUTHBEARER", **options),
+            "sasl.oauthbearer.jwks.endpoint.url": url,
+            "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms": "10",
+            "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms": "10",
+            "sasl.oauthbearer.expected.issuer": "issuer",
+            "sasl.oauthbearer.expected.audience": "kafka",
+        }
+        logins = {name: f"n,,\1auth=Bearer {text}\1\1" for name, text in tokens.items()}
+        return Setup("SASL_PLAINTEXT", settings, logins | messages)
 
-        def oauth(keys, tokens, options=(), **messages):
-            url = keys if isinstance(keys, str) else "file:" + self.write(json.dumps({"keys": keys}))
-            handler = MODULES["OAUTHBEARER"].replace("LoginModule", "ValidatorCallbackHandler")
-            options = {"unsecuredLoginStringClaim_sub": "broker", **dict(options)}  # Kafka logs itself in
-            settings = {
-                "sasl.enabled.mechanisms": "OAUTHBEARER",
-                "oauthbearer.sasl.server.callback.handler.class": handler,
-                "oauthbearer.sasl.jaas.config": jaas("OAUTHBEARER", **options),
-                "sasl.oauthbearer.jwks.endpoint.url": url,
-                "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms": "10",
-                "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms": "10",
-                "sasl.oauthbearer.expected.issuer": "issuer",
-                "sasl.oauthbearer.expected.audience": "kafka",
-            }
-            logins = {name: f"n,,\1auth=Bearer {text}\1\1" for name, text in tokens.items()}
-            return Setup("SASL_PLAINTEXT", settings, logins | messages)
-
+    def _claims(self):
+        token, oauth, first, now = self._token, self._oauth, self._rsa, int(time.time())
         claims = {
             "issued in two minutes": {"iat": now + 120},
             "issued after its expiry": {"iat": now + 7200},
@@ -294,7 +289,6 @@ class Cases:
             "a number among the scopes": {"scope": ["a", 1]},
             "scope as a number": {"scope": 1},
         }
-        trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority_store}
         without_handler = oauth([jwk(first)], {"signed": token()})
         del without_handler.settings["oauthbearer.sasl.server.callback.handler.class"]
         return {
@@ -314,6 +308,17 @@ class Cases:
                 second_token=f"n,,\1auth=Bearer {token()}\1auth=Bearer x\1\1",
                 other_user=f"n,a=bob,\1auth=Bearer {token()}\1\1",
             ),
+        }
+
+    def _keys(self, provider_url):
+        first, second, weak = self._rsa, self._other_rsa, rsa.generate_private_key(65537, 1024)
+        p256, p384 = (ec.generate_private_key(curve) for curve in (ec.SECP256R1(), ec.SECP384R1()))
+        token, oauth, edwards = self._token, self._oauth, ed25519.Ed25519PrivateKey.generate()
+        certificate = Identity("CN=provider", key=second).certificate
+        chain = [b64encode(certificate.public_bytes(DER)).decode()]
+        thumbprint = base64url_encode(certificate.fingerprint(hashes.SHA1())).decode()
+        trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority_store}
+        return {
             "key ids": oauth(
                 [
                     jwk(first, kid="a"),
