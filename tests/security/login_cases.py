@@ -289,10 +289,13 @@ class Cases:
             "a number among the scopes": {"scope": ["a", 1]},
             "scope as a number": {"scope": 1},
         }
+        lenient = oauth([jwk(first)], {"expired": token(claims={"exp": now - 60})})
+        lenient.settings["sasl.oauthbearer.clock.skew.seconds"] = "3600"
         without_handler = oauth([jwk(first)], {"signed": token()})
         del without_handler.settings["oauthbearer.sasl.server.callback.handler.class"]
         return {
             "no callback handler": without_handler,
+            "expired within the clock skew": lenient,
             "claims": oauth(
                 [jwk(first)],
                 {name: token(claims=change) for name, change in claims.items()}
@@ -300,6 +303,7 @@ class Cases:
                     "repeated claim": token(repeated='"sub": "bob", '),
                     "critical header": token(crit=["x"], x=1),
                     "nested": token(cty="JWT"),
+                    "thumbprint as a number": token(x5t=1),
                     "access token type": token(typ="at+jwt"),
                     "padding": token() + "==",
                 },
@@ -317,6 +321,7 @@ class Cases:
         certificate = Identity("CN=provider", key=second).certificate
         chain = [b64encode(certificate.public_bytes(DER)).decode()]
         thumbprint = base64url_encode(certificate.fingerprint(hashes.SHA1())).decode()
+        nullable = "alg", "use", "key_ops", "x5t", "x5c"
         trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority_store}
         return {
             "key ids": oauth(
@@ -373,6 +378,10 @@ class Cases:
                     "symmetric": token(b"k" * 32, "HS256", kid="shared"),
                     "another curve": token(p256, "ES384", kid="curve"),
                 },
+            ),
+            "null members of keys": oauth(
+                [jwk(first, kid=name, **{name: None}) for name in nullable],
+                {name: token(kid=name, x5t=thumbprint) for name in nullable},
             ),
             "provider with a private authority": oauth(provider_url, {"valid": token(kid="a")}, trust),
             "provider with an unknown authority": replace(

@@ -246,7 +246,8 @@ class SaslSession:
         lifetime_ms = min((min(limit, _LIFETIME_MS_MAX) for limit in limits if limit > 0), default=0)
         self.deadline.cancel()
         self._user, self._exchange = user, None
-        self._expires_ms = gate.clock.monotonic_ms() + lifetime_ms
+        # A lifetime of 0 means unlimited, so an expired token gets 1 ms, in which nothing may be served.
+        self._expires_ms = gate.clock.monotonic_ms() + (lifetime_ms if lifetime_ms > 1 else 0)
         self.is_authenticated, self.is_permanent = True, not lifetime_ms
         connection.principal = f"User:{user}"
         connection.frame_bytes_max = connection.traffic.config.socket_request_max_bytes

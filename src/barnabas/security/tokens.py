@@ -43,7 +43,7 @@ class _Key(jwt.PyJWK):
         # Only the public half can verify, and PyJWT refuses algorithms that are not for signatures.
         super().__init__({name: value for name, value in entry.items() if name not in ("d", "alg")})
         self.entry = entry
-        if entry.get("x5c"):
+        if entry.get("x5c", []) != []:
             certificate = x509.load_der_x509_certificate(b64decode(entry["x5c"][0]))
             if certificate.public_key() != self.key:
                 raise ValueError("the certificate belongs to another key")
@@ -59,8 +59,10 @@ def parse_keys(document: bytes) -> Keys:
     """Return the signature keys in a JSON Web Key Set, or raise OSError if it is not one."""
     keys: Keys = {}
     try:
-        for entry in json.loads(document)["keys"]:
+        for given in json.loads(document)["keys"]:
             with suppress(*_MALFORMED):  # RFC 7517 asks to skip keys that are not understood
+                # Some providers write null for an absent member. Kafka accepts that except for x5c.
+                entry = {name: given[name] for name in given if given[name] is not None or name == "x5c"}
                 algorithms = _ALGORITHMS[entry["kty"]]
                 if entry.get("use", "sig") != "sig" or "verify" not in entry.get("key_ops", ["verify"]):
                     continue
@@ -225,6 +227,8 @@ class TokenValidator:
         algorithm = header["alg"]
         if "crit" in header or str(header.get("cty")).lower() in ("jwt", "application/jwt"):
             raise ValueError("extensions and nested tokens are not supported")
+        if not all(isinstance(header.get(name), str | None) for name in ("kid", *_THUMBPRINTS)):
+            raise ValueError("a key is not named by a string")
         fitting = [
             (key, algorithms)
             for key, algorithms in self.key_set.keys.values()
