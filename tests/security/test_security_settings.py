@@ -34,6 +34,7 @@ def login_options(mechanism, *lines, **environ):
         ({"KAFKA_OPTS": "-Dp=a\n-Dp=b", "JAVA_TOOL_OPTIONS": "-Dp=c"}, "b"),
         ({"KAFKA_OPTS": "-Dp=a", "_JAVA_OPTIONS": "-Dp='b c'"}, "b c"),
         ({"KAFKA_OPTS": '-Dp="a"'}, '"a"'),
+        ({"KAFKA_OPTS": '"-Dp=a -Dq=b"'}, "a"),
     ],
 )
 @pytest.mark.parametrize("location", ["{}/a b", "file:{}/a%20b", "${{dir}}/a b"])

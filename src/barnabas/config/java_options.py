@@ -25,6 +25,9 @@ def system_properties(environ: Mapping[str, str]) -> Values:
             words = re.finditer(rf"(?a)(?:{_QUOTED}|\S)+", text)
             options = [re.sub(_QUOTED, r"\1\2", word[0]) for word in words]
         else:
+            # An environment file or a Compose list keeps the quotes around a whole value.
+            if whole := re.fullmatch(_QUOTED, text.strip()):
+                text = whole[0][1:-1]
             options = re.findall(r"[^ \t\n]+", text)
         for option in options:
             if option.startswith("-D"):
