@@ -20,6 +20,7 @@ from harness.security import (
     client_properties,
     jaas,
     log_in,
+    sasl_listener,
     user_request,
 )
 from harness.wire import Wire, decode_response, frame_of
@@ -132,6 +133,18 @@ def test_an_expired_session_can_only_be_renewed_by_the_same_user(tmp_path):
         assert not is_served(lapsing)
         with pytest.raises(AuthenticationError, match="Cannot change principals"):
             log_in(switching, "bob")
+
+
+def test_a_token_that_expired_within_the_clock_skew_is_never_served(tmp_path):
+    provider = IdentityProvider(tmp_path)
+    settings = sasl_listener("SASL_PLAINTEXT", provider=provider)
+    with Secured(tmp_path, settings | {"sasl.oauthbearer.clock.skew.seconds": "3600"}) as broker:
+        broker.connect(bearer(provider.token("alice")))  # waits for the keys
+        now_ms, past = broker.clock.monotonic_ms(), broker.clock.wall_ms() // 1000 - 60
+        broker.clock.monotonic_ms = lambda: now_ms
+        is_admitted = is_served(broker.connect(bearer(provider.token("alice", iat=past, exp=past))))
+        del broker.clock.monotonic_ms
+        assert not is_admitted
 
 
 def test_the_client_renews_its_session_with_requests_in_flight(tmp_path, monkeypatch):
