@@ -36,6 +36,17 @@ DIFFERENCES = {
 }
 """Setup -> login -> the result on Barnabas."""
 
+WARNINGS = {
+    "UTF-8 in a setting": "would misread the non-ASCII text of listener.name.case.plain.sasl.jaas.config",
+    "setting without a prefix or a file": "to listener.name.case.plain.sasl.jaas.config",
+    "unquoted value": "need double quotes at line 2, column 73 of",
+    "no callback handler": "need listener.name.case.oauthbearer.sasl.server.callback.handler.class=",
+    "PKCS12 from OpenSSL with names, old cipher": "all of its certificates are trusted",
+    "PKCS12 from keytool, old cipher": "all of its certificates are trusted",
+    "rules ": "every client certificate is rejected",
+}
+"""Setup -> its warning at startup. No other setup is warned about Apache Kafka."""
+
 
 @pytest.fixture(scope="module")
 def table(tmp_path_factory):
@@ -60,6 +71,7 @@ def test_the_same_clients_get_in_as_on_kafka(table, tmp_path, caplog, name):
         differences = DIFFERENCES.get(name, {})
         assert found == expected | differences
         assert all(expected[login] != result for login, result in differences.items())
+        assert WARNINGS[name] in caplog.text if name in WARNINGS else "Apache Kafka" not in caplog.text
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ from barnabas.security.errors import AuthenticationError, SecurityConfigError
 from barnabas.server.sasl_settings import MechanismSettings
 from barnabas.server.tls_settings import listener_tls
 from harness.certificates import Certificates
-from harness.security import client_properties, jaas, write_properties
+from harness.security import MODULES, client_properties, jaas, write_properties
 
 FILE = "java.security.auth.login.config"
 SASL = "listeners=SASL_PLAINTEXT://127.0.0.1:0"
@@ -53,6 +53,37 @@ def test_settings_and_options_without_effect_are_named(tmp_path, caplog):
     assert "sasl.jaas.config (the JAAS file is used" in setting
     assert option.endswith("no effect: user_b")
     assert "hush" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("option", "in_setting", "in_file"),
+    [
+        ('user_a="1 hush"', False, False),
+        ("user_a=hush-1.x", False, False),
+        ("user_a='hush'", False, True),
+        ("user_a=hush*", True, False),
+        ("user_a=1hush", True, True),
+        ('user_a@b="hush"', True, True),
+    ],
+)
+def test_an_option_that_java_needs_in_quotes_is_located(tmp_path, caplog, option, in_setting, in_file):
+    module, path = f"{MODULES['PLAIN']} required {option};", tmp_path / "jaas.conf"
+    path.write_text(f"KafkaServer {{ {module} }};")
+    for line, is_warned in [
+        (f"listener.name.sasl_plaintext.plain.sasl.jaas.config={module}", in_setting),
+        (f"{FILE}={path}", in_file),
+    ]:
+        caplog.clear()
+        assert login_options("PLAIN", line)
+        assert ("need double quotes at line 1" in caplog.text) == is_warned
+        assert "hush" not in caplog.text
+
+
+@pytest.mark.parametrize("content", [b"super.users=User:J\\u00f6rg", b"super.users=User:J\xf6rg"])
+def test_a_name_that_java_reads_the_same_gets_no_warning(tmp_path, caplog, content):
+    (path := tmp_path / "server.properties").write_bytes("# Jörg\n".encode() + content)
+    load_settings(files=[str(path)])
+    assert "misread" not in caplog.text
 
 
 def test_a_misspelled_trust_option_is_refused():

@@ -1,15 +1,19 @@
 """Settings as text with their origin, and reading them from files and overrides."""
 
 import codecs
+import logging
 import re
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from barnabas.config.java_properties import numbered_properties
 
+_log = logging.getLogger(__name__)
+
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 _DOTTED_KEY: Final = r"[a-z][a-z0-9_-]*(\.[A-Za-z0-9_-]+)+"
+_LOGIN_KEY: Final = r"(jaas\.config|password|super\.users|mapping\.rules|expected\.(issuer|audience))$"
 _SECRET_KEY: Final = r"password|passphrase|secret|secret\.key|jaas\.config|keystore\.key"
 
 
@@ -74,7 +78,8 @@ def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | No
         raise SettingsError(f"{path} is not a properties file; save it as KEY=VALUE lines in UTF-8")
     try:
         # Concatenated files leave byte order marks at line starts, and web pages leave no-break spaces.
-        entries = list(numbered_properties(re.sub("(?<![^\r\n])[\ufeff\u200b\xa0 \t]+", "", content)))
+        content = re.sub("(?<![^\r\n])[\ufeff\u200b\xa0 \t]+", "", content)
+        entries = list(numbered_properties(content))
     except ValueError as error:
         raise SettingsError(f"{path}: {error}") from None
     found = {name for _, name, _ in entries}
@@ -83,8 +88,9 @@ def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | No
     # Checked first, or the lines of a private key would be reported as unknown keys.
     if "-----END" in found:
         raise SettingsError(f"{path}: every line of a PEM value but the last must end with a backslash")
+    as_in_java = numbered_properties(content.encode("utf-8", "surrogateescape").decode("latin-1"))
     values, follows_secret = {}, False
-    for line, name, text in entries:
+    for (line, name, text), (_, _, java_text) in zip(entries, as_in_java, strict=True):
         name = name.strip()
         if is_key is not None:
             # A line break can separate a secret from its key, so such a line is known only by its number.
@@ -96,6 +102,13 @@ def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | No
                 name = f"line {line} of {path}"
             elif not follows_secret and is_key(name) and re.search(rf"\.({_SECRET_KEY})\s*=", text):
                 raise SettingsError(f"{path}: line {line}: the value of {name} runs into the next setting")
+            elif is_key(name) and re.search(_LOGIN_KEY, name) and as_latin_1(text) != java_text:
+                _log.warning(
+                    "%s: line %d: Apache Kafka would misread the non-ASCII text of %s; use \\uXXXX escapes",
+                    path,
+                    line,
+                    name,
+                )
         values[name] = (text, SettingSource(path))
     return values
 

@@ -6,6 +6,7 @@ reads it, and Java itself has written PKCS12 by default since version 9.
 """
 
 import codecs
+import logging
 import re
 from ssl import DER_cert_to_PEM_cert
 from typing import TYPE_CHECKING, NamedTuple
@@ -14,6 +15,8 @@ from barnabas.net.tls_config import StoreConfig, TlsConfigError
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
+
+_log = logging.getLogger(__name__)
 
 STORE_BYTES_MAX = 16 * 1024 * 1024
 """More than all public authorities together; a wrong path must not fill memory."""
@@ -119,6 +122,11 @@ def _trusted_pkcs12(store: StoreConfig) -> str:
                 "Convert it with Java 17 or later: "
                 f"keytool -importkeystore -srckeystore {store.location} -destkeystore new.p12"
             )
+        _log.warning(
+            "%s has an old format, so all of its certificates are trusted; Apache Kafka trusts only those "
+            "added with keytool -importcert. Create it again with Java 17 or later, or use a PEM file",
+            store.location,
+        )
         trusted = _certificates(found)
     if found.cert is not None:
         trusted.append(_certificates(found)[0])

@@ -22,6 +22,8 @@ _TOKEN: Final = re.compile(
 )
 _ESCAPE: Final = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+_JAVA_FILE_TEXT: Final = r'(?s)".*|(?![-0-9.])[-0-9.A-Za-z_$*\xa0-\U0010ffff]+'
+_JAVA_SETTING_TEXT: Final = r"""(?s)["'].*|(?![-0-9.])[-0-9.A-Za-z_$\xa0-\U0010ffff]+"""
 _FLAGS: Final = ("required", "requisite", "sufficient", "optional")
 _TEXT: Final = "a word or a quoted string"
 _END: Final = "the end"
@@ -39,6 +41,8 @@ class LoginModule:
 
     name: str
     options: dict[str, str] = field(repr=False)
+    needs_quotes: list[str] = field(default_factory=list, compare=False)
+    """The places of option names and values that Java reads only in double quotes."""
 
 
 def parse_jaas(text: str) -> LoginModule:
@@ -104,12 +108,19 @@ class _Parser:
             raise self.error("expected a control flag such as 'required'")
         self.take(_TEXT)
         while self.kind == _TEXT:
+            self._check_quotes(module)
             key = self.take(_TEXT)
             self.take("'='")
+            self._check_quotes(module)
             module.options[key] = self._expanded()
             self.take(_TEXT)
         self.take("';'")
         return module
+
+    def _check_quotes(self, module: LoginModule) -> None:
+        syntax = _JAVA_SETTING_TEXT if self._properties is None else _JAVA_FILE_TEXT
+        if (found := _TOKEN.match(self._text, self._position)) and not re.fullmatch(syntax, found[0]):
+            module.needs_quotes.append(f"{self._place()} of {self._source}")
 
     def _expanded(self) -> str:
         if self._properties is None or not self.value:
@@ -127,10 +138,11 @@ class _Parser:
         return value
 
     def error(self, what: str) -> SecurityConfigError:
+        return SecurityConfigError(f"{self._source}: {what} at {self._place()}")
+
+    def _place(self) -> str:
         lines = re.split("\r\n?|\n", self._text[: self._position])
-        return SecurityConfigError(
-            f"{self._source}: {what} at line {len(lines)}, column {len(lines[-1]) + 1}"
-        )
+        return f"line {len(lines)}, column {len(lines[-1]) + 1}"
 
 
 def _tokens(text: str) -> Iterator[tuple[str, str, int]]:

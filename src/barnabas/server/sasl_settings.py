@@ -44,6 +44,8 @@ _MODULES: Final = {
     name.upper(): f"{_BUILT_IN_CLASSES}{name.lower()}.{name}LoginModule"
     for name in ("Plain", "Scram", "OAuthBearer")
 }
+_HANDLER_KEY: Final = "sasl.server.callback.handler.class"
+_TOKEN_HANDLER: Final = f"{_BUILT_IN_CLASSES}oauthbearer.OAuthBearerValidatorCallbackHandler"
 _JAAS_FILE: Final = "java.security.auth.login.config"
 _KEY_FILE_REFRESH_MS: Final = 5000
 
@@ -57,8 +59,21 @@ class MechanismSettings:
     mechanism: str
 
     def __getitem__(self, name: str) -> Any:
-        own = self.settings.for_listener(f"{self.listener}.{self.mechanism}", name)
+        own = self.prefixed(name)
         return own_or_shared(self.settings, self.listener, name) if own is None else own
+
+    @property
+    def prefix(self) -> str:
+        """What Kafka needs before the keys of a login module and of its handler."""
+        return f"listener.name.{self.listener}.{self.mechanism}.".lower()
+
+    def prefixed(self, name: str) -> Any:
+        """Return the value that is set with both prefixes, or None."""
+        return self.settings.for_listener(f"{self.listener}.{self.mechanism}", name)
+
+    def warn_of_departure(self, advice: str) -> None:
+        """Log that a setup works only here."""
+        _log.warning("listener %s: Apache Kafka would not accept this setup: %s", self.listener, advice)
 
     def login_options(self) -> dict[str, str]:
         """Return the options of the mechanism's login module, from `sasl.jaas.config` or the JAAS file."""
@@ -71,6 +86,8 @@ class MechanismSettings:
         for module in reversed(modules):  # the first module that has an option wins
             if module.name == _MODULES[self.mechanism.partition("-")[0]]:
                 options |= module.options
+        if places := [place for module in modules for place in module.needs_quotes]:
+            self.warn_of_departure(f"JAAS options need double quotes at {'; '.join(places)}")
         uses_https = self.mechanism == OAUTHBEARER and any(
             (self[f"sasl.oauthbearer.{kind}.endpoint.url"] or "").startswith("https:")
             for kind in (("jwks", "token") if self.settings.is_clustered else ("jwks",))
@@ -87,8 +104,10 @@ class MechanismSettings:
     def _modules(self) -> list[LoginModule]:
         key, location = "sasl.jaas.config", self.settings.text(_JAAS_FILE)
         # Kafka reads the key only with both prefixes. Without a file, it would not start at all.
-        text = self.settings.for_listener(f"{self.listener}.{self.mechanism}", key) if location else self[key]
+        text = self.prefixed(key) if location else self[key]
         if text:
+            if not self.prefixed(key):
+                self.warn_of_departure(f"rename {key} to {self.prefix}{key}")
             module = parse_jaas(str(text))
             if module.name != _MODULES[self.mechanism.partition("-")[0]] and module.options:
                 _log.warning(
@@ -141,7 +160,7 @@ class SaslListeners:
         )
 
     def _starter(self, own: MechanismSettings) -> Callable[[], ServerExchange]:
-        for key in ("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"):
+        for key in (_HANDLER_KEY, "sasl.oauthbearer.jwt.validator.class"):
             if own[key] and not own[key].startswith(_BUILT_IN_CLASSES):
                 raise SecurityConfigError(f"{key}: the Java class {own[key]} cannot be loaded")
         options = own.login_options()
@@ -188,6 +207,8 @@ class SaslListeners:
             )
             if not any((own[expected], own[waiver])):
                 raise SecurityConfigError(f"set {expected}, or {waiver}=true to accept any {claim}")
+        if own.prefixed(_HANDLER_KEY) != _TOKEN_HANDLER:
+            own.warn_of_departure(f"signed tokens need {own.prefix}{_HANDLER_KEY}={_TOKEN_HANDLER}")
         read = partial(documents.read_document, url, tls=provider_tls(url, options))
         if url.startswith("file:"):
             refresh_ms = min(refresh_ms, _KEY_FILE_REFRESH_MS)

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from barnabas.protocol.structures import Message
     from barnabas.quotas.clients import ClientQuotas
     from barnabas.security.authorizer import Authorizer
+
+_log = logging.getLogger("barnabas.server.settings")
 
 
 class NodeSecurity:
@@ -52,6 +55,12 @@ class NodeSecurity:
                 from barnabas.security.principal_rules import PrincipalRules
 
                 rules = own_or_shared(self._settings, address.name, "ssl.principal.mapping.rules")
+                if not str(rules).strip(", \t"):
+                    _log.warning(
+                        "listener %s: ssl.principal.mapping.rules is empty, so every client certificate is "
+                        "rejected; remove it or set it to DEFAULT",
+                        address.name,
+                    )
                 return CertificateGate(
                     inner=inner,
                     rules=PrincipalRules(str(rules)),
