@@ -771,6 +771,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Memory for the requests and responses of all connections, above which the slowest are closed."),
     ("coordinator.max.state.bytes", LONG, "536870912", LOW, "1..", "own", APPLIED,
      "Memory for groups and offsets; transactional ids, share state and classic members get a quarter each."),
+    ("producer.id.max.count", INT, "1000000", LOW, "1..", "own", APPLIED,
+     "Producer ids that all partitions remember together, above which new ones are refused."),
     ("log.flush.threads", INT, "8", LOW, "1..64", "own", APPLIED,
      "Worker threads for flushes that producers wait for (flush.messages)."),
     ("log.retention.future.timestamps", STRING, "keep", LOW, "in keep,mtime", "own", APPLIED,

@@ -16,6 +16,7 @@ class LogManagerConfig:
     retention_check_interval_ms: int = 300_000
     producer_id_expiration_ms: int = PRODUCER_ID_EXPIRATION_MS
     producer_id_expiration_check_interval_ms: int = 600_000
+    producer_id_max_count: int = 1_000_000
     sealed_index_bytes_max: int = 64 * 1024 * 1024
     sealed_files_max: int = 512
     recovery_threads_per_data_dir: int = 1

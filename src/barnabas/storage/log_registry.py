@@ -22,6 +22,7 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.storage.log_moves.placement import LogPlacement
 from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, stray_name
+from barnabas.storage.producer_state.limit import ProducerLimit
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
@@ -74,6 +75,11 @@ class LogRegistry:
         self.high_watermarks: dict[tuple[str, int], int] = {}
         # Set by whoever knows high watermarks; None for a partition means that nothing of it expires.
         self.retention_high_watermark: Callable[[TopicPartition], int | None] = lambda _: None
+        self._producer_limit = ProducerLimit(
+            config.producer_id_max_count,
+            lambda: sum([len(one.producers.producers) for one in self.logs.values()]),
+            clock,
+        )
         self.placement = LogPlacement(directories)
         self.flush_times = DurationHistogram()
         self.group_commit = GroupCommit(self.logs, run_syncs, call_at_turn_end, self.flush_times)
@@ -164,6 +170,7 @@ class LogRegistry:
         """Take a log over that was opened."""
         self.logs[key] = opened
         opened.flushes = self.group_commit
+        opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
 

@@ -15,6 +15,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.log_manager_config import LogManagerConfig
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
 SIZE = len(batch())
@@ -139,6 +140,29 @@ def test_what_is_no_partition_is_left_alone_and_half_deleted_logs_go() -> None:
     assert machine.disk.list_dir("/a") == [
         ".lock", "__cluster_metadata-0", "lost+found", "recovery-point-offset-checkpoint", "x-1.ffff-stray",
     ]  # fmt: skip
+
+
+def test_new_producer_ids_are_refused_at_the_limit_of_all_logs_until_others_expire() -> None:
+    machine = Machine()
+    manager = machine.start(config=LogManagerConfig(producer_id_max_count=3))
+    logs = [machine.log(manager, partition=number) for number in range(2)]
+
+    def append(log: Log, producer_id: int, sequence: int = 0) -> None:
+        fields = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence}
+        log.append([batch(timestamp=machine.clock.wall_ms(), **fields)], leader_epoch=0)
+
+    for log, producer_id in ((logs[0], 1), (logs[0], 2), (logs[1], 1)):
+        append(log, producer_id)
+    for pause_ms in (0, 60_000):
+        machine.clock.advance_ms(pause_ms)
+        with pytest.raises(ApiError, match=r"POLICY_VIOLATION.*producer\.id\.max\.count"):
+            append(logs[1], 2)
+    append(logs[1], 1, 1)
+    machine.log(manager, partition=1, batches=1)
+    assert logs[1].log_end_offset == 3
+    machine.clock.advance_ms(86_400_000)
+    manager.handle_timer(machine.clock.monotonic_ms())
+    append(logs[1], 2)
 
 
 def test_another_topic_id_is_refused() -> None:

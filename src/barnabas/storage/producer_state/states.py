@@ -8,7 +8,7 @@ takes a producer with an open transaction.
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from enum import Enum
 from itertools import groupby
@@ -106,17 +106,21 @@ class ProducerStates:
     Args:
         disk, directory: where the snapshots lie.
         expiration_ms: producer.id.expiration.ms, 86400000 unless set.
+
+    Attributes:
+        admit: called before a client's first batch here; raises ApiError to refuse it.
     """
 
     __slots__ = (
         "_completed", "_directory", "_disk", "_last_snapshot_offset", "_open", "_producers", "_snapshots",
-        "_verifications", "expiration_ms", "map_end_offset",
+        "_verifications", "admit", "expiration_ms", "map_end_offset",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, directory: str, expiration_ms: int) -> None:
         self._disk = disk
         self._directory = directory
         self.expiration_ms = expiration_ms
+        self.admit: Callable[[], None] | None = None
         self._producers: dict[int, ProducerState] = {}
         self._open: dict[
             int, OpenTransaction
@@ -208,7 +212,7 @@ class ProducerStates:
                 when the transaction has ended since; without it a batch is refused only while one is awaited.
 
         Raises:
-            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE.
+            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE, POLICY_VIOLATION.
         """
         producer_id, epoch = head.producer_id, head.producer_epoch
         state = self._producers.get(producer_id)
@@ -236,6 +240,8 @@ class ProducerStates:
             )
         if origin is _CLIENT:
             self._check_sequence(head, state, waiting)
+            if state.epoch == NO_EPOCH and self.admit is not None:
+                self.admit()
 
     @staticmethod
     def _check_sequence(head: BatchHead, state: ProducerState, waiting: VerificationState | None) -> None:
