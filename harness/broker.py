@@ -16,6 +16,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 
+from harness.confinement import Confinement
+
 START_TIMEOUT_S = 20
 STOP_TIMEOUT_S = 10
 LOG_TAIL_CHARS = 6000
@@ -56,6 +58,7 @@ class BarnabasBroker:
         self.start_s = 0.0
         self._overrides = RECORDS_STAY | dict(overrides or {})
         self._process: subprocess.Popen[bytes] | None = None
+        self._confinement = Confinement(self.log_path)
         directory.mkdir(parents=True, exist_ok=True)
 
     @property
@@ -80,6 +83,9 @@ class BarnabasBroker:
             line += ["--override", f"{name}={value}"]
         return line
 
+    def _confined_command(self) -> list[str]:
+        return self._confinement.prepare({"log.dirs": str(self.data_dir)} | self._overrides) + self.command()
+
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
         """Start and return once it has said where it listens.
 
@@ -90,7 +96,7 @@ class BarnabasBroker:
         began = time.monotonic()
         with self.log_path.open("ab") as log:
             self._process = subprocess.Popen(
-                self.command(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log
+                self._confined_command(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log
             )
         said = self._read_until_listening(began + timeout_s)
         found = _LISTENING.search(said)
@@ -156,7 +162,7 @@ class BarnabasBroker:
         """Start and kill -9 after `after_s` seconds, however far it came."""
         with self.log_path.open("ab") as log:
             process = subprocess.Popen(
-                self.command(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log
+                self._confined_command(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log
             )
         time.sleep(after_s)
         process.kill()
@@ -172,6 +178,7 @@ class BarnabasBroker:
         if self._process.stdout is not None:
             self._process.stdout.close()
         self._process = None
+        self._confinement.check()
 
     def log_tail(self) -> str:
         """The end of what it wrote to standard error."""

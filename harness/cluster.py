@@ -17,6 +17,7 @@ from barnabas.client.errors import ClientError
 from barnabas.protocol import messages as m
 from harness import toolchain
 from harness.broker import LONG_RUNNING, RECORDS_STAY
+from harness.confinement import Confinement
 from harness.jvm import SIMPLE_LOGGER
 from harness.kafka_tools import STORAGE, shared_tools
 from harness.namespaces import Namespaces
@@ -83,6 +84,7 @@ class Node:
         self.jvm_flags = ["-Xmx512m", *toolchain.JVM_FLAGS]
         self.process: subprocess.Popen[bytes] | None = None
         self.is_paused = False
+        self.confinement = Confinement(self.log_path)
         self._log_start = 0
         directory.mkdir(parents=True, exist_ok=True)
 
@@ -98,7 +100,8 @@ class Node:
         path.write_text("".join(f"{name}={value}\n" for name, value in self.properties.items()))
         is_controller = self.properties["process.roles"] == "controller"
         if self.kind == BARNABAS:
-            command = [*self.program, "serve", "--config", str(path), *["--testing"] * is_controller]
+            command = self.confinement.prepare(self.properties) + self.program
+            command += ["serve", "--config", str(path), *["--testing"] * is_controller]
         else:
             if not (self.data_dir / "meta.properties").exists():
                 done = shared_tools().run(STORAGE, "format", "-t", CLUSTER_ID, "-c", str(path))
@@ -303,3 +306,4 @@ class Cluster:
             else:
                 _, found, rest = node.log_path.read_text(errors="replace").partition("Traceback (most recent")
                 assert not found, f"{node.log_path}: {found}{rest[:3000]}"
+                node.confinement.check()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from harness import toolchain
+from harness import confinement, toolchain
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.kafka import KafkaBroker, running
 from tests.interop import matrix
@@ -37,6 +37,12 @@ LONGEST_FIRST = (
     "compaction", "power_loss",
 )  # fmt: skip
 """Groups of half a minute and more begin first, files of unit tests last: so workers end together."""
+
+CONFINED_FOLDERS = ("cluster", "console", "server", "tiered")
+"""Their broker processes run as an unprivileged user; see harness/confinement.py."""
+
+UNCONFINED_FILES = ("test_restricted_systems",)
+"""Changing the limits of another user's process takes CAP_SYS_RESOURCE, which containers lack."""
 
 ID_CHARS_MAX = 100
 
@@ -87,6 +93,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         item.add_marker(pytest.mark.xdist_group(group_of[item]))
     if has_workers(config):
         items.sort(key=lambda item: turn(item, group_of[item]))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> None:
+    path = item.path
+    confinement.ENABLED.set(
+        path.parent.name in CONFINED_FOLDERS
+        and path.parent.parent == TESTS
+        and path.stem not in UNCONFINED_FILES
+    )
 
 
 @pytest.hookimpl(wrapper=True)
@@ -162,5 +178,8 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
 @pytest.fixture(scope="session")
 def barnabas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker]:
     """A Barnabas in its own process, one for all tests of this process: make topics of your own."""
-    with BarnabasBroker(tmp_path_factory.mktemp("barnabas"), overrides=LONG_RUNNING) as broker:
+    before = confinement.ENABLED.set(True)  # whichever test asks first
+    broker = BarnabasBroker(tmp_path_factory.mktemp("barnabas"), overrides=LONG_RUNNING)
+    confinement.ENABLED.reset(before)
+    with broker:
         yield broker

@@ -1,0 +1,48 @@
+"""The harness runs brokers without privileges, and notices writes outside their directories."""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.broker import BarnabasBroker
+from harness.confinement import UID
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
+
+WRITE_THEN_SERVE = """
+import sys
+from barnabas.cli.main import main
+try:
+    open(sys.argv.pop(1), "x").close()
+except OSError as error:
+    print(error, file=sys.stderr)
+sys.exit(main())
+"""
+
+
+def writing_broker(directory, path):
+    return BarnabasBroker(directory, program=[sys.executable, "-c", WRITE_THEN_SERVE, str(path)])
+
+
+def test_a_broker_writes_its_data_as_an_unprivileged_user(tmp_path):
+    with BarnabasBroker(tmp_path) as broker:
+        assert (broker.data_dir / "meta.properties").stat().st_uid == UID
+
+
+def test_a_refused_write_fails_the_test(tmp_path):
+    with (
+        pytest.raises(AssertionError, match=r"outside .*stray"),
+        writing_broker(tmp_path, tmp_path / "stray"),
+    ):
+        assert not (tmp_path / "stray").exists()
+
+
+def test_a_file_left_in_a_world_writable_directory_fails_the_test(tmp_path):
+    stray = Path(f"/tmp/barnabas-stray-{os.getpid()}")
+    try:
+        with pytest.raises(AssertionError, match=r"outside .*stray"), writing_broker(tmp_path, stray):
+            assert stray.exists()
+    finally:
+        stray.unlink(missing_ok=True)
