@@ -150,7 +150,7 @@ def run(brokers, topic_id, rounds, leader, recover):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("rounds", [2, pytest.param(10, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("rounds", [2, pytest.param(20, marks=pytest.mark.slow)])
 def test_one_broker(tmp_path, rounds):
     with BarnabasBroker(tmp_path, overrides=OVERRIDES) as broker:
 
