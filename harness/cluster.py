@@ -1,13 +1,14 @@
 """A cluster of processes: Barnabas brokers, Apache Kafka brokers or both, under either kind of controller."""
 
 import os
+import re
 import shutil
 import signal
 import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any, Self
@@ -120,15 +121,34 @@ class Node:
                 self.prefix + command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
             )
 
+    def _current_log(self) -> bytes:
+        with self.log_path.open("rb") as log:
+            log.seek(self._log_start)
+            return log.read()
+
+    def wait_ready_or_exit(self) -> bool:
+        """Return True when it serves, or False when it has exited; a broker that serves is unfenced."""
+        process = self.process
+        assert process is not None, "not running"
+        eventually(
+            lambda: process.poll() is not None or _READY[self.kind] in self._current_log(),
+            f"node {self.node_id} to start",
+        )
+        return process.poll() is None
+
     def wait_ready(self) -> None:
-        """Return when it serves; a broker is unfenced by then."""
+        assert self.wait_ready_or_exit(), f"node {self.node_id} exited:\n{self.log_tail()}"
 
-        def is_ready() -> bool:
-            assert self.process is not None
-            assert self.process.poll() is None, f"node {self.node_id} exited:\n{self.log_tail()}"
-            return _READY[self.kind] in self.log_path.read_bytes()[self._log_start :]
-
-        eventually(is_ready, f"node {self.node_id} to start")
+    def refusal(self) -> str:
+        """Wait until Barnabas exits by itself with status 1, and return the reason that it printed."""
+        process = self.process
+        assert process is not None, "not running"
+        eventually(lambda: process.poll() is not None, f"node {self.node_id} to exit")
+        self.process = None
+        reasons = re.findall(r"^barnabas: (.+)", self._current_log().decode(errors="replace"), re.MULTILINE)
+        assert process.returncode == 1, f"exit status {process.returncode}:\n{self.log_tail()}"
+        assert reasons, f"node {self.node_id} exited without a reason:\n{self.log_tail()}"
+        return str(reasons[-1])
 
     def start(self) -> None:
         self.launch()
@@ -177,6 +197,14 @@ class Node:
         )
 
 
+def start_together(nodes: Collection[Node]) -> None:
+    """Start nodes at the same time, since one may be waiting for another."""
+    for node in nodes:
+        node.launch()
+    for node in nodes:
+        node.wait_ready()
+
+
 class Cluster:
     """Brokers 1, 2, ... and controllers 101, ...; a context manager. Change `properties` before entering.
 
@@ -197,7 +225,7 @@ class Cluster:
         namespaces: Namespaces | None = None,
     ) -> None:
         self.namespaces = namespaces
-        self._directory = directory
+        self.directory = directory
         self._cleanup = ExitStack()
         self._shared = {**defaults, "controller.listener.names": "CONTROLLER", **(overrides or {})}
         self.controllers = [self._node(kind, n) for n, kind in enumerate(controllers, FIRST_CONTROLLER_ID)]
@@ -219,7 +247,7 @@ class Cluster:
         return int(holder.getsockname()[1])
 
     def _node(self, kind: str, node_id: int) -> Node:
-        directory = self._directory / f"node-{node_id}"
+        directory = self.directory / f"node-{node_id}"
         if self.namespaces is None:
             node = Node(kind, node_id, directory, "127.0.0.1", self.reserve_port())
         else:
@@ -286,11 +314,8 @@ class Cluster:
 
     def __enter__(self) -> Self:
         try:
-            for group in (self.controllers, self.brokers.values()):
-                for node in group:
-                    node.launch()
-                for node in group:
-                    node.wait_ready()
+            start_together(self.controllers)
+            start_together(self.brokers.values())
         except BaseException as error:
             self.__exit__(None, error, None)
             raise

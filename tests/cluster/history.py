@@ -3,15 +3,19 @@
 A record's value is `writer:number`. Each writer counts up, so values are unique and show their order.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import NamedTuple
 
 from barnabas.protocol.control_records import ControlType, parse_control_type
 from barnabas.protocol.record_batch import iter_batches, parse_records
 
-TOPIC = "checked"
+TOPIC, TIERED_TOPIC = "checked", "tiered"
 PARTITIONS = 3
 ASSIGNMENT = ((1, 2, 3), (2, 3, 1), (3, 1, 2))
+CHECKED = [(topic, number) for topic in (TOPIC, TIERED_TOPIC) for number in range(PARTITIONS)]
+"""A record's `partition` is a position in this list. A run may leave out the tiered topic."""
 
 
 class ViolationError(AssertionError):
@@ -27,6 +31,15 @@ class Transaction:
     committed: bool | None = False
 
 
+class Refusal(NamedTuple):
+    """An OUT_OF_ORDER_SEQUENCE_NUMBER that made a librdkafka producer bump its epoch."""
+
+    partition: int
+    producer_id: int
+    epoch: int
+    base_sequence: int
+
+
 @dataclass
 class History:
     """Records are (partition, offset, value).
@@ -34,6 +47,7 @@ class History:
     Attributes:
         read, read_committed: what consumers received in each isolation level.
         groups: those whose one offset commit was acknowledged or read back.
+        excused: after `check`, the duplicates that Apache Kafka would have stored too.
     """
 
     acknowledged: set = field(default_factory=set)
@@ -41,6 +55,8 @@ class History:
     read_committed: set = field(default_factory=set)
     transactions: list = field(default_factory=list)
     groups: set = field(default_factory=set)
+    refusals: set = field(default_factory=set)
+    excused: set = field(default_factory=set)
 
     def check(self, replicas, has_offset):
         """Raise ViolationError, or return the committed records.
@@ -50,18 +66,20 @@ class History:
             has_offset: whether a group has a committed offset now.
         """
         _none("replicas differ", [name for name, logs in replicas.items() if len(set(logs)) > 1])
-        stored, committed = set(), set()
-        for partition in range(PARTITIONS):
-            _scan(partition, replicas[TOPIC, partition][0], stored, committed)
+        batch_of, committed = {}, set()
+        for partition, name in enumerate(CHECKED):
+            if name[0] == TOPIC or name in replicas:
+                _scan(partition, replicas[name][0], batch_of, committed)
+        stored = set(batch_of)
         # librdkafka reports no offset for a batch that the acknowledgement of a later one implies.
         _none(
             "acknowledged but lost", self.acknowledged - stored - {(p, None, value) for p, _, value in stored}
         )
         _none("read but never replicated", self.read - stored)
         _none("read but not committed", self.read_committed - committed)
-        _none("duplicated", [value for value, count in Counter(r[2] for r in stored).items() if count > 1])
+        self.excused = self._check_duplicates(batch_of)
         numbers = defaultdict(list)
-        for partition, _, value in sorted(committed):
+        for partition, _, value in sorted(committed - self.excused):
             writer, number = value.split(b":")
             numbers[partition, writer].append(int(number))
         _none("reordered", [key for key, found in numbers.items() if found != sorted(found)])
@@ -75,8 +93,42 @@ class History:
             _none("transaction is not atomic or has the wrong outcome", [one] * ({True, False} <= outcomes))
         return committed
 
+    def _check_duplicates(self, batch_of):
+        """Return the later copies of records that librdkafka had to send again in a new epoch.
 
-def _scan(partition, log, stored, committed):
+        After a refused sequence it bumps its epoch and resends all unconfirmed batches of all partitions,
+        which no broker can deduplicate. Kafka refuses a batch that leaves a gap, but recognises the retry
+        of a stored one, so only a bump that gaps alone have caused is an excuse.
+        """
+        next_sequence, copies = defaultdict(dict), defaultdict(list)
+        for record, batch in sorted(batch_of.items()):
+            next_sequence[record[0], batch.producer_id][batch.producer_epoch] = (
+                batch.base_sequence + batch.next_offset - batch.base_offset
+            )
+            copies[record[2]].append(record)
+        were_gaps = defaultdict(set)
+        for one in self.refusals:
+            by_epoch = next_sequence[one.partition, one.producer_id]
+            is_known = any(epoch <= one.epoch for epoch in by_epoch)  # otherwise Kafka takes any sequence
+            were_gaps[one.producer_id, one.epoch].add(
+                is_known and one.base_sequence > by_epoch.get(one.epoch, 0)
+            )
+
+        def is_excused(earlier, later):
+            first, second = batch_of[earlier], batch_of[later]
+            bumped = range(first.producer_epoch, second.producer_epoch)
+            return (
+                (earlier[0], first.producer_id) == (later[0], second.producer_id)
+                and bool(bumped)
+                and all(were_gaps[first.producer_id, epoch] == {True} for epoch in bumped)
+            )
+
+        pairs = [pair for found in copies.values() for pair in pairwise(found)]
+        _none("duplicated", [pair for pair in pairs if not is_excused(*pair)])
+        return {later for _, later in pairs}
+
+
+def _scan(partition, log, batch_of, committed):
     undecided = defaultdict(set)
     for position, header in iter_batches(log):
         records = list(parse_records(log, position, header))
@@ -85,7 +137,7 @@ def _scan(partition, log, stored, committed):
             committed.update(ended if parse_control_type(records[0].key) is ControlType.COMMIT else ())
             continue
         found = {(partition, record.offset, bytes(record.value)) for record in records}
-        stored |= found
+        batch_of |= dict.fromkeys(found, header)
         (undecided[header.producer_id] if header.is_transactional else committed).update(found)
     _none("hanging transaction", undecided.items())
 

@@ -9,100 +9,102 @@ from collections import Counter
 import pytest
 
 from barnabas.protocol import messages as m
-from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.cluster import BARNABAS, KAFKA, Cluster
 from harness.namespaces import Namespaces
-from tests.cluster import requests
-from tests.cluster.workload import Workload
+from tests.cluster.faults import Faults
+from tests.cluster.workload import Workload, tiered_storage
 
 pytestmark = pytest.mark.interop
 
 OURS, MIXED = (BARNABAS,) * 3, (BARNABAS, BARNABAS, KAFKA)
 DURABLE = {"min.insync.replicas": "2"}
 
+FAILURES = {
+    "kill": 40, "pause": 33, "wipe": 16, "kill_controller": 16, "kill_all": 4,
+    "cut_all": 24, "cut_brokers": 16, "cut_controllers": 16,
+}  # fmt: skip
+MISTAKES = {
+    "empty_mount": 3, "empty_mount_after_kill_all": 3, "empty_mount_on_last_leader": 3, "wrong_mount": 2,
+    "old_backup": 3, "old_backup_on_last_leader": 3, "old_snapshot": 3, "swapped_directories": 3,
+    "recreated_topic": 4, "wrong_bucket": 4, "reset_controllers": 2, "restored_controllers": 2,
+}  # fmt: skip
+"""How often each fault occurs in 200. The victim of a mistake is always a Barnabas broker."""
 
-def inject(cluster, kind, victim, duration_s):
-    """Return when the fault is over and the node runs again."""
-    if kind == "pause":
-        victim.pause()
-        time.sleep(duration_s)
-        victim.resume()
-    elif kind.startswith("cut"):
-        brokers, controllers = (
-            set(cluster.brokers) - {victim.node_id},
-            {c.node_id for c in cluster.controllers},
-        )
-        others = {"cut-brokers": brokers, "cut-controllers": controllers, "cut-all": brokers | controllers}[
-            kind
-        ]
-        with cluster.namespaces.cut(victim.node_id, others):
-            time.sleep(duration_s)
-    else:
-        if kind == "controller":
-            victim = eventually(lambda: active_controller(cluster), "an active controller")
-        if kind == "wipe":
-            cluster.wait_in_sync()  # two replicas that lose data are more than min.insync.replicas=2 covers
-            victim.wipe()
-        victim.kill()
-        time.sleep(duration_s / 2)
-        victim.start()
+NOT_WITH_KAFKA = ("wrong_bucket", "reset_controllers", "restored_controllers")
+"""Kafka's broker cannot use our remote tier, and makes no promise about controllers that lose metadata."""
 
 
-def active_controller(cluster):
-    topic = m.DescribeQuorumRequestTopicData(
-        topic_name="__cluster_metadata", partitions=[m.DescribeQuorumRequestPartitionData()]
-    )
-    found = requests.result(cluster.live[0].ask(m.DescribeQuorumRequest(topics=[topic])))
-    return not found.error_code and next(one for one in cluster.controllers if one.node_id == found.leader_id)
+def settings(directory, brokers):
+    return DURABLE | (tiered_storage(directory) if brokers == OURS else {})
 
 
-@pytest.mark.parametrize(("brokers", "controller"), [(OURS, BARNABAS), (MIXED, KAFKA)], ids=["ours", "mixed"])
-@pytest.mark.timeout(600)
-def test_a_few_faults(tmp_path, brokers, controller):
+@pytest.mark.parametrize(
+    ("brokers", "controller", "mistakes"),
+    [
+        (OURS, BARNABAS, ("wrong_bucket", "old_backup", "empty_mount_on_last_leader", "reset_controllers")),
+        (MIXED, KAFKA, ()),
+    ],
+    ids=["ours", "mixed"],
+)
+@pytest.mark.timeout(900)
+def test_a_few_faults(tmp_path, brokers, controller, mistakes):
     with (
-        Cluster(tmp_path, brokers, [controller], overrides=DURABLE) as cluster,
+        Cluster(tmp_path, brokers, [controller], overrides=settings(tmp_path, brokers)) as cluster,
         Workload(cluster) as workload,
     ):
-        workload.wait_for_progress()
-        for kind, victim, duration_s in (
-            ("kill", 1, 0),
-            ("pause", 3, 5),
-            ("wipe", 2, 0),
-            ("controller", 1, 0),
-        ):
-            inject(cluster, kind, cluster.brokers[victim], duration_s)
-        workload.wait_for_progress()
+        faults = Faults(cluster, workload)
+        workload.wait_for_progress(of_all=True)
+        for fault in (("kill", 1, 0), ("pause", 3, 5), ("wipe", 2, 0), ("kill_controller", 1, 0)):
+            faults.inject(*fault)
+        for kind in mistakes:
+            workload.wait_for_progress()
+            faults.inject(kind, 1, 1)
+        workload.wait_for_progress(of_all=True)
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(3600)
-@pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
-def test_200_faults(tmp_path, brokers):
+def run_faults(directory, brokers, kinds):
     if os.geteuid() or not shutil.which("ip"):
         pytest.skip("network namespaces need root and iproute2")
-    chance = random.Random(19)
-    weights = {
-        "kill": 5,
-        "pause": 4,
-        "wipe": 2,
-        "controller": 2,
-        "cut-all": 3,
-        "cut-brokers": 2,
-        "cut-controllers": 2,
-    }
-    kinds = chance.choices(list(weights), list(weights.values()), k=200)
+    chance, began = random.Random(19), time.monotonic()
+    chance.shuffle(kinds)
+    overrides = settings(directory, brokers)
     with (
         Namespaces() as namespaces,
-        Cluster(tmp_path, brokers, [KAFKA] * 3, overrides=DURABLE, namespaces=namespaces) as cluster,
+        Cluster(directory, brokers, [KAFKA] * 3, overrides=overrides, namespaces=namespaces) as cluster,
         Workload(cluster) as workload,
     ):
+        faults = Faults(cluster, workload)
         for number, kind in enumerate(kinds):
             if number % 2 == 0:  # every other fault hits a cluster that has not recovered
                 cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
-                workload.wait_for_progress()
-            inject(cluster, kind, cluster.brokers[chance.randint(1, 3)], chance.uniform(1, 7))
+                workload.wait_for_progress(of_all=number % 10 == 0)
+            victim = chance.randint(1, brokers.count(BARNABAS) if kind in MISTAKES else len(brokers))
+            print(f"{time.strftime('%X')} fault {number}: {kind}, broker {victim}", flush=True)
+            faults.inject(kind, victim, chance.uniform(1, 7))
+        workload.wait_for_progress(of_all=True)
     history = workload.history
-    print(Counter(kinds), f"{len(history.acknowledged)} records, {len(history.transactions)} transactions,")
-    print(f"{len(history.groups)} offset commits, client errors: {Counter(map(str, workload.errors))}")
+    print(f"{len(kinds)} faults in {time.monotonic() - began:.0f} s, {len(faults.refusals)} exits of brokers")
+    print("acknowledged records:", {name: len(records) for name, records in workload.written.items()})
+    print(f"{len(history.transactions)} transactions, {len(history.groups)} offset commits")
+    print(f"{len(history.refusals)} refused sequences, {len(history.excused)} excused duplicates")
+    print(f"client errors: {Counter(map(str, workload.errors))}")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1800)
+def test_each_fault_once(tmp_path):
+    run_faults(tmp_path, OURS, [*FAILURES, *MISTAKES])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(5400)
+@pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
+def test_200_faults(tmp_path, brokers):
+    kinds = list(Counter(FAILURES | MISTAKES).elements())
+    if KAFKA in brokers:
+        kinds = ["kill" if kind in NOT_WITH_KAFKA else kind for kind in kinds]
+    assert len(kinds) == 200
+    run_faults(tmp_path, brokers, kinds)
 
 
 @pytest.mark.timeout(600)
@@ -110,7 +112,7 @@ def test_200_faults(tmp_path, brokers):
 def test_a_rolling_restart_shows_the_application_no_error(tmp_path, controller):
     with Cluster(tmp_path, OURS, [controller], overrides=DURABLE) as cluster, Workload(cluster) as workload:
         for node in cluster.brokers.values():
-            workload.wait_for_progress()
+            workload.wait_for_progress(of_all=True)
             node.stop()
             node.start()
             cluster.wait_in_sync()
@@ -123,7 +125,7 @@ def test_brokers_change_to_barnabas_and_back_one_at_a_time(tmp_path):
     with Cluster(tmp_path, [KAFKA] * 3, [KAFKA], overrides=DURABLE) as cluster, Workload(cluster) as workload:
         for kind in (BARNABAS, KAFKA):
             for node in cluster.brokers.values():
-                workload.wait_for_progress()
+                workload.wait_for_progress(of_all=True)
                 node.stop()
                 node.kind = kind
                 node.start()

@@ -1,9 +1,15 @@
-"""librdkafka producers and consumer groups that keep a real cluster busy and record a History."""
+"""librdkafka and Java clients that keep a real cluster busy and record a History.
 
+One producer and one consumer of each library have default settings. The other clients have short timeouts,
+so that they retry more often and show sooner that the cluster has recovered.
+"""
+
+import logging
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from itertools import count, takewhile
 
@@ -11,11 +17,59 @@ from confluent_kafka import Consumer, KafkaException, Producer
 
 from barnabas.client.errors import ClientError
 from barnabas.protocol import messages as m
+from barnabas.protocol.record_batch import iter_batches
 from harness.cluster import TIMEOUT_S, eventually
+from harness.tiered import PROMPT
 from tests.cluster import requests
-from tests.cluster.history import ASSIGNMENT, PARTITIONS, TOPIC, History, Transaction
+from tests.cluster.history import (
+    ASSIGNMENT,
+    CHECKED,
+    PARTITIONS,
+    TIERED_TOPIC,
+    TOPIC,
+    History,
+    Refusal,
+    Transaction,
+)
+from tests.cluster.java_clients import JavaClients
 
 PROTOCOLS = ("classic", "consumer")
+IMPATIENT = {
+    "reconnect.backoff.max.ms": 500,
+    "topic.metadata.refresh.interval.ms": 2000,
+    "socket.timeout.ms": 10_000,
+}
+IMPATIENT_PRODUCER = IMPATIENT | {"request.timeout.ms": 3000}
+
+
+def tiered_storage(directory):
+    """Return the broker settings that give a workload its tiered topic, with a store in `directory`."""
+    (directory / "store").mkdir()
+    return PROMPT | {
+        "remote.log.storage.system.enable": "true",
+        "remote.log.storage.url": (directory / "store").as_uri(),
+        "remote.log.manager.task.interval.ms": "500",
+        "remote.log.manager.task.retry.backoff.max.ms": "500",
+        "log.flush.scheduler.interval.ms": "500",
+    }
+
+
+class RefusalLog(logging.Logger):
+    """Adds the refused sequences in librdkafka's `debug=eos` log to a set."""
+
+    _REFUSED = re.compile(
+        r"ProduceRequest for (\S+) \[(\d+)\] .* skipped sequence numbers "
+        r"\(PID\{Id:(\d+),Epoch:(\d+)\}, base seq (\d+)"
+    )
+
+    def __init__(self, refusals):
+        super().__init__("librdkafka")
+        self._refusals = refusals
+
+    def handle(self, record):
+        if found := self._REFUSED.search(record.getMessage()):
+            partition, *numbers = map(int, found.groups()[1:])
+            self._refusals.add(Refusal(CHECKED.index((found[1], partition)), *numbers))
 
 
 class Workload:
@@ -23,55 +77,97 @@ class Workload:
 
     Attributes:
         errors: what the clients did not handle by themselves.
+        written, consumed: the records of each producer, and of each consumer group.
     """
 
     def __init__(self, cluster):
         self.cluster, self.history, self.errors = cluster, History(), []
-        self.topic_id = cluster.create_topic(TOPIC, ASSIGNMENT, min_insync_replicas="2")
-        self.consumed = {protocol: set() for protocol in PROTOCOLS}
+        self.topic_ids = {TOPIC: cluster.create_topic(TOPIC, ASSIGNMENT, min_insync_replicas="2")}
+        if "remote.log.storage.url" in cluster.live[0].properties:
+            tiered = {"remote_storage_enable": "true", "segment_ms": "2000", "local_retention_bytes": "1"}
+            self.topic_ids[TIERED_TOPIC] = cluster.create_topic(
+                TIERED_TOPIC, ASSIGNMENT, min_insync_replicas="2", **tiered
+            )
+        self._partitions = [name for name in CHECKED if name[0] in self.topic_ids]
+        self._java = JavaClients(
+            cluster.bootstrap, self.topic_ids, cluster.directory / "java.log", pause_us=15_000, group="java"
+        )
+        self.written = {"plain": set(), "txn": set(), "default": set(), "java": self._java.acknowledged}
+        self.consumed = {group: set() for group in (*PROTOCOLS, "default")} | {"java": self._java.read}
         self._stop_writing, self._stop_reading = threading.Event(), threading.Event()
-        self._config = {
-            "bootstrap.servers": cluster.bootstrap,
-            "reconnect.backoff.max.ms": 500,
-            "topic.metadata.refresh.interval.ms": 2000,
-            "socket.timeout.ms": 10_000,
-            "log_level": 0,
-        }
 
     def __enter__(self):
-        self._pool = ThreadPoolExecutor(7)
-        self._writers = [self._pool.submit(run) for run in (self._produce, self._transact, self._commit)]
-        self._readers = [self._pool.submit(self._consume, protocol) for protocol in PROTOCOLS * 2]
+        self._running = ExitStack()
+        self._running.enter_context(self._java)
+        self._pool = self._running.enter_context(ThreadPoolExecutor(10))
+        self._running.callback(self._stop_reading.set)
+        submit = self._pool.submit
+        self._writers = [submit(self._transact), submit(self._commit)]
+        self._writers += [
+            submit(self._produce, *one) for one in (("plain", IMPATIENT_PRODUCER), ("default", {}))
+        ]
+        self._readers = [submit(self._consume, "default", {})]
+        for protocol in PROTOCOLS * 2:
+            config = IMPATIENT | {"group.protocol": protocol, "auto.commit.interval.ms": 500}
+            self._readers.append(submit(self._consume, protocol, config))
         return self
 
     def __exit__(self, _kind, error, _trace):
         self._stop_writing.set()
-        try:
-            if error is None:
-                for writer in self._writers:
-                    writer.result()
-                committed = self._check()
-                eventually(lambda: all(committed <= seen for seen in self.consumed.values()), "the groups")
-                assert self.history.read_committed == committed
-        finally:
-            self._stop_reading.set()
-            self._pool.shutdown()
+        with self._running:
+            if error is not None:
+                return
+            self._java.stop_producing()
+            for writer in self._writers:
+                writer.result()
+            self.consumed["late"] = set()  # reads what is by now in the remote tier
+            self._readers.append(self._pool.submit(self._consume, "late", {}))
+            logs = self._settled_logs()
+            committed = self._check(logs)
+            eventually(
+                lambda: self._assert_running() or all(committed <= seen for seen in self.consumed.values()),
+                "the groups",
+            )
+            self._check(logs)  # with all that the groups have read since
+            assert self.history.read_committed == committed
+            self.errors += self._java.errors
 
-    def wait_for_progress(self):
-        """Return when every kind of client has achieved something new."""
+    def _assert_running(self):
+        self._java.assert_running()
+        for client in self._readers + self._writers * (not self._stop_writing.is_set()):
+            assert not client.done(), client.result()
+
+    def wait_for_progress(self, *, of_all=False):
+        """Return when every client with short timeouts, or every client, has achieved something new."""
 
         def figures():
-            for client in (*self._writers, *self._readers):
-                assert not client.done(), client.result()
-            commits = sum(one.committed is True for one in self.history.transactions)
-            return commits, *map(
-                len, (self.history.acknowledged, self.history.groups, *self.consumed.values())
-            )
+            self._assert_running()
+            found = {"commits": sum(one.committed is True for one in self.history.transactions)}
+            found["offsets"] = len(self.history.groups)
+            for verb, records in (("written", self.written), ("consumed", self.consumed)):
+                names = [name for name in records if of_all or name not in ("default", "java")]
+                found |= {f"{verb} by {name}": len(records[name]) for name in names}
+            return found
 
-        before = figures()
-        eventually(lambda: all(map(int.__lt__, before, figures())), f"progress beyond {before}")
+        def has_progressed():
+            stalled[:] = [name for name, now in figures().items() if now <= before[name]]
+            return not stalled
 
-    def _check(self):
+        before, stalled = figures(), []
+        try:
+            eventually(has_progressed, "progress")
+        except AssertionError as error:
+            error.add_note(f"no progress in {stalled}")
+            raise
+
+    def wait_until_tiered(self):
+        """Return when no replica of the tiered topic has its first segment any more."""
+        first_segments = f"node-*/data/{TIERED_TOPIC}-?/{0:020}.log"
+        eventually(
+            lambda: not list(self.cluster.directory.glob(first_segments)), "uploads and local deletion"
+        )
+
+    def _settled_logs(self):
         def settled():
             names = [
                 (topic, number)
@@ -79,58 +175,96 @@ class Workload:
                 for number in range(PARTITIONS)
             ]
             logs.update({name: [node.log_bytes(*name) for node in self.cluster.live] for name in names})
+            for name in self._partitions[PARTITIONS:]:
+                logs[name] = [self._fetch_rest(node, name, fetched) for node in self.cluster.live]
             open_ones = m.ListTransactionsRequest(state_filters=["Ongoing", "PrepareCommit", "PrepareAbort"])
             was_idle.append(not any(node.ask(open_ones).transaction_states for node in self.cluster.live))
             return all(was_idle[-2:]) and all(len(set(found)) == 1 for found in logs.values())
 
+        logs, fetched, was_idle = {}, {}, [False]
+        self.cluster.wait_in_sync()
+        if TIERED_TOPIC in self.topic_ids:
+            self.wait_until_tiered()
+        with suppress(AssertionError):  # the checker says what is wrong
+            eventually(settled, "equal replicas")
+        assert set(self._partitions) <= set(logs), "a partition could not be read"
+        return logs
+
+    def _fetch_rest(self, node, name, fetched):
+        """Return the batches of both tiers as one replica serves them, continuing from `fetched`."""
+        log, offset = fetched.get((node, name), (b"", 0))
+        while True:
+            request = requests.fetch(self.topic_ids[name[0]], name[1], offset, max_wait_ms=0)
+            found = requests.result(node.ask(request))
+            if found.error_code:
+                raise ClientError(f"error {found.error_code} for {name} at {offset} from {node.node_id}")
+            for position, header in iter_batches(found.records or b"", allow_partial_tail=True):
+                log += bytes(found.records[position : position + header.size_bytes])
+                offset = header.next_offset
+            fetched[node, name] = log, offset
+            if offset >= found.high_watermark:
+                return log
+
+    def _check(self, logs):
         def has_offset(group):
             found = eventually(partial(self._ask_coordinator, group, requests.offsets_of(group)), group)
             return bool(found.topics)
 
-        logs, was_idle = {}, [False]
-        self.cluster.wait_in_sync()
-        with suppress(AssertionError):  # the checker says what is wrong
-            eventually(settled, "equal replicas")
+        self.history.acknowledged.update(*self.written.values())
+        self.history.read.update(self.consumed["java"])
+        self.history.read_committed.update(
+            *(seen for group, seen in self.consumed.items() if group != "java")
+        )
         return self.history.check(logs, has_offset)
 
     def _rounds(self, pause_s):
         return takewhile(lambda _: not self._stop_writing.wait(pause_s), count())
 
-    def _delivered(self, error, message):
+    def _record(self, records, error, message):
         if error is not None:
             self.errors.append(error)
         else:
-            self.history.acknowledged.add((message.partition(), message.offset(), message.value()))
+            records.add(
+                (CHECKED.index((message.topic(), message.partition())), message.offset(), message.value())
+            )
 
-    def _producer(self, **more):
-        config = {"enable.idempotence": True, "request.timeout.ms": 3000, "on_delivery": self._delivered}
-        return Producer(
-            self._config | config | {name.replace("_", "."): value for name, value in more.items()}
+    def _producer(self, name, config):
+        delivered = partial(self._record, self.written[name])
+        required = {"bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True}
+        return Producer(required | {"on_delivery": delivered} | config)
+
+    def _produce(self, name, config):
+        producer = self._producer(
+            name, config | {"debug": "eos", "logger": RefusalLog(self.history.refusals)}
         )
-
-    def _produce(self):
-        # When a pipelined batch follows a refused one, librdkafka bumps its epoch and resends batches
-        # whose outcome is unknown, which no broker can deduplicate. The transactional producer pipelines.
-        producer = self._producer(max_in_flight=1)
-        for number in self._rounds(0.03):
-            producer.produce(TOPIC, b"plain:%d" % number, partition=number % PARTITIONS)
+        for number in self._rounds(0.09 / len(self._partitions)):
+            topic, partition = self._partitions[number % len(self._partitions)]
+            producer.produce(topic, b"%b:%d" % (name.encode(), number), partition=partition)
             producer.poll(0)
-        assert producer.flush(TIMEOUT_S) == 0
+        self._flush(producer)
+
+    def _flush(self, producer):
+        """Wait for all deliveries, unless the test has failed and the cluster may be down."""
+        eventually(lambda: self._stop_reading.is_set() or not producer.flush(1), "deliveries")
 
     def _transact(self):
         producer = None
         for number in self._rounds(0.05):
-            one = Transaction([b"txn-%d:%d" % (partition, number) for partition in range(PARTITIONS)])
+            one = Transaction([b"txn-%d:%d" % (index, number) for index in range(len(self._partitions))])
             self.history.transactions.append(one)
             try:
                 if producer is None:
-                    producer = self._producer(transactional_id="txn")
+                    producer = self._producer(
+                        "txn", IMPATIENT_PRODUCER | {"transactional.id": "txn", "log_level": 0}
+                    )
                     producer.init_transactions(TIMEOUT_S)
                 producer.begin_transaction()
-                for partition, value in enumerate(one.values):
-                    producer.produce(TOPIC, value, partition=partition)
-                producer.flush(TIMEOUT_S)
+                for (topic, partition), value in zip(self._partitions, one.values, strict=True):
+                    producer.produce(topic, value, partition=partition)
+                self._flush(producer)
                 time.sleep(0.1)
+                if self._stop_reading.is_set():
+                    return
                 if number % 4 == 3:
                     producer.abort_transaction(TIMEOUT_S)
                 else:
@@ -142,7 +276,9 @@ class Workload:
                 producer = None
 
     def _ask_coordinator(self, group, request):
-        found = requests.result(self.cluster.live[0].ask(requests.find_coordinator(group)))
+        if not (live := self.cluster.live):
+            return None
+        found = requests.result(live[0].ask(requests.find_coordinator(group)))
         if not found.error_code:
             found = requests.result(self.cluster.brokers[found.node_id].ask(request))
         return None if found.error_code else found
@@ -150,19 +286,15 @@ class Workload:
     def _commit(self):
         """Each commit goes to a new group, so that no later one can hide its loss."""
         for number in self._rounds(0.3):
+            group = f"group-{number}"
             with suppress(ClientError):
-                if self._ask_coordinator(group := f"group-{number}", requests.commit(self.topic_id, group)):
+                if self._ask_coordinator(group, requests.commit(self.topic_ids[TOPIC], group)):
                     self.history.groups.add(group)
 
-    def _consume(self, protocol):
-        config = {"group.id": protocol, "group.protocol": protocol, "auto.offset.reset": "earliest"}
-        with closing(Consumer(self._config | config | {"auto.commit.interval.ms": 500})) as consumer:
-            consumer.subscribe([TOPIC])
+    def _consume(self, group, config):
+        required = {"bootstrap.servers": self.cluster.bootstrap, "group.id": group, "log_level": 0}
+        with closing(Consumer(required | {"auto.offset.reset": "earliest"} | config)) as consumer:
+            consumer.subscribe(list(self.topic_ids))
             while not self._stop_reading.is_set():
                 for message in consumer.consume(500, 0.2):
-                    if message.error():
-                        self.errors.append(message.error())
-                        continue
-                    record = message.partition(), message.offset(), message.value()
-                    self.history.read_committed.add(record)
-                    self.consumed[protocol].add(record)
+                    self._record(self.consumed[group], message.error(), message)

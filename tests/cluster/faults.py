@@ -1,0 +1,305 @@
+"""Failures and operating mistakes for a cluster of real processes under a `Workload`.
+
+Each fault returns when it is over and every node runs again. After a mistake a broker may go on, or exit
+with a reason. Either way the operator then undoes the mistake, and the workload's checker decides.
+"""
+
+import os
+import shutil
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from barnabas.protocol import messages as m
+from barnabas.protocol.record_batch import iter_batches
+from harness.batches import build_batch
+from harness.cluster import BARNABAS, eventually, start_together
+from tests.cluster import requests
+from tests.cluster.history import TOPIC
+
+RECREATED = "recreated"
+STORE_URL = "remote.log.storage.url"
+TOPIC_RESOURCE = 2
+
+
+class Faults:
+    """Faults are the methods that take a victim and a duration.
+
+    Attributes:
+        refusals: the last line of each broker that exited after a mistake.
+    """
+
+    def __init__(self, cluster, workload):
+        self.cluster, self.workload, self.refusals = cluster, workload, []
+        self._brokers = list(cluster.brokers.values())
+
+    def inject(self, kind, victim, duration_s):
+        getattr(self, kind)(self.cluster.brokers[victim], duration_s)
+
+    # Failures
+
+    def kill(self, victim, duration_s):
+        victim.kill()
+        if not _backup(victim).exists():
+            _copy(victim.data_dir, _backup(victim))
+        time.sleep(duration_s / 2)
+        victim.start()
+
+    def pause(self, victim, duration_s):
+        victim.pause()
+        time.sleep(duration_s)
+        victim.resume()
+
+    def wipe(self, victim, duration_s):
+        self.cluster.wait_in_sync()  # two replicas that lose data are more than min.insync.replicas=2 covers
+        victim.wipe()
+        time.sleep(duration_s / 2)
+        victim.start()
+
+    def kill_controller(self, _victim, duration_s):
+        active = eventually(self._active_controller, "an active controller")
+        active.kill()
+        time.sleep(duration_s / 2)
+        active.start()
+
+    def kill_all(self, _victim, _duration_s):
+        _kill(*self._brokers, *self.cluster.controllers)
+        start_together(self.cluster.controllers)
+        start_together(self._brokers)
+
+    def cut_brokers(self, victim, duration_s):
+        self._cut(victim, self._brokers, duration_s)
+
+    def cut_controllers(self, victim, duration_s):
+        self._cut(victim, self.cluster.controllers, duration_s)
+
+    def cut_all(self, victim, duration_s):
+        self._cut(victim, self._brokers + self.cluster.controllers, duration_s)
+
+    def _cut(self, victim, nodes, duration_s):
+        with self.cluster.namespaces.cut(victim.node_id, [n.node_id for n in nodes if n is not victim]):
+            time.sleep(duration_s)
+
+    def _active_controller(self):
+        topic = m.DescribeQuorumRequestTopicData(
+            topic_name="__cluster_metadata", partitions=[m.DescribeQuorumRequestPartitionData()]
+        )
+        found = requests.result(self.cluster.live[0].ask(m.DescribeQuorumRequest(topics=[topic])))
+        active = (one for one in self.cluster.controllers if one.node_id == found.leader_id)
+        return not found.error_code and next(active, None)
+
+    # Mistakes with a broker's directory
+
+    def empty_mount(self, victim, _duration_s):
+        victim.kill()
+        self._start_on(victim, None)
+
+    def empty_mount_after_kill_all(self, victim, _duration_s):
+        _kill(*self._brokers)
+        self._start_on(victim, None)
+
+    def empty_mount_on_last_leader(self, victim, _duration_s):
+        self._kill_last(victim)
+        self._start_on(victim, None)
+
+    def wrong_mount(self, victim, _duration_s):
+        victim.kill()
+        identity = f"version=1\ncluster.id=anothercluster0000000w\nnode.id={victim.node_id}\n"
+        with _mounted(victim, None):
+            (victim.data_dir / "meta.properties").write_text(identity)
+            assert not self._starts(victim), "it joined with the directory of another cluster"
+            assert (victim.data_dir / "meta.properties").read_text() == identity
+        victim.start()
+
+    def old_backup(self, victim, _duration_s):
+        self._ensure_backup(victim)
+        victim.kill()
+        self._start_on(victim, _backup(victim))
+
+    def old_backup_on_last_leader(self, victim, _duration_s):
+        self._ensure_backup(victim)
+        self._kill_last(victim)
+        self._start_on(victim, _backup(victim))
+
+    def old_snapshot(self, victim, _duration_s):
+        """As `old_backup`, with a copy that was taken while the broker ran."""
+        snapshot = victim.directory / "snapshot"
+        _snapshot([victim], "snapshot")
+        self.workload.wait_for_progress()
+        victim.kill()
+        self._start_on(victim, snapshot)
+
+    def swapped_directories(self, victim, _duration_s):
+        other = next(node for node in self._brokers if node is not victim and node.kind == BARNABAS)
+        _kill(victim, other)
+        _swap(victim.data_dir, other.data_dir)
+        for node in (victim, other):
+            assert not self._starts(node), "it joined with the directory of another broker"
+        _swap(victim.data_dir, other.data_dir)
+        start_together([victim, other])
+
+    def _ensure_backup(self, victim):
+        if not _backup(victim).exists():
+            self.kill(victim, 0)
+            self.workload.wait_for_progress()
+
+    def _kill_last(self, victim):
+        """Kill all brokers, the victim once it is the only replica in sync."""
+        self.cluster.wait_in_sync()
+        _kill(*(node for node in self._brokers if node is not victim))
+        self.cluster.wait_in_sync()
+        victim.kill()
+
+    def _start_on(self, victim, directory):
+        """Start the victim on the wrong directory and then on its own, and any other stopped brokers."""
+        others = [node for node in self._brokers if node is not victim and node.process is None]
+        with _mounted(victim, directory):
+            has_joined = self._starts(victim)
+            start_together(others)
+            if has_joined:
+                self.cluster.wait_in_sync()
+                victim.stop()
+        victim.start()
+
+    def _starts(self, node):
+        node.launch()
+        if node.wait_ready_or_exit():
+            return True
+        self.refusals.append(node.refusal())
+        return False
+
+    # Mistakes with the controllers
+
+    def reset_controllers(self, _victim, _duration_s):
+        """The quorum loses its disks and is formatted with the same cluster id."""
+        self._run_controllers_on(None)
+
+    def restored_controllers(self, _victim, duration_s):
+        _snapshot(self.cluster.controllers, "snapshot")
+        change = requests.set_config(TOPIC_RESOURCE, TOPIC, "flush.ms", str(time.time_ns()))
+        eventually(lambda: not requests.result(self.cluster.live[0].ask(change)).error_code, "a change")
+        self.kill(self._brokers[0], duration_s)  # so leaders and epochs are newer than the backup as well
+        self.cluster.wait_in_sync()
+        self._run_controllers_on("snapshot")
+
+    def _run_controllers_on(self, name):
+        controllers = self.cluster.controllers
+        _kill(*controllers)
+        with ExitStack() as mounts:
+            for node in controllers:
+                mounts.enter_context(_mounted(node, name and node.directory / name))
+            start_together(controllers)
+            self.refusals += [node.refusal() for node in self._brokers]
+            for node in self._brokers:
+                assert not self._starts(node), "it joined controllers that have lost metadata"
+            _kill(*controllers)
+        start_together(controllers)
+        start_together(self._brokers)
+
+    # Other mistakes
+
+    def wrong_bucket(self, victim, duration_s):
+        self.workload.wait_until_tiered()
+        right, wrong = victim.properties[STORE_URL], victim.directory / "wrong-store"
+        wrong.mkdir(exist_ok=True)
+        victim.stop()
+        victim.properties[STORE_URL] = wrong.as_uri()
+        if self._starts(victim):
+            self.cluster.wait_in_sync()
+            self.cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
+            self.workload.wait_for_progress()
+            time.sleep(duration_s)
+            victim.stop()
+        assert not list(wrong.rglob("*.log")), "it uploaded to the wrong store"
+        victim.properties[STORE_URL] = right
+        victim.start()
+
+    def recreated_topic(self, victim, _duration_s):
+        """The victim holds an empty log that starts at offset 100, and misses the topic's recreation."""
+        cluster = self.cluster
+        cluster.wait_in_sync()
+        others = [node.node_id for node in self._brokers if node is not victim]
+        everybody = [*others, victim.node_id]
+        self._append(self._create(others), b"old", 100)
+        self._insist(lambda: cluster.leader(RECREATED), requests.delete_records(RECREATED, 100))
+        self._insist(lambda: cluster.live[0], requests.reassign(RECREATED, 0, everybody))
+        self._wait_for_isr(everybody)
+        victim.kill()
+        self._delete()
+        self._append(self._create(everybody), b"new", 200)
+        expected = cluster.leader(RECREATED).log_bytes(RECREATED, 0)
+        assert [(h.base_offset, h.next_offset) for _, h in iter_batches(expected)] == [(0, 100), (100, 200)]
+        victim.start()
+        self._wait_for_isr(everybody)
+        assert {node.log_bytes(RECREATED, 0) for node in self._brokers} == {expected}
+        self._delete()
+
+    def _create(self, replicas):
+        return self.cluster.create_topic(RECREATED, [replicas], min_insync_replicas="2")
+
+    def _delete(self):
+        topics = [m.DeleteTopicsRequestDeleteTopicState(name=RECREATED)]
+        self.cluster.live[0].ask(m.DeleteTopicsRequest(topics=topics, timeout_ms=60_000))
+        eventually(
+            lambda: not any(self.cluster.partitions(RECREATED, node) for node in self.cluster.live),
+            "the topic's deletion",
+        )
+
+    def _append(self, topic_id, value, count):
+        for sequence in range(0, count, 100):  # idempotent, so that retries are safe
+            batch = build_batch([value] * 100, producer_id=1 << 40, producer_epoch=0, base_sequence=sequence)
+            self._insist(lambda: self.cluster.leader(RECREATED), requests.produce(topic_id, 0, batch))
+
+    def _wait_for_isr(self, replicas):
+        def is_complete(node):
+            return [{*one.isr_nodes} for one in self.cluster.partitions(RECREATED, node)] == [{*replicas}]
+
+        eventually(lambda: all(map(is_complete, self._brokers)), f"an ISR of {replicas}")
+
+    @staticmethod
+    def _insist(find_node, request):
+        eventually(lambda: not requests.result(find_node().ask(request)).error_code, type(request).__name__)
+
+
+def _kill(*nodes):
+    for node in nodes:
+        node.kill()
+
+
+def _backup(node):
+    """Where the copy from an earlier run of a broker is kept."""
+    return node.directory / "backup"
+
+
+def _copy(source, target):
+    shutil.copytree(source, target, ignore=lambda at, names: [n for n in names if Path(at, n).is_socket()])
+
+
+def _snapshot(nodes, name):
+    """Copy the directories of running nodes as they are at one instant."""
+    for node in nodes:
+        node.pause()
+    for node in nodes:
+        os.waitpid(node.pid, os.WUNTRACED)
+        _copy(node.data_dir, node.directory / name)
+    for node in nodes:
+        node.resume()
+
+
+def _swap(one, other):
+    spare = one.rename(one.with_name("swapping"))
+    other.rename(one)
+    spare.rename(other)
+
+
+@contextmanager
+def _mounted(node, directory):
+    """Put a directory, or an empty one, in the place of a stopped node's data. It is deleted afterwards."""
+    right = node.data_dir.rename(node.directory / "unmounted")
+    if directory is None:
+        node.data_dir.mkdir()
+    else:
+        directory.rename(node.data_dir)
+    yield
+    shutil.rmtree(node.data_dir)
+    right.rename(node.data_dir)

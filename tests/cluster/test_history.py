@@ -1,0 +1,67 @@
+"""The checker excuses only those duplicates that Apache Kafka would have stored too."""
+
+import pytest
+
+from harness.batches import build_batch
+from tests.cluster.history import CHECKED, History, Refusal, ViolationError
+
+PRODUCER = 7
+RESENT = [(PRODUCER, 0, 0, [0, 1]), (PRODUCER, 0, 2, [2, 3]), (PRODUCER, 1, 0, [2, 3, 4])]
+"""Batches as (producer id, epoch, base sequence, numbers): the second is sent again in the next epoch."""
+OTHER = [(PRODUCER, 0, 0, [100, 101])]
+GAP = Refusal(1, PRODUCER, 0, 3)
+
+
+def log_of(batches):
+    log, offset = b"", 0
+    for producer_id, epoch, sequence, numbers in batches:
+        values = [b"plain:%d" % number for number in numbers]
+        batch = build_batch(values, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
+        log += offset.to_bytes(8, "big") + batch[8:]
+        offset += len(numbers)
+    return log
+
+
+def check(batches, refusals, partition=0):
+    logs = {name: [b""] for name in CHECKED}
+    logs |= {CHECKED[partition]: [log_of(batches)], CHECKED[1]: [log_of(OTHER)]}
+    history = History(refusals=set(refusals))
+    history.check(logs, lambda _: True)
+    return history
+
+
+@pytest.mark.parametrize("refusal", [GAP, Refusal(0, PRODUCER, 0, 5)])
+def test_a_bump_after_a_gap_in_any_partition_excuses_the_resent_records(refusal):
+    assert check(RESENT, [refusal]).excused == {(0, 4, b"plain:2"), (0, 5, b"plain:3")}
+
+
+@pytest.mark.parametrize(
+    "refusals",
+    [
+        pytest.param([], id="no refusal"),
+        pytest.param([Refusal(0, PRODUCER, 0, 2)], id="retry of a stored batch"),
+        pytest.param([Refusal(0, PRODUCER, 0, 4)], id="the next sequence"),
+        pytest.param([GAP, Refusal(0, PRODUCER, 0, 2)], id="a gap and a retry"),
+        pytest.param([GAP._replace(epoch=1)], id="gap in a later epoch"),
+        pytest.param([GAP._replace(producer_id=8)], id="gap of another producer"),
+        pytest.param([GAP._replace(partition=2)], id="producer unknown to the partition"),
+    ],
+)
+@pytest.mark.parametrize("partition", [0, 3], ids=["local", "tiered"])
+def test_other_refusals_excuse_nothing(refusals, partition):
+    with pytest.raises(ViolationError, match="duplicated"):
+        check(RESENT, [one._replace(partition=one.partition or partition) for one in refusals], partition)
+
+
+@pytest.mark.parametrize(
+    ("last", "violation"),
+    [
+        pytest.param((PRODUCER, 0, 4, [2, 3]), "duplicated", id="same epoch"),
+        pytest.param((PRODUCER, 2, 0, [2, 3]), "duplicated", id="a second bump without a gap"),
+        pytest.param((8, 1, 0, [2, 3]), "duplicated", id="another producer"),
+        pytest.param((PRODUCER, 1, 0, [3, 5, 4]), "reordered", id="reordered"),
+    ],
+)
+def test_a_gap_excuses_nothing_else(last, violation):
+    with pytest.raises(ViolationError, match=violation):
+        check([*RESENT[:2], last], [Refusal(1, PRODUCER, 0, 9)])

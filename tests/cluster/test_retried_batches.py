@@ -1,0 +1,126 @@
+"""Idempotent producers get no duplicates when real brokers crash, truncate or hand over to Apache Kafka."""
+
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+from barnabas.protocol import messages as m
+from barnabas.protocol.record_batch import iter_batches
+from harness.batches import build_batch
+from harness.broker import BarnabasBroker
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.console import reserved_port
+from harness.wire import ClosedError, Wire, produce_request
+from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History
+from tests.cluster.java_clients import JavaClients
+
+pytestmark = pytest.mark.timeout(600)
+
+VERSION = 9
+PRODUCER = {"producer_id": 7, "producer_epoch": 0, "timestamp": time.time_ns() // 1_000_000}  # or it expires
+BATCHES = [build_batch([bytes(1000)], base_sequence=n, **PRODUCER) for n in range(5)]
+SNAPSHOT_PER_BATCH = {"internal_segment_bytes": "1500"}
+"""Each batch rolls the segment, so a restart or truncation starts from a producer snapshot."""
+
+
+def stored(node):
+    """The base sequence of each batch in a node's log; -1 for those of other producers."""
+    return [header.base_sequence for _, header in iter_batches(node.log_bytes(TOPIC, 0))]
+
+
+def send(wire, batches):
+    for batch in batches:
+        wire.send(produce_request(TOPIC, batch), VERSION)
+
+
+def assert_retries_succeed(cluster, leader, first=0):
+    """Send the batches from `first` on again, once the leader accepts requests."""
+    cluster.wait_in_sync()
+    eventually(lambda: cluster.leader(TOPIC) is leader, "the leader")
+    with Wire(leader.port) as wire:
+        eventually(lambda: wire.fetch(TOPIC, 0).error_code == 0, "the leader to serve")
+        send(wire, BATCHES[first:])
+        results = [wire.receive().responses[0].partition_responses[0] for _ in BATCHES[first:]]
+    assert [(one.error_code, one.base_offset) for one in results] == [(0, n) for n in range(first, 5)]
+    assert [sequence for sequence in stored(leader) if sequence != -1] == [*range(5)]
+
+
+def test_five_unanswered_batches_are_recognised_after_a_kill(tmp_path):
+    with Cluster(tmp_path, [BARNABAS] * 2) as cluster:
+        leader, follower = cluster.brokers.values()
+        cluster.create_topic(TOPIC, [(1, 2)], **SNAPSHOT_PER_BATCH)
+        follower.kill()
+        with Wire(leader.port) as wire:
+            send(wire, BATCHES)
+            eventually(lambda: len(stored(leader)) == 5, "the appends")
+            leader.kill()
+        leader.start()
+        assert_retries_succeed(cluster, leader)
+
+
+def test_five_batches_are_recognised_by_a_replica_that_has_truncated(tmp_path):
+    with Cluster(tmp_path, [BARNABAS] * 2) as cluster:
+        first, second = cluster.brokers.values()
+        cluster.create_topic(TOPIC, [(1, 2)], **SNAPSHOT_PER_BATCH)
+        assert_retries_succeed(cluster, first)
+        second.pause()
+        with Wire(first.port) as wire:
+            for _ in range(3):  # the follower's waiting fetch may take the first
+                wire.ask(produce_request(TOPIC, build_batch([bytes(1000)]), acks=1), VERSION)
+        first.kill()
+        second.resume()
+        assert cluster.leader(TOPIC) is second
+        first.start()
+        cluster.wait_in_sync()
+        assert len(stored(first)) < 8, "nothing was truncated"
+        cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
+        assert_retries_succeed(cluster, first)
+
+
+@pytest.mark.interop
+@pytest.mark.slow
+def test_unanswered_batches_are_recognised_by_a_restarted_kafka_broker(tmp_path):
+    with Cluster(tmp_path, [BARNABAS, KAFKA, BARNABAS], [KAFKA]) as cluster:
+        leader, kafka, slow = cluster.brokers.values()
+        cluster.create_topic(TOPIC, **SNAPSHOT_PER_BATCH)
+        with Wire(leader.port) as wire:
+            wire.append(TOPIC, BATCHES[0])  # so all followers are fetching
+            slow.kill()
+            send(wire, BATCHES[1:])
+            eventually(lambda: len(stored(leader)) > 1 and stored(kafka) == stored(leader), "replication")
+            leader.kill()
+            answered = 1
+            with suppress(ClosedError, ConnectionError):
+                while answered < 5 and not wire.receive().responses[0].partition_responses[0].error_code:
+                    answered += 1
+        assert answered < 5, "nothing is left to retry"
+        cluster.wait_in_sync()
+        kafka.stop()
+        kafka.start()
+        assert_retries_succeed(cluster, kafka, answered)
+
+
+@pytest.mark.interop
+def test_a_default_java_producer_writes_no_duplicates_across_four_kills(tmp_path):
+    with ExitStack() as stack:
+        broker = BarnabasBroker(tmp_path)
+        broker.port = stack.enter_context(reserved_port())
+        stack.enter_context(broker)
+        with Wire(broker.port) as wire:
+            wire.make_topic(TOPIC, PARTITIONS, flush_messages="1")
+        java = stack.enter_context(JavaClients(broker.bootstrap, [TOPIC], tmp_path / "java.log", pause_us=0))
+        for kills_left in reversed(range(5)):
+            wanted = len(java.acknowledged) + 10_000
+            eventually(lambda n=wanted: java.assert_running() or len(java.acknowledged) > n, "progress")
+            if kills_left:
+                broker.kill()
+                broker.start()
+        java.stop_producing()
+    logs = {
+        name: [b"".join(map(Path.read_bytes, sorted(broker.data_dir.glob("{}-{}/*.log".format(*name)))))]
+        for name in CHECKED[:PARTITIONS]
+    }
+    assert History(acknowledged=java.acknowledged).check(logs, None) == java.acknowledged
+    assert java.errors == []
