@@ -1,9 +1,12 @@
 """The checker excuses only those duplicates that Apache Kafka would have stored too."""
 
 import pytest
+from confluent_kafka import Producer
 
+from barnabas import testing
 from harness.batches import build_batch
-from tests.cluster.history import CHECKED, History, Refusal, ViolationError
+from tests.cluster.history import CHECKED, TOPIC, History, Refusal, ViolationError
+from tests.cluster.workload import RefusalLog
 
 PRODUCER = 7
 RESENT = [(PRODUCER, 0, 0, [0, 1]), (PRODUCER, 0, 2, [2, 3]), (PRODUCER, 1, 0, [2, 3, 4])]
@@ -65,3 +68,26 @@ def test_other_refusals_excuse_nothing(refusals, partition):
 def test_a_gap_excuses_nothing_else(last, violation):
     with pytest.raises(ViolationError, match=violation):
         check([*RESENT[:2], last], [Refusal(1, PRODUCER, 0, 9)])
+
+
+def test_a_gap_is_read_from_the_log_of_librdkafka():
+    refusals = set()
+    config = {
+        "enable.idempotence": True,
+        "batch.num.messages": 1,
+        "debug": "eos",
+        "logger": RefusalLog(refusals),
+    }
+    with testing.KafkaBroker(topics=[TOPIC]) as broker:
+        producer = Producer(broker.confluent_config | config)
+        producer.produce(TOPIC, b"first")
+        assert producer.flush(60) == 0
+        broker.faults.error("Produce", "NotEnoughReplicas", times=1)
+        with broker.pause():
+            for _ in range(3):
+                producer.produce(TOPIC, b"pipelined")
+            producer.flush(0.5)
+        assert producer.flush(60) == 0
+        producer.poll(0)
+    testing.shutdown()
+    assert {(one.partition, one.epoch, one.base_sequence) for one in refusals} == {(0, 0, 2), (0, 0, 3)}
