@@ -145,7 +145,11 @@ class Node:
         assert process is not None, "not running"
         eventually(lambda: process.poll() is not None, f"node {self.node_id} to exit")
         self.process = None
-        reasons = re.findall(r"^barnabas: (.+)", self._current_log().decode(errors="replace"), re.MULTILINE)
+        reasons = re.findall(
+            r"(?:^barnabas|the broker stops): (.+)",
+            self._current_log().decode(errors="replace"),
+            re.MULTILINE,
+        )
         assert process.returncode == 1, f"exit status {process.returncode}:\n{self.log_tail()}"
         assert reasons, f"node {self.node_id} exited without a reason:\n{self.log_tail()}"
         return str(reasons[-1])

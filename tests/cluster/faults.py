@@ -205,7 +205,7 @@ class Faults:
         victim.stop()
         victim.properties[STORE_URL] = wrong.as_uri()
         if self._starts(victim):
-            self.cluster.wait_in_sync()
+            self.cluster.wait_in_sync(TOPIC)  # a tiered partition may need the store to catch up
             self.cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
             self.workload.wait_for_progress()
             time.sleep(duration_s)

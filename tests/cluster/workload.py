@@ -8,7 +8,7 @@ import logging
 import re
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, wait
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from itertools import count, takewhile
@@ -52,6 +52,20 @@ def tiered_storage(directory):
         "remote.log.manager.task.retry.backoff.max.ms": "500",
         "log.flush.scheduler.interval.ms": "500",
     }
+
+
+def submit(function, *arguments):
+    """Run a client on a daemon thread: when a test fails with its cluster down, closing a client hangs."""
+
+    def run():
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+
+    future = Future()
+    threading.Thread(target=run, daemon=True).start()
+    return future
 
 
 class RefusalLog(logging.Logger):
@@ -99,9 +113,7 @@ class Workload:
     def __enter__(self):
         self._running = ExitStack()
         self._running.enter_context(self._java)
-        self._pool = self._running.enter_context(ThreadPoolExecutor(10))
         self._running.callback(self._stop_reading.set)
-        submit = self._pool.submit
         self._writers = [submit(self._transact), submit(self._commit)]
         self._writers += [
             submit(self._produce, *one) for one in (("plain", IMPATIENT_PRODUCER), ("default", {}))
@@ -121,7 +133,7 @@ class Workload:
             for writer in self._writers:
                 writer.result()
             self.consumed["late"] = set()  # reads what is by now in the remote tier
-            self._readers.append(self._pool.submit(self._consume, "late", {}))
+            self._readers.append(submit(self._consume, "late", {}))
             logs = self._settled_logs()
             committed = self._check(logs)
             eventually(
@@ -131,6 +143,7 @@ class Workload:
             self._check(logs)  # with all that the groups have read since
             assert self.history.read_committed == committed
             self.errors += self._java.errors
+        wait(self._readers, TIMEOUT_S)
 
     def _assert_running(self):
         self._java.assert_running()
