@@ -184,11 +184,12 @@ class Node:
         self.kill()
         shutil.rmtree(self.data_dir)
 
+    def connect(self) -> Connection:
+        return Connection(self.host, self.port, client_id="harness", software_version="1")
+
     def ask(self, request: m.Message) -> Any:
         """Send one request in the newest version, on a new connection."""
-        with closing(
-            Connection(self.host, self.port, client_id="harness", software_version="1")
-        ) as connection:
+        with closing(self.connect()) as connection:
             return connection.request(request.api_key, request, extra_wait_s=30)
 
     def log_tail(self) -> str:

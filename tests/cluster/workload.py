@@ -10,7 +10,7 @@ import threading
 import time
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, closing, suppress
-from functools import partial
+from functools import cache, partial
 from itertools import count, takewhile
 
 from confluent_kafka import Consumer, KafkaException, Producer
@@ -134,13 +134,14 @@ class Workload:
                 writer.result()
             self.consumed["late"] = set()  # reads what is by now in the remote tier
             self._readers.append(submit(self._consume, "late", {}))
-            logs = self._settled_logs()
-            committed = self._check(logs)
+            logs, has_offset = self._settled_logs(), cache(self._has_offset)
+            committed = self._check(logs, has_offset)
             eventually(
                 lambda: self._assert_running() or all(committed <= seen for seen in self.consumed.values()),
                 "the groups",
+                5 * TIMEOUT_S,  # the late one reads the whole run
             )
-            self._check(logs)  # with all that the groups have read since
+            self._check(logs, has_offset)  # with all that the groups have read since
             assert self.history.read_committed == committed
             self.errors += self._java.errors
         wait(self._readers, TIMEOUT_S)
@@ -206,23 +207,26 @@ class Workload:
     def _fetch_rest(self, node, name, fetched):
         """Return the batches of both tiers as one replica serves them, continuing from `fetched`."""
         log, offset = fetched.get((node, name), (b"", 0))
-        while True:
-            request = requests.fetch(self.topic_ids[name[0]], name[1], offset, max_wait_ms=0)
-            found = requests.result(node.ask(request))
-            if found.error_code:
-                raise ClientError(f"error {found.error_code} for {name} at {offset} from {node.node_id}")
-            for position, header in iter_batches(found.records or b"", allow_partial_tail=True):
-                log += bytes(found.records[position : position + header.size_bytes])
-                offset = header.next_offset
-            fetched[node, name] = log, offset
-            if offset >= found.high_watermark:
-                return log
+        with closing(node.connect()) as connection:
+            while True:
+                request = requests.fetch(
+                    self.topic_ids[name[0]], name[1], offset, max_wait_ms=200, min_bytes=1
+                )
+                found = requests.result(connection.request(request.api_key, request, extra_wait_s=30))
+                if found.error_code:
+                    raise ClientError(f"error {found.error_code} for {name} at {offset} from {node.node_id}")
+                for position, header in iter_batches(found.records or b"", allow_partial_tail=True):
+                    log += bytes(found.records[position : position + header.size_bytes])
+                    offset = header.next_offset
+                fetched[node, name] = log, offset
+                if offset >= found.high_watermark:
+                    return log
 
-    def _check(self, logs):
-        def has_offset(group):
-            found = eventually(partial(self._ask_coordinator, group, requests.offsets_of(group)), group)
-            return bool(found.topics)
+    def _has_offset(self, group):
+        found = eventually(partial(self._ask_coordinator, group, requests.offsets_of(group)), group)
+        return bool(found.topics)
 
+    def _check(self, logs, has_offset):
         self.history.acknowledged.update(*self.written.values())
         self.history.read.update(self.consumed["java"])
         self.history.read_committed.update(
