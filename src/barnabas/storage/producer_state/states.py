@@ -212,7 +212,7 @@ class ProducerStates:
                 when the transaction has ended since; without it a batch is refused only while one is awaited.
 
         Raises:
-            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE, POLICY_VIOLATION.
+            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE; see `admit`.
         """
         producer_id, epoch = head.producer_id, head.producer_epoch
         state = self._producers.get(producer_id)
