@@ -190,8 +190,8 @@ def init_producer(wire, name):
     ).error_code
 
 
-def small_coordinators(directory):
-    secured = Secured(directory, ONE_SHARD | {"coordinator.max.state.bytes": "40000"})
+def small_coordinators(directory, more=None):
+    secured = Secured(directory, ONE_SHARD | {"coordinator.max.state.bytes": "40000"} | (more or {}))
     wire = secured.admin
     if wire.ask(m.MetadataRequest(topics=None), 12).topics == []:
         wire.make_topic("a")
@@ -258,3 +258,37 @@ def test_a_full_coordinator_still_ends_transactions(tmp_path):
         assert wire.ask(request_of(ApiKey.END_TXN, 5, committed=True, **own), 5).error_code == 0
         wait_until(lambda: wire.end_offset("a") == 1, "the marker")
         wait_until(lambda: init_producer(wire, "a") == 0, "the completion")
+
+
+def test_a_group_that_has_only_offsets_can_grow_in_a_full_coordinator(tmp_path):
+    with small_coordinators(tmp_path) as secured:
+        wire = secured.admin
+        wire.make_topic("b")
+        fill(wire, commit)
+        request = request_of(ApiKey.OFFSET_COMMIT, 8, 1, 1, group_id="0", member_id="", text=lambda _: "b")
+        assert wire.ask(request, 8).topics[0].partitions[0].error_code == 0
+        assert (heartbeat(wire, "1"), heartbeat(wire, "new")) == (0, FULL)
+
+
+def test_a_group_becomes_empty_in_a_full_coordinator(tmp_path):
+    with small_coordinators(tmp_path, {"group.initial.rebalance.delay.ms": "0"}) as secured:
+        wire = secured.admin
+        assert commit(wire, "g") == 0
+        secured.running.broker.services.groups._runtime.state_limit.used_bytes += 100_000
+        request = request_of(ApiKey.JOIN_GROUP, 3, 1, group_id="g", member_id="", session_timeout_ms=60_000)
+        request.rebalance_timeout_ms = 60_000
+        leave = m.LeaveGroupRequest(group_id="g", member_id=wire.ask(request, 3).member_id)
+        assert wire.ask(leave, 2).error_code == 0
+        assert wire.ask(m.DeleteGroupsRequest(groups_names=["g"]), 2).results[0].error_code == 0
+
+
+def test_the_partitions_of_finished_transactions_do_not_count(tmp_path):
+    with small_coordinators(tmp_path) as secured:
+        wire, limit = secured.admin, secured.running.broker.services.transactions._runtime.state_limit
+        wire.make_topic("b", 10)
+        producer = wire.ask(m.InitProducerIdRequest(transactional_id="b", transaction_timeout_ms=60_000), 4)
+        own, before = {"producer_id": producer.producer_id, "text": lambda _: "b"}, limit.used_bytes
+        wire.ask(request_of(ApiKey.ADD_PARTITIONS_TO_TXN, 4, 1, 1, 10, **own), 4)
+        assert limit.used_bytes > before + 1000
+        assert wire.ask(request_of(ApiKey.END_TXN, 5, committed=True, **own), 5).error_code == 0
+        wait_until(lambda: limit.used_bytes < before + 100, "the completion")

@@ -62,6 +62,7 @@ def make_group_coordinator(
             commit_timeout_ms=settings.integer("offsets.commit.timeout.ms"),
             codec=Codec(settings.integer("offsets.topic.compression.codec")),
             state_bytes_max=settings.integer("coordinator.max.state.bytes"),
+            keeps_largest=True,
         ),
         topic=offsets_topic(settings),
         config_of=configs.of,

@@ -103,6 +103,7 @@ class ClassicRebalances:
             return Outcome(
                 records=[empty_group_record(group, now_ms)],
                 appended=lambda error: self._emptied(group, error),
+                is_required=True,
             )
         if not group.elect_joined_leader():
             # Only static members are left, and away: they may be back any time.

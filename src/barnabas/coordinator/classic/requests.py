@@ -146,6 +146,7 @@ def leave(
         records=outcome.records,
         response=messages.LeaveGroupResponse(members=answers),
         appended=outcome.appended,
+        is_required=outcome.is_required,
     )
 
 

@@ -20,6 +20,7 @@ class RuntimeConfig:
         load_slice_ms: how long a load may hold the loop in one turn.
         state_bytes_max: its part of `coordinator.max.state.bytes`.
         uncounted_types: record types that do not count towards it, because no tombstone ends them.
+        keeps_largest: whether a key keeps counting with its largest value after it has shrunk.
     """
 
     topic: str
@@ -29,3 +30,4 @@ class RuntimeConfig:
     load_slice_ms: int = 5
     state_bytes_max: int = COORDINATOR_STATE_BYTES_MAX
     uncounted_types: tuple[int | None, ...] = ()
+    keeps_largest: bool = False

@@ -45,8 +45,9 @@ ShardT = TypeVar("ShardT", bound=Shard)
 Response = TypeVar("Response")
 
 KEYS_REMEMBERED_MAX: Final = 4096
-KEY_CHARS_REMEMBERED_MAX: Final = 1_000_000
 """Keys whose partition is remembered; the hash of a key takes as long as ten look-ups."""
+
+KEY_CHARS_REMEMBERED_MAX: Final = 1_000_000
 
 FIRST_LOAD_US: Final = 20_000
 """How long a request that finds its partition not loaded waits for that, before it is sent away."""
@@ -388,7 +389,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             run=lambda key, operation: self._run_timer(number, key, operation),
         )
         hosted.shard = self._make_shard(number, hosted.timers)
-        hosted.size = StateSize(self.state_limit, self.config.uncounted_types)
+        hosted.size = StateSize(self.state_limit, self.config.uncounted_types, self.config.keeps_largest)
         hosted.loader = LogLoader(
             partition.log,
             codec=self._codec,

@@ -1,10 +1,11 @@
 """Bounds a coordinator's memory (coordinator.max.state.bytes) by an estimate from its live records.
 
-A key counts with the largest value it has had, until its tombstone. So whatever a client has written before
-it can write again, however full the coordinator is. Loading is never refused.
+A key counts with its latest value or, with `keeps_largest`, with the largest that it has had until its
+tombstone: a group can then repeat a rebalance however full the coordinator is. Loading is never refused.
 """
 
 import logging
+from collections import Counter
 from collections.abc import Collection, Iterable
 from typing import Any, Final
 
@@ -46,9 +47,11 @@ class StateLimit:
 class StateSize:
     """One shard's part of a limit. Records of the `uncounted` types are ignored."""
 
-    def __init__(self, limit: StateLimit, uncounted: Collection[int | None]) -> None:
+    def __init__(self, limit: StateLimit, uncounted: Collection[int | None], keeps_largest: bool) -> None:
         self._limit = limit
         self._uncounted = uncounted
+        self._keeps_largest = keeps_largest
+        self._key_counts: Counter[int] = Counter()  # by `_owner`
         self._by_key: dict[int, int] = {}  # by hash, because keys can be long
         self._by_producer: dict[int, int] = {}  # open transactions keep their own copies
 
@@ -61,7 +64,7 @@ class StateSize:
         growth, is_new = 0, True
         for record, (key, value) in zip(records, encoded, strict=True):
             before = self._by_key.get(hash(bytes(key)), 0)
-            is_new = is_new and not before
+            is_new = is_new and _owner(record) not in self._key_counts
             growth += -before if value is None else max(0, _size(record, key, value) - before)
         return self._limit.refusal(is_new=is_new) if growth > 0 or is_transactional else None
 
@@ -69,10 +72,17 @@ class StateSize:
         """Count a record that is replayed."""
         name = hash(bytes(key))
         if value is None:
-            self._limit.used_bytes -= self._by_key.pop(name, 0)
+            if before := self._by_key.pop(name, 0):
+                self._limit.used_bytes -= before
+                owner = _owner(record)
+                self._key_counts[owner] -= 1
+                if not self._key_counts[owner]:
+                    del self._key_counts[owner]
         elif record.key.api_key not in self._uncounted:
             size, before = _size(record, key, value), self._by_key.get(name, 0)
-            if size > before:
+            if not before:
+                self._key_counts[_owner(record)] += 1
+            if size > before or not self._keeps_largest:
                 self._by_key[name] = size
                 self._limit.used_bytes += size - before
             if producer_id != NO_PRODUCER_ID:
@@ -88,6 +98,12 @@ class StateSize:
         for sizes in self._by_key, self._by_producer:
             self._limit.used_bytes -= sum(sizes.values())
             sizes.clear()
+
+
+def _owner(record: CoordinatorRecord) -> int:
+    """Return the hash of the group id or transactional id, which is the first field of every key."""
+    key: Any = record.key
+    return hash(getattr(key, key.__slots__[0]))
 
 
 def _size(record: CoordinatorRecord, key: Buffer, value: Buffer) -> int:
