@@ -292,3 +292,18 @@ def test_the_partitions_of_finished_transactions_do_not_count(tmp_path):
         assert limit.used_bytes > before + 1000
         assert wire.ask(request_of(ApiKey.END_TXN, 5, committed=True, **own), 5).error_code == 0
         wait_until(lambda: limit.used_bytes < before + 100, "the completion")
+
+
+def test_members_with_large_subscriptions_can_wait_for_a_rebalance_together(tmp_path):
+    small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
+    with Secured(tmp_path, small | {"group.initial.rebalance.delay.ms": "60000"}) as secured:
+        secured.admin.ask(m.FindCoordinatorRequest(), 3)
+        wait_until(lambda: secured.admin.ask(m.OffsetFetchRequest(group_id="g"), 7).error_code == 0, "groups")
+        request = request_of(ApiKey.JOIN_GROUP, 3, 1, group_id="g", member_id="", session_timeout_ms=600_000)
+        request.rebalance_timeout_ms, request.protocols[0].metadata = 60_000, bytes(30_000)
+        wires = [secured.connect("admin") for _ in range(10)]
+        for wire in wires:
+            wire.send(request, 3)
+        wait_until(lambda: secured.in_flight() == 10, "the joins")
+        secured.skip(61_000)
+        assert [wire.receive().generation_id for wire in wires] == [1] * 10

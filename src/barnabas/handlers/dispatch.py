@@ -185,6 +185,8 @@ def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:
         return 0
     if request.api_key == _PRODUCE:  # its records are views of the frame
         return _ENTRY_BYTES * sum([1 + len(topic.partition_data) for topic in request.topic_data])
+    if request.api_key == ApiKey.JOIN_GROUP:  # mostly opaque bytes, and a whole group waits at once
+        return frame_bytes + _ENTRY_BYTES * len(request.protocols)
     return min(_DECODED_FACTOR * frame_bytes, frame_bytes + _ENTRY_BYTES * entries_max)
 
 
