@@ -307,3 +307,27 @@ def test_members_with_large_subscriptions_can_wait_for_a_rebalance_together(tmp_
         wait_until(lambda: secured.in_flight() == 10, "the joins")
         secured.skip(61_000)
         assert [wire.receive().generation_id for wire in wires] == [1] * 10
+
+
+def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
+    slices, go_on = [], threading.Event()
+
+    def blocked(_version, _partitions, results, _failed):
+        slices.extend(one.records for one in results)
+        go_on.wait(60)
+        return []
+
+    monkeypatch.setattr("barnabas.fetch.response.INLINE_FETCH_PARTITIONS_MAX", 0)
+    monkeypatch.setattr("barnabas.fetch.response._topics", blocked)
+    small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
+    with Secured(tmp_path, small) as secured:
+        secured.callback(go_on.set)
+        secured.admin.make_topic("a")
+        secured.admin.produce_values("a", [b"first"])
+        wire = secured.connect("admin")
+        wire.send(fetch_request("a", 0), 12)
+        wait_until(lambda: slices, "the encoding")
+        (connection,) = secured.running.broker._listeners["SASL_PLAINTEXT"].traffic.connections
+        secured.running.broker._reactor.call_soon_threadsafe(lambda: connection.evict("test"))
+        assert wire.hung_up()
+        wait_until(lambda: slices[0].leased.holders == 1, "the lease")

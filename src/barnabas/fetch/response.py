@@ -65,9 +65,8 @@ def write_response(  # noqa: PLR0917 - keyword arguments are slower, and this ru
         leaders = {result.leader_id: None for result in results if result.leader_id >= 0}
         response.node_endpoints = context.leader_endpoints(list(leaders))
     if is_large:
-        context.run(
-            None, _write_large(context, response, partial(_topics, version, partitions, results, failed))
-        )
+        topics = partial(_topics, version, partitions, results, failed)
+        context.run(None, _write_large(context, response, topics, results))
     else:
         response.responses = _topics(version, partitions, results, failed)
         context.respond(response)
@@ -77,8 +76,13 @@ def _write_large(
     context: FetchContext,
     response: messages.FetchResponse,
     topics: Callable[[], list[messages.FetchResponseFetchableTopicResponse]],
+    results: Sequence[FetchPartitionResult],
 ) -> Steps[None]:
-    response.responses = yield from in_thread(topics)
+    try:
+        response.responses = yield from in_thread(topics)
+    except Exception:  # such as the eviction of the connection
+        release_records(results)
+        raise
     yield from context.respond_large(response)
 
 
