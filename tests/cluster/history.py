@@ -128,6 +128,29 @@ class History:
         return {later for _, later in pairs}
 
 
+def equally_compacted(logs):
+    """Return the replicas of a compacted topic without superseded records that one of them has dropped."""
+    replicas = [
+        {
+            record.offset: (
+                header.partition_leader_epoch,
+                bytes(record.key),
+                record.value and bytes(record.value),
+            )
+            for position, header in iter_batches(log)
+            for record in parse_records(log, position, header)
+        }
+        for log in logs
+    ]
+    everywhere = set.intersection(*map(set, replicas))
+
+    def kept(records):
+        latest = {key: offset for offset, (_, key, _) in records.items()}
+        return tuple(one for one in records.items() if one[0] in everywhere or latest[one[1][1]] == one[0])
+
+    return list(map(kept, replicas))
+
+
 def _scan(partition, log, batch_of, committed):
     undecided = defaultdict(set)
     for position, header in iter_batches(log):

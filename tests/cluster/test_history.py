@@ -5,7 +5,7 @@ from confluent_kafka import Producer
 
 from barnabas import testing
 from harness.batches import build_batch
-from tests.cluster.history import CHECKED, TOPIC, History, Refusal, ViolationError
+from tests.cluster.history import CHECKED, TOPIC, History, Refusal, ViolationError, equally_compacted
 from tests.cluster.workload import RefusalLog
 
 PRODUCER = 7
@@ -91,3 +91,18 @@ def test_a_gap_is_read_from_the_log_of_librdkafka():
         producer.poll(0)
     testing.shutdown()
     assert {(one.partition, one.epoch, one.base_sequence) for one in refusals} == {(0, 0, 2), (0, 0, 3)}
+
+
+@pytest.mark.parametrize(
+    ("other", "is_equal"),
+    [("- b1 a2", True), ("a0 b1 a2", True), ("a0 - a2", False), ("a9 b1 a2", False), ("a0 b1", False)],
+)
+def test_only_compaction_may_make_replicas_differ(other, is_equal):
+    def keyed(text):
+        return b"".join(
+            offset.to_bytes(8, "big") + build_batch([word[1:].encode()], key=word[:1].encode())[8:]
+            for offset, word in enumerate(text.split())
+            if word != "-"
+        )
+
+    assert (len(set(equally_compacted([keyed("a0 b1 a2"), keyed(other)]))) == 1) is is_equal

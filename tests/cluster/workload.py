@@ -30,6 +30,7 @@ from tests.cluster.history import (
     History,
     Refusal,
     Transaction,
+    equally_compacted,
 )
 from tests.cluster.java_clients import JavaClients
 
@@ -189,6 +190,9 @@ class Workload:
                 for number in range(PARTITIONS)
             ]
             logs.update({name: [node.log_bytes(*name) for node in self.cluster.live] for name in names})
+            for name in names[PARTITIONS:]:
+                if len(set(logs[name])) > 1:  # replicas roll segments, and so compact, at different offsets
+                    logs[name] = equally_compacted(logs[name])
             for name in self._partitions[PARTITIONS:]:
                 logs[name] = [self._fetch_rest(node, name, fetched) for node in self.cluster.live]
             open_ones = m.ListTransactionsRequest(state_filters=["Ongoing", "PrepareCommit", "PrepareAbort"])
