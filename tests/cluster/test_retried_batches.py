@@ -50,13 +50,15 @@ def assert_retries_succeed(cluster, leader, first=0):
 def test_five_unanswered_batches_are_recognised_after_a_kill(tmp_path):
     with Cluster(tmp_path, [BARNABAS] * 2) as cluster:
         leader, follower = cluster.brokers.values()
-        cluster.create_topic(TOPIC, [(1, 2)], **SNAPSHOT_PER_BATCH)
+        cluster.create_topic(TOPIC, [(1, 2)], min_insync_replicas="2", **SNAPSHOT_PER_BATCH)
         follower.kill()
         with Wire(leader.port) as wire:
             send(wire, BATCHES)
             eventually(lambda: len(stored(leader)) == 5, "the appends")
+            cluster.wait_in_sync()  # so that it is the last leader; below min ISR nothing is acknowledged
             leader.kill()
         leader.start()
+        follower.start()
         assert_retries_succeed(cluster, leader)
 
 

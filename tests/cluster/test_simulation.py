@@ -5,6 +5,7 @@ from unittest import mock
 
 import pytest
 
+from barnabas.cluster.replication import Replication
 from barnabas.coordinator.runtime.appender import Appender
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_set import ReplicaSet
@@ -52,6 +53,7 @@ BROKEN = {
 def test_the_checker_notices_a_broken_rule(rule, monkeypatch):
     *patch, violation = BROKEN[rule]
     monkeypatch.setattr(*patch)
+    monkeypatch.setattr(Replication, "_accepts_loss", lambda *_: True)  # or R21 would prevent the loss
     for seed in range(100):
         try:
             simulate(seed)

@@ -19,6 +19,7 @@ from barnabas.handlers.request_log import LOGGER_NAME
 
 ROOT: Final = "root"
 MODULES: Final = (
+    "barnabas.cluster.admission",
     "barnabas.cluster.isr_changes",
     "barnabas.cluster.membership",
     "barnabas.cluster.metadata_observer",
@@ -64,6 +65,10 @@ MODULES: Final = (
     "barnabas.net.memory_limit",
     "barnabas.net.reactor",
     "barnabas.net.request_budget",
+    "barnabas.net.tls_context",
+    "barnabas.net.tls_stores",
+    "barnabas.config.sources",
+    "barnabas.storage.producer_state.limit",
     "barnabas.quotas.clients",
     "barnabas.replica.fetch_verifier",
     "barnabas.replica.hosted_partitions",
