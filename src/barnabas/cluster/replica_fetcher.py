@@ -52,6 +52,7 @@ class Following:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: records between the log end offset and the leader's high watermark.
         is_restoring: its state is being downloaded from tiered storage.
+        problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
     """
 
@@ -63,12 +64,8 @@ class Following:
     backoff_ms: int = 0
     is_paused: bool = False
     is_restoring: bool = False
+    problem: str | None = None
     failing_since_ms: int | None = None
-
-    @property
-    def problem(self) -> str | None:
-        """Why it does not advance, if that needs an operator's attention."""
-        return self.partition.problem
 
 
 class ReplicaFetcher:
@@ -124,15 +121,15 @@ class ReplicaFetcher:
         key = partition.topic_id, partition.partition
         known = self.following.get(key)
         if known is None or known.leader_epoch != partition.leader_epoch:
-            partition.problem = None
-            self.following[key] = Following(partition, key, partition.leader_epoch)
-            self._resume([self.following[key]])
+            one = self.following[key] = Following(partition, key, partition.leader_epoch)
+            partition.is_stuck = lambda: one.problem is not None
+            self._resume([one])
 
     def remove(self, partition: Partition) -> None:
         """Stop following a partition; what is in flight for it is discarded."""
         key = partition.topic_id, partition.partition
         del self.following[key]
-        partition.problem = None
+        partition.is_stuck = None
         self._changed[key] = None
 
     def close(self) -> None:
@@ -220,7 +217,7 @@ class ReplicaFetcher:
                 _log.warning("cannot fetch from broker %d: %s; retrying", self._leader_id, why)
             stuck = [one for one in self.following.values() if self._keeps_failing(one) and not one.problem]
             for one in stuck:
-                one.partition.problem = why
+                one.problem = why
             if stuck:
                 _log.error(
                     "%d partitions cannot be replicated from broker %d: %s", len(stuck), self._leader_id, why
@@ -278,7 +275,7 @@ class ReplicaFetcher:
         if partition.follow_watermarks(data.high_watermark, data.log_start_offset):
             self._replicas.bounds_moved(partition)
         one.lag = max(0, data.high_watermark - log.log_end_offset)
-        one.backoff_ms, one.failing_since_ms, partition.problem = 0, None, None
+        one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
 
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
         """Cut the log, unless the leader lacks committed records and nobody has accepted that (R21)."""
@@ -364,7 +361,7 @@ class ReplicaFetcher:
         if self.following.get(one.key) is not one or (is_normal and not self._keeps_failing(one)):
             return
         if str(error) != one.problem:
-            one.partition.problem = str(error)
+            one.problem = str(error)
             _log.error(
                 "%s cannot be replicated from broker %d: %s",
                 one.partition.log.name, self._leader_id, error, exc_info=code is None,

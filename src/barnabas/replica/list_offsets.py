@@ -209,7 +209,9 @@ def list_offset(
     if request.timestamp == LATEST_TIMESTAMP:
         _check_high_watermark_is_settled(partition, params)
         # Only tools can ask a follower. `cluster describe` learns from the error that it is stuck.
-        code = ErrorCode.NONE if partition.problem is None else ErrorCode.REPLICA_NOT_AVAILABLE
+        code = (
+            ErrorCode.REPLICA_NOT_AVAILABLE if partition.is_stuck and partition.is_stuck() else ErrorCode.NONE
+        )
         epoch = partition.leader_epoch if partition.is_leader else partition.log.leader_epochs.latest_epoch
         return ListOffsetsResult(error_code=code, offset=fetchable, leader_epoch=epoch)
     found = partition.log.offset_for_timestamp(request.timestamp, scan_bytes, progress)

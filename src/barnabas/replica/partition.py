@@ -5,7 +5,7 @@ Bounds carry their byte positions, so a read never searches for where to stop (F
 counts bytes by subtraction (F26). Nothing here waits or wakes: return values say what moved.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -57,13 +57,14 @@ class Partition:
         high_watermark: from the checkpoint; brought into the log's range.
 
     Attributes:
-        problem: why this follower does not catch up, if that needs an operator's attention.
+        is_stuck: whether this follower needs an operator to catch up; None while it follows nobody.
     """
 
     __slots__ = (
         "_high_watermark",
         "_rules",
         "_rules_config",
+        "is_stuck",
         "leader_epoch",
         "leader_epoch_start_offset",
         "leader_id",
@@ -71,7 +72,6 @@ class Partition:
         "log",
         "partition",
         "partition_epoch",
-        "problem",
         "quiet_readers",
         "replica_set",
         "state",
@@ -100,7 +100,7 @@ class Partition:
         self.leader_epoch = NO_LEADER_EPOCH
         self.leader_epoch_start_offset = 0
         self.partition_epoch = -1
-        self.problem: str | None = None
+        self.is_stuck: Callable[[], bool] | None = None
         self.replica_set = ReplicaSet()
         self._high_watermark = LogOffsetMetadata(
             min(max(high_watermark, log.local_log_start_offset), log.log_end_offset)
