@@ -212,6 +212,11 @@ class Run:
         if kind == "wipe":
             del self.world.disks[victim]
         self.world.run_for(down_ms)
+        for _ in range(20 * (kind == "wipe")):  # it refuses while the others are cut off or paused (R22)
+            with suppress(StartError):
+                self.world.start(victim)
+                return
+            self.world.run_for(500)
         self.world.start(victim)
 
     def mistake(self):

@@ -171,3 +171,15 @@ def test_r23_describe_and_the_metrics_show_an_offline_replica(tmp_path, controll
         assert "t-0 ends on broker 2 at offset 1" in described
         with urlopen(f"http://{victim.properties['metrics.listener']}/metrics", timeout=60) as page:
             assert b"\nkafka_server_replicamanager_offlinereplicacount 1" in page.read()
+
+
+def test_a_coordinator_below_min_isr_gives_an_unknown_producer_no_fatal_error(stage):
+    stage.ask(1, requests.find_coordinator("txn", 1))
+    stage.run_for(300)
+    leader, *others = stage.image.partition("__transaction_state", 0).replicas
+    request = m.EndTxnRequest(transactional_id="txn", producer_id=1, committed=True)
+    assert stage.result(leader, request).error_code == E.INVALID_PRODUCER_ID_MAPPING
+    for node_id in others:
+        stage.stop(node_id)
+    stage.run_for(300)
+    assert stage.result(leader, request).error_code == E.COORDINATOR_NOT_AVAILABLE

@@ -199,6 +199,9 @@ class CoordinatorRuntime(Generic[ShardT]):
         self, hosted: HostedShard[ShardT], error: ApiError, failed: Callable[[ApiError], None]
     ) -> None:
         """An error such as PRODUCER_FENCED is also a statement about the state, which must be committed."""
+        if error.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING and hosted.partition.is_under_min_isr:
+            # That is fatal for a producer, and this broker may be cut off and replaced without knowing it.
+            error = ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         self._appender.when_committed(hosted, lambda lost: failed(lost or error))
 
     def end_transaction(
