@@ -8,6 +8,7 @@ user, and only the log is checked.
 
 import compileall
 import functools
+import glob
 import os
 import re
 import subprocess
@@ -77,9 +78,10 @@ class Confinement:
         if not self._is_enabled or not _switch_user():
             return []
         for directory in _configured_directories(settings):
-            for path in (directory.resolve(), *directory.rglob("*")):
-                with suppress(FileNotFoundError):  # other brokers may be using a shared store
-                    os.lchown(path, UID, UID)
+            # Other brokers may be deleting from a shared store, which `Path.rglob` does not survive.
+            for name in (".", *glob.iglob("**", root_dir=directory, recursive=True, include_hidden=True)):
+                with suppress(FileNotFoundError):
+                    os.lchown(directory.resolve() / name, UID, UID)
         return _switch_user()
 
     def check(self) -> None:

@@ -33,6 +33,7 @@ from tests.cluster.history import (
     equally_compacted,
 )
 from tests.cluster.java_clients import JavaClients
+from tests.support.globbing import files
 
 PROTOCOLS = ("classic", "consumer")
 IMPATIENT = {
@@ -178,9 +179,7 @@ class Workload:
     def wait_until_tiered(self):
         """Return when no replica of the tiered topic has its first segment any more."""
         first_segments = f"node-*/data/{TIERED_TOPIC}-?/{0:020}.log"
-        eventually(
-            lambda: not list(self.cluster.directory.glob(first_segments)), "uploads and local deletion"
-        )
+        eventually(lambda: not files(self.cluster.directory, first_segments), "uploads and local deletion")
 
     def _settled_logs(self):
         def settled():

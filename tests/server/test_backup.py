@@ -14,6 +14,7 @@ from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from tests.cluster import requests
+from tests.support.globbing import files
 from tests.support.waiting import wait_until
 
 PAGE = Path(__file__).parents[2] / "docs/guides/backup.md"
@@ -42,7 +43,7 @@ def test_a_standalone_broker_with_a_tiered_topic(tmp_path):
     shutil.copytree(tmp_path / "store", tmp_path / "copy")
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.delete_records("t", 9)
-        wait_until(lambda: not list(tmp_path.glob("store/**/*.log")), "the deletion")
+        wait_until(lambda: not files(tmp_path, "store/**/*.log"), "the deletion")
     run(RESTORE + "barnabas doctor /var/lib/barnabas", broker.data_dir)
     shutil.rmtree(tmp_path / "store")
     (tmp_path / "copy").rename(tmp_path / "store")

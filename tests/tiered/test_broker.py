@@ -31,6 +31,7 @@ from harness.tiered import (
     tiered_broker,
 )
 from harness.wire import fetch_request
+from tests.support.globbing import files
 from tests.support.waiting import wait_until
 
 BATCHES = [
@@ -162,7 +163,7 @@ def test_deletion_reaches_the_store(broker, wire, topic, change, start, left):
     wait_until(lambda: remote_segments(broker, topic_id) == left, "the deletion")
     assert list(wire.scan(topic, start)) == STORED[start // 2 :]
     wire.delete_topic(topic)
-    wait_until(lambda: not list(broker.directory.glob(f"store/*/{topic_id}")), "the topic's deletion")
+    wait_until(lambda: not files(broker.directory, f"store/*/{topic_id}"), "the topic's deletion")
 
 
 @pytest.mark.parametrize(

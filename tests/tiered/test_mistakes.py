@@ -8,6 +8,7 @@ from barnabas.base.uuids import uuid_text
 from barnabas.protocol import messages as m
 from harness.batches import TIMESTAMP_MS, build_batch
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, statistics, tiered_broker
+from tests.support.globbing import files
 from tests.support.waiting import wait_until
 
 
@@ -51,15 +52,15 @@ def test_objects_are_deleted_only_with_a_topic_whose_deletion_was_seen(tmp_path)
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         forgotten = uuid_text(wire.make_topic("t", 1, **TIERED))
         append(wire, "t", 0, 6)
-    objects = set(tmp_path.glob(f"store/*/{forgotten}/**/*.log"))
+    objects = files(tmp_path, f"store/*/{forgotten}/**/*.log")
     replace(metadata, tmp_path / "before")
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         deleted = uuid_text(wire.make_topic("t", 1, **TIERED))
         append(wire, "t", 0, 6)
         delete_topic(wire, "t")
-        wait_until(lambda: not list(tmp_path.glob(f"store/*/{deleted}/**/*.log")), "the deletion")
+        wait_until(lambda: not files(tmp_path, f"store/*/{deleted}/**/*.log"), "the deletion")
         assert f"{forgotten}/: their topic is unknown" in broker.log_tail()
-    assert set(tmp_path.glob("store/**/*.log")) == objects != set()
+    assert files(tmp_path, "store/**/*.log") == objects != set()
 
 
 def test_a_deletion_during_an_outage_is_finished_after_a_metadata_snapshot(tmp_path):
@@ -68,15 +69,13 @@ def test_a_deletion_during_an_outage_is_finished_after_a_metadata_snapshot(tmp_p
         wire.make_topic("t", 1, **TIERED)
         append(wire, "t", 0, 6)
         (tmp_path / "store").rename(tmp_path / "away")
-        before = set(tmp_path.glob("data/__cluster_metadata-0/*.checkpoint"))
+        before = files(tmp_path, "data/__cluster_metadata-0/*.checkpoint")
         delete_topic(wire, "t")
-        wait_until(
-            lambda: set(tmp_path.glob("data/__cluster_metadata-0/*.checkpoint")) - before, "a snapshot"
-        )
+        wait_until(lambda: files(tmp_path, "data/__cluster_metadata-0/*.checkpoint") - before, "a snapshot")
     (tmp_path / "away").rename(tmp_path / "store")
-    assert list(tmp_path.glob("store/**/*.log"))
+    assert files(tmp_path, "store/**/*.log")
     with tiered_broker(tmp_path):
-        wait_until(lambda: not list(tmp_path.glob("store/**/*.log")), "the deletion")
+        wait_until(lambda: not files(tmp_path, "store/**/*.log"), "the deletion")
 
 
 def test_a_missing_topic_config_does_not_turn_tiering_off(tmp_path):
@@ -87,13 +86,13 @@ def test_a_missing_topic_config_does_not_turn_tiering_off(tmp_path):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         assert wire.alter("t", remote_storage_enable="true", local_retention_bytes="1").error_code == 0
         append(wire, "t", 0, 6)
-    objects = set(tmp_path.glob("store/**/*.log"))
+    objects = files(tmp_path, "store/**/*.log")
     replace(metadata, tmp_path / "before")
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         for name in ("u", "v"):  # they show that several rounds have run
             wire.make_topic(name, 1, **TIERED)
             append(wire, name, 0, 6)
-    assert objects <= set(tmp_path.glob("store/**/*.log"))
+    assert objects <= files(tmp_path, "store/**/*.log")
 
 
 def test_an_outdated_copy_of_the_bucket_stops_uploads_and_local_retention(tmp_path):
@@ -121,7 +120,7 @@ def test_a_log_start_from_after_the_backup_does_not_delete_new_records(tmp_path)
         append(wire, "t", 10, 15)
         append(wire, "t", 20, 24)
         wire.delete_records("t", 18)
-        wait_until(lambda: len(list(tmp_path.glob("store/**/*.log"))) == 2, "the deletion")
+        wait_until(lambda: len(files(tmp_path, "store/**/*.log")) == 2, "the deletion")
     replace(tmp_path / "data", tmp_path / "backup")
     broker = tiered_broker(tmp_path)
     (tmp_path / "store").rename(tmp_path / "away")
@@ -141,7 +140,7 @@ def test_a_restored_broker_does_not_take_lost_records_for_copies_of_its_new_ones
     shutil.copytree(tmp_path / "data", tmp_path / "backup")
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         append(wire, "t", 200, 15)
-    objects = set(tmp_path.glob("store/**/*.log"))
+    objects = files(tmp_path, "store/**/*.log")
     replace(tmp_path / "data", tmp_path / "backup")
     broker = tiered_broker(tmp_path)
     if is_store_down:
@@ -155,4 +154,4 @@ def test_a_restored_broker_does_not_take_lost_records_for_copies_of_its_new_ones
         broker.restart()
         with TieredWire(broker.port) as wire:
             assert list(wire.scan("t")) == stored(0, 100, 110)
-    assert objects < set(tmp_path.glob("store/**/*.log"))
+    assert objects < files(tmp_path, "store/**/*.log")
