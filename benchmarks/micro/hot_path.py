@@ -40,6 +40,7 @@ class Sink:
     principal = "User:ANONYMOUS"
     id = "127.0.0.1:9092-127.0.0.1:50000-1"
     context = None
+    traffic = None
     request_in_hand = False
     is_open = True
     responses = 0

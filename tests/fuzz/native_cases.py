@@ -36,12 +36,16 @@ EDGES = [b"", b"\0", b"\1", b"\x7f", b"\x80", b"\xff"] + [
 
 
 def corrupted(data, rng):
-    """Return a view that ends where its allocation ends, so that reading one byte too many is detected."""
     data = bytearray(data)
     for _ in range(rng.choice((0, 1, 1, 3))):
         at = rng.randrange(len(data) + 1)
         piece = rng.choice((rng.randbytes(1), rng.choice(EDGES)))
         data[at : at + rng.choice((1, len(piece), len(piece), len(data)))] = piece
+    return unpadded(data)
+
+
+def unpadded(data):
+    """Return a view that ends where its allocation ends, so that reading one byte too many is detected."""
     padded = bytes(32) + data  # ctypes stores short arrays inside the object
     return memoryview((ctypes.c_ubyte * len(padded)).from_buffer_copy(padded)).cast("B")[32:]
 

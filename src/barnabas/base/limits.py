@@ -87,6 +87,11 @@ FAILED_SESSION_CHARS_MAX = 32_000
 INLINE_FETCH_PARTITIONS_MAX = 2000
 """A fetch that has to read more partitions is read in steps and encoded on a worker thread."""
 
+FAST_APPENDS_MAX = 1000
+FAST_PRODUCE_BYTES_MAX = 3 * 1024 * 1024
+"""The partitions of a Produce request on the fast path, which takes one step, and its bytes together with
+what they decompress to."""
+
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 """Partitions plus each member's topics, beyond which an assignor runs on a worker thread."""
 

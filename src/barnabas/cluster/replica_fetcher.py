@@ -264,7 +264,8 @@ class ReplicaFetcher:
         partition = one.partition
         log = partition.log
         if data.records:
-            if not (size_bytes := partition.append_as_follower(data.records)):
+            size_bytes = self._replicas.grants.append_fetched(partition, data.records)
+            if not (size_bytes := size_bytes or partition.append_as_follower(data.records)):
                 raise ApiError(
                     ErrorCode.UNKNOWN_LEADER_EPOCH, "the next batch is partial or of a later epoch"
                 )

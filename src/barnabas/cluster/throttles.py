@@ -45,6 +45,11 @@ class ReplicationThrottle:
         elif self._bucket is None or self._bucket.rate != rate:
             self._bucket = self._window.bucket(rate, self._now_ms())
 
+    @property
+    def is_set(self) -> bool:
+        """Whether there is a rate."""
+        return self._bucket is not None
+
     def _is_listed(self, topic: str, partition: int) -> bool:
         configs = self._source.image.config(ConfigResourceType.TOPIC, topic)
         listed = _replicas(configs.get(f"{self._prefix}.replicas", ""))

@@ -100,6 +100,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "unopened_partitions": services.replicas.partitions.unopened_count,
         "retired_traffic": _plain(services.replicas.partitions.retired_traffic),
         "waiting": _plain(services.replicas.waiting_statistics()),
+        "request_paths": services.fast_path.statistics() if services.fast_path else {},
         "fetch_sessions": _plain(services.fetch_sessions.statistics()),
         "logs": _plain(services.logs.statistics()),
         "log_cleaner": None if cleaner is None else cleaner.statistics().figures(),

@@ -8,7 +8,7 @@ so nothing here points up.
 
 from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Final
+from typing import Final, Protocol
 
 from barnabas.base.errors import ErrorCode
 from barnabas.fetch.session_partitions import SessionPartitions
@@ -39,6 +39,22 @@ _CASE_OF_ERROR: Final = {
 }
 
 
+class FastFetch(Protocol):
+    """A parked fetch's way back to the fast path."""
+
+    def available_bytes(
+        self,
+        params: FetchParams,
+        requests: Sequence[FetchPartition],
+        watched: tuple[Partition, ...],
+        positions: tuple[LogOffsetMetadata, ...],
+    ) -> int:
+        """Return what it could read now (F26), or -1 if `reason_to_answer` must decide."""
+
+    def complete(self, params: FetchParams, requests: Sequence[FetchPartition]) -> bool:
+        """Read again and respond. After False nothing has changed."""
+
+
 class DelayedFetch(DelayedOperation):
     """One parked fetch.
 
@@ -50,6 +66,7 @@ class DelayedFetch(DelayedOperation):
         answer: reads again and calls `respond`.
         is_throttled: None when nothing throttles followers.
         shared_reads: what others have read in this turn; None when nothing of it may be for this fetch.
+        fast: None unless the fast path has parked it.
 
     Attributes:
         shared_read: what it is answered with; None: it has to be read.
@@ -59,6 +76,7 @@ class DelayedFetch(DelayedOperation):
         "_answer",
         "_is_throttled",
         "_shared_reads",
+        "fast",
         "params",
         "parked_us",
         "positions",
@@ -81,8 +99,10 @@ class DelayedFetch(DelayedOperation):
         answer: "Callable[[DelayedFetch, FetchReason], None]",
         is_throttled: IsThrottled | None = None,
         shared_reads: SharedReads | None = None,
+        fast: FastFetch | None = None,
     ) -> None:
         super().__init__(deadline_ms)
+        self.fast = fast
         self.params = params
         self.requests = requests
         self.watched = watched
@@ -99,6 +119,10 @@ class DelayedFetch(DelayedOperation):
         return self.requests
 
     def try_complete(self) -> bool:
+        if self.fast is not None:
+            available = self.fast.available_bytes(self.params, self.requests, self.watched, self.positions)
+            if available >= 0:
+                return available >= self.params.min_bytes and self.complete(FetchReason.CASE_G_ENOUGH_BYTES)
         shared_reads = self._shared_reads
         if shared_reads is not None and shared_reads.by_key:
             params = self.params
@@ -127,7 +151,7 @@ class DelayedFetch(DelayedOperation):
     def _let_go(self) -> None:
         # A capped pass may still hold this operation: the connection behind `respond` is free at once (F31).
         del self.respond, self._answer
-        self.shared_read = None
+        self.shared_read = self.fast = None
 
 
 class DelayedSessionFetch(DelayedFetch):

@@ -40,7 +40,7 @@ _log = logging.getLogger("barnabas.handlers.api_01_fetch")
 _FULL_FETCH_EPOCHS = (FINAL_EPOCH, INITIAL_EPOCH)
 _ISOLATION_LEVELS = (0, 1)
 
-_FIRST_WITH_RACK = 11
+FIRST_WITH_RACK = 11
 FIRST_WITH_REPLICA_STATE = 15
 
 
@@ -125,7 +125,7 @@ def fetch_params(
         fetch_isolation(replica_id, request.isolation_level),
         replica_id,
         replica_epoch,
-        client if version >= _FIRST_WITH_RACK else None,
+        client if version >= FIRST_WITH_RACK else None,
     )
 
 

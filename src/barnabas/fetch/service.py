@@ -14,6 +14,7 @@ from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
 from barnabas.fetch.delayed_fetch import (
     DelayedFetch,
     DelayedSessionFetch,
+    FastFetch,
     IsThrottled,
     reason_to_answer_now,
 )
@@ -32,6 +33,7 @@ from barnabas.replica.fetch import (
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_traffic import count_out
 from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.timing.steps import Steps, next_iteration
 
@@ -91,7 +93,7 @@ class FetchService:
             verifier=verifier,
         )
         self.selects_replicas = self.reader.selects_replicas
-        self._quiet_changes = QuietChanges(call_soon)
+        self.quiet_changes = QuietChanges(call_soon)
         self._call_soon = call_soon
         self._shared_reads = SharedReads()
         self._shares_reads = select_replica is None and verifier is None
@@ -152,6 +154,21 @@ class FetchService:
     ) -> None:
         by_name = self._partitions.by_name
         watched = tuple([by_name[request.topic, request.partition] for request in requests])
+        positions = tuple([result.offset_metadata for result in results])
+        self.park(params, session, requests, watched, positions, respond, owner)
+
+    def park(  # noqa: PLR0917 - what the fetch knows by now
+        self,
+        params: FetchParams,
+        session: SessionPartitions | None,
+        requests: Sequence[FetchPartition],
+        watched: tuple[Partition, ...],
+        positions: tuple[LogOffsetMetadata, ...],
+        respond: Respond,
+        owner: Hashable | None,
+        fast: FastFetch | None = None,
+    ) -> None:
+        """Let a fetch wait after its first read. The arguments are those of DelayedFetch and `fetch`."""
         parked_us = self._clock.monotonic_us()
         shares = self._shares_reads and session is None and len(requests) == 1 and not params.is_from_follower
         operation = (DelayedFetch if session is None else DelayedSessionFetch)(
@@ -159,12 +176,13 @@ class FetchService:
             params=params,
             requests=requests,
             watched=watched,
-            positions=tuple([result.offset_metadata for result in results]),
+            positions=positions,
             respond=respond,
             parked_us=parked_us,
             answer=self._on_complete,
             is_throttled=self._is_throttled,
-            shared_reads=self._shared_reads if shares else None,
+            shared_reads=self._shared_reads if shares and fast is None else None,
+            fast=fast,
         )
         keys: tuple[Hashable, ...] = watched
         if session is not None:
@@ -181,6 +199,8 @@ class FetchService:
             self._complete_shared(operation, operation.shared_read, operation.requests, reason)
             return
         requests = operation.to_read()
+        if operation.fast is not None and operation.fast.complete(operation.params, requests):
+            return
         if len(requests) > INLINE_FETCH_PARTITIONS_MAX:
             outcome = FetchOutcome(requests, [], reason, 0, operation.parked_us)
             self._steps.run(self._complete_in_steps(operation.params, outcome, operation.respond))
@@ -357,7 +377,7 @@ class FetchService:
                 and now.last_stable_offset.message_offset == result.last_stable_offset
                 and now.log_start_offset == result.log_start_offset
             ):
-                session.settle((request,), (result,), by_name, self._quiet_changes)
+                session.settle((request,), (result,), by_name, self.quiet_changes)
 
     def settle(self, session: SessionPartitions, outcome: FetchOutcome) -> None:
         """Note that the client receives `outcome`: skip its idle partitions until they change (F37)."""
@@ -365,7 +385,7 @@ class FetchService:
             self._steps.run(self._settle_in_steps(session, outcome))
             return
         by_name = self._partitions.by_name
-        session.settle(outcome.partitions, outcome.results, by_name, self._quiet_changes)
+        session.settle(outcome.partitions, outcome.results, by_name, self.quiet_changes)
 
     def complete_parked_fetches(self, owner: Hashable) -> int:
         """Complete a connection's parked fetches now, with what there is (F33); return how many."""

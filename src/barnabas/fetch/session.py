@@ -13,7 +13,7 @@ Rejected: what Apache Kafka does, to make the request's partitions anew from the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ErrorCode
@@ -160,6 +160,20 @@ class FetchSession:
                     self._resolved = None  # it was not there, or not sorted out yet
             self.partitions = partitions = shrunk(partitions)
 
+    def move(self, named: Iterable[FetchPartition]) -> bool:
+        """As `update`, for a request that adds and forgets nothing. False at the first unknown partition."""
+        for one in named:
+            cached = self.partitions.get(self._key(one))
+            if cached is None:
+                return False
+            self.reading.mark(cached)
+            cached.fetch_offset = one.fetch_offset
+            cached.max_bytes = one.max_bytes
+            cached.current_leader_epoch = one.current_leader_epoch
+            cached.last_fetched_epoch = one.last_fetched_epoch
+            cached.log_start_offset = one.log_start_offset
+        return True
+
     def resolve(
         self, image: MetadataImage, *, in_order: bool, permitted: Permitted | None = None
     ) -> Sequence[tuple[CachedPartition, ErrorCode]]:
@@ -239,12 +253,14 @@ class FetchSession:
             told_results.append(result)
         for missing, _ in failed:
             missing.told(UNKNOWN_OFFSET, UNKNOWN_OFFSET)
-        if moved and len(moved) < len(self.partitions):
-            self._move_behind(moved)
+        self.move_behind(moved)
         return told, told_results
 
-    def _move_behind(self, moved: dict[CachedPartition, None]) -> None:
+    def move_behind(self, moved: Collection[CachedPartition]) -> None:
+        """Read these partitions after all others from now on."""
         partitions = self.partitions
+        if len(moved) == len(partitions):
+            return
         for partition in moved:
             key = self._key(partition)
             partitions[key] = partitions.pop(key)

@@ -238,10 +238,19 @@ class SessionPartitions:
 
     def to_read(self) -> list[SessionPartition]:
         """Return what has to be read now, in turn; the others count as read."""
+        changed = self.changed()
+        self.count_read()
+        return changed
+
+    def changed(self) -> list[SessionPartition]:
+        """Return what has to be read now, in turn."""
         if self._changes is not None:
             self._changes.catch_up(self)
-        self._reads += 1
         return list(self)
+
+    def count_read(self) -> None:
+        """Count one read of the quiet partitions, for their metrics."""
+        self._reads += 1
 
     def settle(
         self,
@@ -255,9 +264,6 @@ class SessionPartitions:
         To be called in the same turn as the read.
         """
         how = self._how
-        if how is None or self._is_closed:
-            return
-        self._changes = changes
         read = cast("Sequence[SessionPartition]", partitions)
         for partition, result in zip(read, results, strict=True):
             bound = result.last_stable_offset if how is _TXN_COMMITTED else result.high_watermark
@@ -268,15 +274,28 @@ class SessionPartitions:
                 and result.offset_metadata is not UNKNOWN_OFFSET_METADATA
             ):
                 found = hosted[partition.topic, partition.partition]
-                if self._replica_id >= 0 and not found.is_idle_for(self._replica_id):
-                    continue
-                partition.hosted = found
-                partition.position = result.offset_metadata
-                partition._reads = self._reads
-                del self._marked[partition]
-                self._quiet[partition] = None
-                partition.readers = changes.readers_of(found)
-                partition.readers.by_session[self] = partition
+                self.make_quiet(partition, found, result.offset_metadata, changes)
+
+    def make_quiet(
+        self,
+        partition: SessionPartition,
+        hosted: Partition,
+        position: LogOffsetMetadata,
+        changes: QuietChanges,
+    ) -> None:
+        """Skip a partition until it changes. Its client has read up to the bound and knows its offsets."""
+        if self._how is None or self._is_closed:
+            return
+        if self._replica_id >= 0 and not hosted.is_idle_for(self._replica_id):
+            return
+        self._changes = changes
+        partition.hosted = hosted
+        partition.position = position
+        partition._reads = self._reads
+        del self._marked[partition]
+        self._quiet[partition] = None
+        partition.readers = changes.readers_of(hosted)
+        partition.readers.by_session[self] = partition
 
     def _changed(self, partition: SessionPartition) -> None:
         del self._quiet[partition]

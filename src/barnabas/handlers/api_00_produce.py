@@ -16,7 +16,7 @@ Versions
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from types import MappingProxyType
 
@@ -28,6 +28,7 @@ from barnabas.handlers.request import RequestContext
 from barnabas.metadata.features import DURABLE_BATCHES
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CODEC_MASK, HEADER_BYTES, TRANSACTIONAL_BIT
+from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartition, AppendPartitionResult
 from barnabas.security.resources import Operation, Resource
 from barnabas.storage.batch_validation import QUICK_BYTES_MAX, SlowValidationError, validate_produced_records
@@ -122,7 +123,7 @@ def _has_producer_id(records: Buffer | None) -> bool:
     return records is not None and len(records) >= HEADER_BYTES and records[_PRODUCER_ID_POSITION] < 0x80
 
 
-def _survive_failover(context: RequestContext, batches: list[AppendPartition]) -> bool:
+def survive_failover(context: RequestContext, batches: Sequence[AppendPartition | Partition]) -> bool:
     """Return whether every replica would still know five batches of a producer after a restart."""
     image = context.services.image
     forgetful = {
@@ -221,7 +222,7 @@ class _PendingProduce:
         if self.is_complete:
             return
         idempotent = [one for one in partitions if _has_producer_id(one.records)]
-        if not context.is_whole or _survive_failover(context, idempotent):
+        if not context.is_whole or survive_failover(context, idempotent):
             context.allow_pipelining(is_idempotent=bool(idempotent))
 
     def respond(self, outcome: AppendOutcome) -> None:

@@ -13,9 +13,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
-from barnabas.base.limits import INLINE_ENTRIES_MAX, REFUSED_ENTRIES_MAX
+from barnabas.base.limits import INLINE_ENTRIES_MAX, INLINE_FETCH_PARTITIONS_MAX, REFUSED_ENTRIES_MAX
 from barnabas.fetch.session_cache import closes_session
-from barnabas.handlers import api_18_api_versions
+from barnabas.handlers import api_18_api_versions, fast_path
 from barnabas.handlers.chunks import serve_in_chunks
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.request_log import RequestLogEntry
@@ -42,6 +42,7 @@ _BULKY_CHUNK_SIZE = 16
 _UNCOUNTED_BYTES_MAX = 2048
 _ENTRY_BYTES = 600
 _DECODED_FACTOR = 32
+_FAST_BYTES_MAX = _ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 
 
 class Dispatcher:
@@ -106,6 +107,14 @@ class Dispatcher:
             if (metered := services.metering.admit(context, header, frame)) is None:
                 return
             context = metered
+        if (
+            header.api_key in fast_path.API_KEYS
+            and services.fast_path is not None
+            and services.fast_path.serve(context, header.api_key, frame, header.body_offset)
+        ):
+            if connection.request_in_hand:
+                _note_waiting(context, len(frame), min(_DECODED_FACTOR * len(frame), _FAST_BYTES_MAX))
+            return
         try:
             if len(frame) > served.bytes_max:
                 raise TooManyEntriesError
@@ -121,9 +130,7 @@ class Dispatcher:
         if connection.request_in_hand:
             # A producer with acks=0 may leave at once, with more requests behind this one.
             connection.outlives_peer = header.api_key == _PRODUCE and (request is None or request.acks == 0)
-            context.parked_us = services.clock.monotonic_us()
-            if len(frame) > _UNCOUNTED_BYTES_MAX:
-                context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))
+            _note_waiting(context, len(frame), _decoded_bytes(request, len(frame), served.inline_entries_max))
 
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
         """Return the times of all requests so far, or of one API's, by API and version."""
@@ -178,6 +185,12 @@ class Dispatcher:
             if not closes_session(request):
                 return
         self.services.fetches.complete_parked_fetches(connection)
+
+
+def _note_waiting(context: RequestContext, frame_bytes: int, decoded_bytes: int) -> None:
+    context.parked_us = context.services.clock.monotonic_us()
+    if frame_bytes > _UNCOUNTED_BYTES_MAX:
+        context.hold(frame_bytes + decoded_bytes)
 
 
 def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:

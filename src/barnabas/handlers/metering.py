@@ -126,6 +126,13 @@ class Metering:
                 self._refund(connection)
         return wait_ms
 
+    def pay_for_fetch(self, connection: Connection, bucket: Bucket, size_bytes: int) -> bool:
+        """Pay for records if they may be sent now and no reservation is involved; else change nothing."""
+        now_ms = self.quotas.clock.monotonic_ms()
+        if connection in self._reserved or (size_bytes and bucket.wait_ms(now_ms, size_bytes)):
+            return False
+        return not self.charge_fetch(connection, bucket, size_bytes)
+
     def _refund(self, connection: Connection) -> _Reservation | None:
         reserved = self._reserved.pop(connection, None)
         if reserved is not None:
@@ -152,6 +159,11 @@ class MeteredContext(RequestContext):
         if _is_replication(request) and self.allows(Operation.CLUSTER_ACTION, Resource.CLUSTER, quiet=True):
             self._buckets = {}
         super().serve(request)
+
+    def admit_follower(self) -> bool:
+        if is_admitted := super().admit_follower():
+            self._buckets = {}
+        return is_admitted
 
     def run(self, request: messages.Message | None, steps: Steps[None]) -> None:
         super().run(request, self._timed(steps) if REQUEST in self._buckets else steps)
@@ -199,6 +211,10 @@ class MeteredContext(RequestContext):
         """Pay for records and return 0, or return how long it takes until they are affordable (F39)."""
         self._waits[FETCH] = self._metering.charge_fetch(self.connection, self._buckets[FETCH], size_bytes)
         return self._waits[FETCH]
+
+    def pay_for_fetch(self, size_bytes: int) -> bool:
+        """See `Metering.pay_for_fetch`."""
+        return self._metering.pay_for_fetch(self.connection, self._buckets[FETCH], size_bytes)
 
     def respond_parts(self, parts: Sequence[Any]) -> None:
         key = self.spec.key

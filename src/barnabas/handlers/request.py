@@ -120,6 +120,16 @@ class RequestContext:
                 self.log_entry.denied(operation.name, resource.name, name)
         return False
 
+    def admit_follower(self) -> bool:
+        """Treat this as a follower's Fetch. Return False if it is forbidden or a replication throttle is set."""
+        replication = self.services.replication
+        if not self.allows(Operation.CLUSTER_ACTION, Resource.CLUSTER, quiet=True):
+            return False
+        if replication is None:
+            return True
+        self.served = self.served.for_followers()
+        return not replication.leader_throttle.is_set
+
     def wait_within_login(self, wait_ms: int) -> int:
         """Shorten a long poll so that it ends when the connection's SASL session expires."""
         sasl = getattr(self.connection, "sasl", None)

@@ -58,7 +58,8 @@ class ServedVersion:
         self.followers: ServedVersion | None = None
 
     def for_followers(self) -> "ServedVersion":
-        """Return `followers`, which is made on first use."""
+        """Return `followers`, which is made on first use. The twin returns itself."""
         if self.followers is None:
             self.followers = ServedVersion(self.route, self.times.api_version, self.steps)
+            self.followers.followers = self.followers
         return self.followers

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from barnabas.coordinator.transactions.producer_ids import ProducerIds
     from barnabas.fetch.service import FetchService
     from barnabas.fetch.session_cache import FetchSessionCache
+    from barnabas.handlers.fast_path import FastPath
     from barnabas.handlers.metering import Metering
     from barnabas.handlers.routes import Handle
     from barnabas.metadata.image import Endpoint, MetadataImage
@@ -59,6 +60,7 @@ class Services:
         request_log: off unless it is asked for.
         authorizer: None allows everything.
         quotas, metering: None until a client quota is set. A controller does no metering.
+        fast_path: is offered Produce and Fetch requests first; None on a controller.
         guarded_handle: runs in place of every handler when there are ACLs or quotas to check first.
         make_groups: makes the group coordinator when it is first needed.
         made_groups: it, once it is made; whoever needs it asks for `groups`.
@@ -85,6 +87,7 @@ class Services:
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
     metering: Metering | None = None
+    fast_path: FastPath | None = None
     guarded_handle: Handle | None = None
     tiered_statistics: Callable[[], Mapping[str, object]] | None = None
     peers: Peers | None = None

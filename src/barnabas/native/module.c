@@ -7,6 +7,11 @@ static PyMethodDef functions[] = {
     {"encode_fetch_response", encode_fetch_response, METH_VARARGS, "See fetch/encoding.py."},
     {"encode_produce_response", encode_produce_response, METH_VARARGS, "See handlers/produce_encoding.py."},
     {"decode_message", decode_message, METH_VARARGS, "See protocol/native_decoder.py."},
+    {"produce", produce, METH_VARARGS, "See handlers/fast_produce.py."},
+    {"append_fetched", append_fetched, METH_VARARGS, "See replica/grants.py."},
+    {"decode_fetch", decode_fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
+    {"fetch", fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
+    {"available_bytes", available_bytes, METH_VARARGS, "See fetch/fast_fetch.py."},
 #ifdef __linux__
     {"send_spans", send_spans, METH_VARARGS, "See net/bulk_send.py."},
 #endif

@@ -38,25 +38,35 @@ static PyObject *malformed(const char *format, Py_ssize_t first, Py_ssize_t seco
     return NULL;
 }
 
+Py_ssize_t summarize_records(Cursor *in, Py_ssize_t count, RecordSummary *summary) {
+    RecordSummary found = {INT64_MIN, INT64_MAX, -1, -1};
+    Cursor section = *in;
+    Py_ssize_t index = 0;
+    for (Record record; index < count && read_record(&section, &record); index++) {
+        if (record.timestamp_delta > found.highest) found.highest = record.timestamp_delta;
+        if (record.timestamp_delta < found.lowest) found.lowest = record.timestamp_delta;
+        if (record.key_size < 0 && found.keyless < 0) found.keyless = index;
+        if (record.offset_delta != index && found.misplaced < 0) found.misplaced = index;
+    }
+    *in = section;
+    *summary = found;
+    return index;
+}
+
 PyObject *walk_records(PyObject *Py_UNUSED(module), PyObject *args) {
     Py_buffer view;
-    Py_ssize_t count, index = 0, keyless = -1, misplaced = -1;
+    Py_ssize_t count;
     if (!PyArg_ParseTuple(args, "y*n", &view, &count)) return NULL;
     Cursor in = {view.buf, (const uint8_t *)view.buf + view.len};
-    long long highest = INT64_MIN, lowest = INT64_MAX;
+    RecordSummary summary;
     PyThreadState *thread = view.len >= RELEASE_GIL_BYTES ? PyEval_SaveThread() : NULL;
-    for (Record record; index < count && read_record(&in, &record); index++) {
-        if (record.timestamp_delta > highest) highest = record.timestamp_delta;
-        if (record.timestamp_delta < lowest) lowest = record.timestamp_delta;
-        if (record.key_size < 0 && keyless < 0) keyless = index;
-        if (record.offset_delta != index && misplaced < 0) misplaced = index;
-    }
+    Py_ssize_t index = summarize_records(&in, count, &summary);
     if (thread) PyEval_RestoreThread(thread);
     Py_ssize_t left = in.end - in.at;
     PyBuffer_Release(&view);
     if (index < count) return malformed("record %zd of %zd is truncated or malformed", index, count);
     if (left || count < 1) return malformed("%zd bytes are left after %zd records", left, count);
-    return Py_BuildValue("LLnn", highest, lowest, keyless, misplaced);
+    return Py_BuildValue("LLnn", summary.highest, summary.lowest, summary.keyless, summary.misplaced);
 }
 
 static PyObject *key_of(const Record *record) {

@@ -1,14 +1,5 @@
 /* Fetch and Produce responses. The references are fetch/encoding.py and handlers/produce_encoding.py. */
-#include "speedups.h"
-
-#include <string.h>
-
-/* After the first exception a writer ignores all calls, so callers check once, at the end. */
-typedef struct {
-    char *bytes;
-    Py_ssize_t size, capacity;
-    bool compact, failed;
-} Writer;
+#include "wire.h"
 
 /* A new reference to an attribute, whose name is interned on first use; NULL after a failure. */
 #define GET(w, object, name) __extension__({ static PyObject *interned; get(w, object, #name, &interned); })
@@ -47,56 +38,11 @@ static bool is_none(PyObject *value) {
     return result;
 }
 
-static void put(Writer *w, const void *bytes, Py_ssize_t size) {
-    if (w->failed || size == 0) return;
-    if (size > w->capacity - w->size) {
-        w->capacity = 2 * (w->size + size) + 256;
-        char *grown = PyMem_Realloc(w->bytes, w->capacity);
-        if (!grown) {
-            checked(w, PyErr_NoMemory());
-            return;
-        }
-        w->bytes = grown;
-    }
-    memcpy(w->bytes + w->size, bytes, size);
-    w->size += size;
-}
-
-static void put_int(Writer *w, int size, uint64_t value) {
-    uint8_t bytes[8];
-    for (int i = size; i--; value >>= 8) bytes[i] = (uint8_t)value;
-    put(w, bytes, size);
-}
-
 #define PUT_FIELD(w, size, object, name) put_int(w, size, number(w, GET(w, object, name)))
 
-static void put_length(Writer *w, int size, int64_t length) {
-    uint64_t value = (uint64_t)length + w->compact;
-    for (; w->compact && value > 0x7F; value >>= 7) put_int(w, 1, value | 0x80);
-    put_int(w, w->compact ? 1 : size, value);
-}
-
-static void put_no_tags(Writer *w) { put_int(w, w->compact, 0); }
-
-/* A topic's id (bytes) or name (str); consumes the reference. */
-static void put_topic(Writer *w, PyObject *topic) {
-    if (!w->failed && PyBytes_Check(topic)) {
-        put(w, PyBytes_AsString(topic), PyBytes_Size(topic));
-    } else if (!w->failed) {
-        Py_ssize_t size = 0;
-        const char *name = PyUnicode_AsUTF8AndSize(topic, &size);
-        w->failed = !name;
-        put_length(w, 2, size);
-        put(w, name, size);
-    }
+static void put_new_topic(Writer *w, PyObject *topic) {
+    put_topic(w, topic);
     Py_XDECREF(topic);
-}
-
-/* Returns what was written since the last call. */
-static PyObject *take_bytes(Writer *w) {
-    PyObject *bytes = w->failed ? NULL : checked(w, PyBytes_FromStringAndSize(w->bytes, w->size));
-    w->size = 0;
-    return bytes;
 }
 
 /* A writer that failed without an exception met something that needs the generated encoder. */
@@ -170,7 +116,7 @@ PyObject *encode_fetch_response(PyObject *Py_UNUSED(module), PyObject *args) {
     put_length(w, 4, topics);
     for (Py_ssize_t i = 0; i < count;) {
         Py_ssize_t end = --topics ? topic_end(w, partitions, i, count, by_id) : count;
-        put_topic(w, topic_at(w, partitions, i, by_id));
+        put_new_topic(w, topic_at(w, partitions, i, by_id));
         for (put_length(w, 4, end - i); i < end; i++) {
             PyObject *partition = item(w, partitions, i), *result = item(w, results, i);
             put_fetched(w, parts, partition, result);
@@ -212,7 +158,7 @@ PyObject *encode_produce_response(PyObject *Py_UNUSED(module), PyObject *args) {
     put_length(w, 4, topic_count);
     for (Py_ssize_t t = 0; t < topic_count; t++) {
         PyObject *topic = item(w, topics, t), *partitions = GET(w, topic, partition_data);
-        put_topic(w, version >= 13 ? GET(w, topic, topic_id) : GET(w, topic, name));
+        put_new_topic(w, version >= 13 ? GET(w, topic, topic_id) : GET(w, topic, name));
         Py_ssize_t count = count_of(w, partitions);
         put_length(w, 4, count);
         for (Py_ssize_t i = 0; i < count; i++) {

@@ -10,8 +10,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-/* Not every C library declares cachestat and RWF_NOWAIT. */
-enum { CACHESTAT_CALL = 451, READ_NOWAIT = 8, STRETCH_BYTES = 128 * 1024 };
+/* Not every C library declares cachestat. */
+enum { CACHESTAT_CALL = 451, STRETCH_BYTES = 128 * 1024 };
 
 typedef struct {
     Py_buffer buffer; /* `obj` is NULL for a file range */

@@ -1,4 +1,5 @@
 /* A bounds-checked cursor over untrusted bytes, and the functions of the extension. */
+#pragma once
 #define Py_LIMITED_API 0x030B0000
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
@@ -55,9 +56,26 @@ static inline bool append_new(PyObject *list, PyObject *item) {
     return ok;
 }
 
+/* Not every C library declares RWF_NOWAIT. */
+enum { READ_NOWAIT = 8 };
+
+/* The range of timestamp deltas, and the first record without a key or with a wrong offset delta, or -1. */
+typedef struct {
+    long long highest, lowest;
+    Py_ssize_t keyless, misplaced;
+} RecordSummary;
+
+/* Reads up to `count` records, and returns how many were well-formed. */
+Py_ssize_t summarize_records(Cursor *in, Py_ssize_t count, RecordSummary *summary);
+
 PyObject *walk_records(PyObject *module, PyObject *args);
 PyObject *locate_records(PyObject *module, PyObject *args);
 PyObject *send_spans(PyObject *module, PyObject *args);
 PyObject *encode_fetch_response(PyObject *module, PyObject *args);
 PyObject *encode_produce_response(PyObject *module, PyObject *args);
 PyObject *decode_message(PyObject *module, PyObject *args);
+PyObject *produce(PyObject *module, PyObject *args);
+PyObject *append_fetched(PyObject *module, PyObject *args);
+PyObject *decode_fetch(PyObject *module, PyObject *args);
+PyObject *fetch(PyObject *module, PyObject *args);
+PyObject *available_bytes(PyObject *module, PyObject *args);

@@ -259,7 +259,7 @@ class Partition:
             reached = self.replica_set.least_in_sync(reached)
         current = self._high_watermark
         if reached.message_offset > current.message_offset:
-            log.watch.tell()
+            log.watch.advanced()
             self._high_watermark = reached
             if log.first_unstable_offset is not None:
                 log.high_watermark_advanced(reached.message_offset)
@@ -270,7 +270,7 @@ class Partition:
             and reached != current
             and (current.message_offset_only or current.on_older_segment(reached))
         ):
-            log.watch.tell()
+            log.watch.advanced()
             self._high_watermark = reached
         return False
 
@@ -291,7 +291,7 @@ class Partition:
 
     def _set_high_watermark(self, offset: int) -> None:
         """Its position is looked up when a consumer needs it."""
-        self.log.watch.tell()
+        self.log.watch.advanced()
         self._high_watermark = LogOffsetMetadata(offset)
         self.log.high_watermark_advanced(offset)
 

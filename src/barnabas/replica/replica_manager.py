@@ -21,10 +21,11 @@ from barnabas.metadata.image import (
 from barnabas.replica.appends import Appends
 from barnabas.replica.cold_lookups import ColdLookups
 from barnabas.replica.delayed_delete_records import DelayedDeleteRecords, DeleteRecordsReason
-from barnabas.replica.delayed_produce import DelayedProduce
+from barnabas.replica.delayed_produce import DelayedProduce, Undecided
 from barnabas.replica.fetch import (
     FetchReason,
 )
+from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions, LogStore
 from barnabas.replica.list_offsets import OffsetsByTime, end_offset_for_leader_epoch
 from barnabas.replica.offset_requests import (
@@ -34,7 +35,7 @@ from barnabas.replica.offset_requests import (
     LeaderEpochPartition,
 )
 from barnabas.replica.partition import Partition
-from barnabas.replica.produce import INTERNAL_TOPICS, AppendPartitionResult, AppendReason
+from barnabas.replica.produce import INTERNAL_TOPICS, AppendOutcome, AppendPartitionResult, AppendReason
 from barnabas.replica.replica_statistics import ReplicaManagerStatistics, WaitingStatistics
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -66,6 +67,7 @@ class ReplicaManager:
         partitions: those this broker hosts.
         fetch_purgatory: where readers wait, keyed by partition.
         fetch_reasons: how many fetches completed for each reason.
+        grants: what the fast path may do.
         append: see `Appends.append`.
         list_offsets: see `OffsetsByTime.list_offsets`.
     """
@@ -104,6 +106,10 @@ class ReplicaManager:
         self._produces = Purgatory("Produce", wheel, call_soon, tries_max=tries_max_per_turn)
         self.append = Appends(self.partitions, self._produces, clock, self._wake).append
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
+        purgatories = (self.fetch_purgatory, self._produces, self._deletions)
+        self.grants = Grants(
+            image, self.partitions.by_name, tuple(one.watched for one in purgatories), cold_reads
+        )
         self.fetch_reasons: Counter[FetchReason] = Counter()
         self.replication_bytes_out = 0
 
@@ -192,14 +198,22 @@ class ReplicaManager:
     ) -> None:
         """Call back when the high watermark has reached the present log end offset, or with an error."""
         result = AppendPartitionResult(_NONE)
+        waiting = [(result, partition, partition.log.log_end_offset)]
+        self.when_replicated(waiting, timeout_ms, lambda _: then(result.error_code))
+
+    def when_replicated(
+        self,
+        waiting: list[Undecided],
+        timeout_ms: int,
+        respond: Callable[[AppendOutcome], None],
+        owner: Hashable | None = None,
+    ) -> bool:
+        """Respond when each high watermark has reached its offset or cannot; return whether that was now."""
+        clock, results = self.clock, [result for result, _, _ in waiting]
         operation = DelayedProduce(
-            self.clock.monotonic_ms() + timeout_ms,
-            [(result, partition, partition.log.log_end_offset)],
-            [result],
-            lambda _: then(result.error_code),
-            self.clock.monotonic_us,
+            clock.monotonic_ms() + timeout_ms, waiting, results, respond, clock.monotonic_us
         )
-        self._produces.try_complete_else_watch(operation, [partition], None)
+        return self._produces.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 
     # Connections
 
@@ -276,6 +290,11 @@ class ReplicaManager:
             partition.maybe_advance_high_watermark()
             # Also when it did not move: with acks=1 the sync alone was waited for.
             self._wake(partition, True)
+
+    def appended(self, partition: Partition) -> None:
+        """Wake what waits for a partition that the fast path has appended to."""
+        partition.log.watch.advanced()
+        self._wake(partition, not partition.replica_set.followers)
 
     def _wake(self, partition: Partition, high_watermark_moved: bool) -> None:
         self.fetch_purgatory.check_later(partition)

@@ -79,6 +79,7 @@ class Authorizer:
     def _clear(self) -> None:
         for access in self._clients.values():
             access.readable.clear()
+            access.writable.clear()
             access.decisions.clear()  # fetch sessions keep the objects alive
         self._clients, self._cached = {}, 0
 
@@ -112,13 +113,15 @@ class Access:
         "host",
         "principal",
         "readable",
+        "writable",
     )
 
     def __init__(self, authorizer: Authorizer, records: SecurityRecords, principal: str, host: str) -> None:
         self.principal = principal
         self.host = host
         self.decisions: dict[tuple[Operation, Resource, str | None], bool] = {}
-        self.readable = _Readable(self)
+        self.readable = _Topics(self, Operation.READ)
+        self.writable = _Topics(self, Operation.WRITE)
         self._authorizer = authorizer
         self._records = records
         self._hosts = _host_keys(host, records)
@@ -176,14 +179,15 @@ class Access:
         )
 
 
-class _Readable(dict[str, bool]):
-    """Topic -> whether it may be read. Fetch looks up every partition, and a hit here runs no Python code."""
+class _Topics(dict[str, bool]):
+    """Topic -> whether an operation is allowed. A hit here runs no Python code."""
 
-    def __init__(self, access: Access) -> None:
+    def __init__(self, access: Access, operation: Operation) -> None:
         self._access = access
+        self._operation = operation
 
     def __missing__(self, topic: str) -> bool:
-        allowed = self._access.allows(Operation.READ, Resource.TOPIC, topic)
+        allowed = self._access.allows(self._operation, Resource.TOPIC, topic)
         if len(topic) <= _CACHED_NAME_CHARS_MAX and len(self) < _CACHED_MAX:
             self[topic] = allowed
         return allowed

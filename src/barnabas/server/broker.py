@@ -29,6 +29,7 @@ from barnabas.diagnostics.local_commands import LocalCommands, LocalServices
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.dispatch import Dispatcher
+from barnabas.handlers.fast_path import FastPath
 from barnabas.handlers.request_log import RequestLog
 from barnabas.handlers.routes import ROUTES
 from barnabas.handlers.services import Services
@@ -414,6 +415,7 @@ class Broker:
             make_shares=coordinators.make_shares,
             make_transactions=coordinators.make_transactions,
         )
+        self.services.fast_path = FastPath(self.services, native.extension)
         writes, commits = self._logs.registry.checkpoints.writes, self._logs.registry.group_commit
         for stop in (coordinators.stop, writes.stop, commits.stop, self._replicas.shutdown):
             self._reactor.add_stopping_hook(stop)

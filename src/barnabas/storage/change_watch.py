@@ -21,11 +21,16 @@ class Watcher(Protocol):
 
 
 class ChangeWatch:
-    """The watchers of one log and of its partition."""
+    """The watchers of one log and of its partition.
 
-    __slots__ = ("_watchers",)
+    Attributes:
+        grant: what the fast path may do until the next change (`replica/grants.py`).
+    """
+
+    __slots__ = ("_watchers", "grant")
 
     def __init__(self) -> None:
+        self.grant: object = None
         self._watchers: dict[Watcher, None] | None = None  # most of many logs are never watched
 
     def __iter__(self) -> Iterator[Watcher]:
@@ -44,6 +49,11 @@ class ChangeWatch:
 
     def tell(self) -> None:
         """Something that a read depends on changes, or may: an end, a start, a bound, an epoch, a state."""
+        self.grant = None
+        self.advanced()
+
+    def advanced(self) -> None:
+        """Only the log end offset or the high watermark changes. A grant does not depend on these."""
         watchers = self._watchers
         if watchers:
             self._watchers = None

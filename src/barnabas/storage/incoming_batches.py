@@ -17,7 +17,7 @@ from barnabas.protocol.record_batch import (
     PREFIX,
     HeaderFields,
 )
-from barnabas.storage.batch_scan import BatchHead, parse_head
+from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX, BatchHead, parse_head
 from barnabas.storage.producer_state.states import EndTransactionMarker, parse_marker
 from barnabas.system.disk import Buffer
 
@@ -121,7 +121,7 @@ def take_batches(
     Args:
         next_offset: they must lie at or behind it, in order.
         leader_epoch: of the fetch that brought them. Taking then stops before a partial batch, one of a later
-            epoch, and one after the first that exceeds `bytes_max` (R10).
+            epoch, and one after the first that exceeds `bytes_max` or a segment's range of offsets (R10).
 
     Raises:
         ApiError: CORRUPT_MESSAGE for a wrong CRC or a cut batch, OFFSET_OUT_OF_RANGE.
@@ -135,7 +135,9 @@ def take_batches(
         _, size, base_offset, last_offset, epoch, attributes, _, timestamp, _, _, _, _ = head or _NO_HEAD
         end = position + size
         if leader_epoch is not None and (
-            end > total or (position and end > bytes_max) or epoch > leader_epoch
+            end > total
+            or epoch > leader_epoch
+            or (heads and (end > bytes_max or last_offset - heads[0].base_offset > RELATIVE_OFFSET_MAX))
         ):
             break
         if head is None or end > total:

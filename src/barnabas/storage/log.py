@@ -684,6 +684,7 @@ class Log:
             raise ValueError(f"no log ends at offset {offset}")
         self.directory.check()
         if offset >= self.log_end_offset:
+            self.watch.tell()
             self.leader_epochs.truncate_from_end(self.log_end_offset)
             return False
         self.end_cleaning()

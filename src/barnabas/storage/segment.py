@@ -176,6 +176,16 @@ class LogSegment:
         return self._transaction_index
 
     @property
+    def is_loaded(self) -> bool:
+        """Whether the offset index, the time index and the largest timestamp are in memory."""
+        return self._offset_index is not None and self._time_index is not None and self.knows_max_timestamp
+
+    @property
+    def may_have_aborts(self) -> bool:
+        """False if the transaction index is in memory and empty."""
+        return self._transaction_index is None or len(self._transaction_index) > 0
+
+    @property
     def held_index_bytes(self) -> int:
         """Bytes of index entries in memory."""
         offsets, times = self._offset_index, self._time_index
@@ -354,9 +364,13 @@ class LogSegment:
             offsets.append(last_offset)
             self._recent_positions.append(position)
             if len(offsets) >= RECENT_BATCHES_MAX:
-                drop = RECENT_BATCHES_MAX // 2
-                self._recent_floor = offsets[drop - 1]
-                del offsets[:drop], self._recent_positions[:drop]
+                self.trim_recent()
+
+    def trim_recent(self) -> None:
+        """Forget the older half of the recent batches."""
+        drop = RECENT_BATCHES_MAX // 2
+        self._recent_floor = self._recent_offsets[drop - 1]
+        del self._recent_offsets[:drop], self._recent_positions[:drop]
 
     def remember_from(self, log_end_offset: int) -> None:
         """Remember the places of batches appended from now on, when the log ends at `log_end_offset`."""

@@ -128,12 +128,13 @@ def roll_is_due(
     if waited_ms > config.roll_ms - segment.jitter_ms:
         return True
     if segment.index_grew:
-        segment.index_grew = _index_is_full(segment, config.segment_index_bytes)
+        segment.index_grew = index_entries_left(segment, config.segment_index_bytes) <= 0
     return segment.index_grew
 
 
-def _index_is_full(segment: LogSegment, index_bytes: int) -> bool:
-    return (
-        len(segment.offset_index) * OFFSET_ENTRY_BYTES > index_bytes - OFFSET_ENTRY_BYTES
-        or len(segment.time_index) >= index_bytes // TIME_ENTRY_BYTES - 1
+def index_entries_left(segment: LogSegment, index_bytes: int) -> int:
+    """Return how many more entries the fuller of a segment's indexes takes."""
+    return min(
+        index_bytes // OFFSET_ENTRY_BYTES - len(segment.offset_index),
+        index_bytes // TIME_ENTRY_BYTES - 1 - len(segment.time_index),
     )

@@ -9,19 +9,24 @@ import errno
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from barnabas.system.disk import Buffer, DiskFile
+from barnabas.system.disk import Buffer, DiskFile, OsFile
 
 GUARD_PIECE_BYTES: Final = 64 * 1024
 """Of a guarded slice, what is compared at once."""
 
 
 class LeasedFile:
-    """An open file that closes when its owner and all slices have let go."""
+    """An open file that closes when its owner and all slices have let go.
 
-    __slots__ = ("_holders", "file")
+    Attributes:
+        is_plain: the C extension may use the file's descriptor instead of its methods.
+    """
+
+    __slots__ = ("_holders", "file", "is_plain")
 
     def __init__(self, file: DiskFile) -> None:
         self.file = file
+        self.is_plain = type(file) is OsFile
         self._holders = 1  # the owner
 
     def acquire(self) -> None:

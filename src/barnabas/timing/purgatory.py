@@ -24,7 +24,7 @@ have one, and removal stays in constant time (a list's would not).
 """
 
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from itertools import islice
@@ -348,6 +348,11 @@ class Purgatory:
         """Yield the operations of a range of owners, oldest first. Some may end during the iteration."""
         for operations in list(islice(self._owned.values(), start, stop)):
             yield from _snapshot(operations)
+
+    @property
+    def watched(self) -> Container[Hashable]:
+        """The keys that somebody waits for: a dict that stays current."""
+        return self._watchers
 
     def is_watched(self, key: Hashable) -> bool:
         """Whether anybody waits for a key."""

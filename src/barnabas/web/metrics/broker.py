@@ -111,6 +111,11 @@ BROKER_ROWS: Final = (
     ),
     MetricInfo("barnabas_build_info", "gauge", "1; version, cluster and node as labels."),
     MetricInfo("barnabas_request_duration_seconds", "histogram", "Request time by API and phase."),
+    MetricInfo(
+        "barnabas_request_paths",
+        "counter",
+        "Produce and Fetch requests by path (fast or python) and the reason for leaving one to Python.",
+    ),
     MetricInfo("barnabas_fetch_answers", "counter", "Fetch responses by completion reason."),
     MetricInfo("barnabas_delayed_operations_completed", "counter", "Delayed requests that were satisfied."),
     MetricInfo("barnabas_delayed_operations_expired", "counter", "Delayed requests that timed out."),
@@ -187,6 +192,7 @@ def families(
     yield from _requests(statistics["requests"], times, recent)
     yield from partition_families(statistics)
     yield from replication_families(statistics)
+    yield _paths(statistics.get("request_paths", {}))
     yield from _waiting(statistics["waiting"])
     yield from _sessions(statistics["fetch_sessions"])
     yield from _sockets(statistics["reactor"])
@@ -251,6 +257,15 @@ def _add_histogram(made: Metric, labels: Mapping[str, str], times: PhaseTimes) -
     made.add_sample(f"{made.name}_bucket", {**labels, "le": "+Inf"}, times.count)
     made.add_sample(f"{made.name}_count", dict(labels), times.count)
     made.add_sample(f"{made.name}_sum", dict(labels), times.sum_us / 1e6)
+
+
+def _paths(paths: Mapping[str, Mapping[str, int]]) -> Metric:
+    counts = {
+        (request, "python" if reason else "fast", reason): count
+        for request, reasons in paths.items()
+        for reason, count in reasons.items()
+    }
+    return labelled("barnabas_request_paths", counts, "request", "path", "reason")
 
 
 def _waiting(waiting: Mapping[str, Any]) -> Iterator[Metric]:

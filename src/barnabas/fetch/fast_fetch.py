@@ -1,0 +1,255 @@
+"""Fetch on the fast path: the extension decodes, reads and encodes; sessions, followers and waiting stay here.
+
+Until the extension has read all partitions, nothing is done that the Python path could not do again. So a
+request may be declined up to then, and a parked fetch may be completed by either path.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from types import ModuleType
+from typing import Any, Final
+
+from barnabas.base.errors import ApiError
+from barnabas.fetch.context import FetchContext
+from barnabas.fetch.encoding import FIRST_WITH_TOPIC_IDS
+from barnabas.fetch.permissions import Permitted, permitted_topics
+from barnabas.fetch.request import FIRST_WITH_RACK, PendingFetch
+from barnabas.fetch.service import FetchService
+from barnabas.fetch.session import FINAL_EPOCH, FetchSession
+from barnabas.replica.fetch import (
+    UNTOLD_CLIENT,
+    FetchParams,
+    FetchPartition,
+    FetchReason,
+    bounded_limits,
+    fetch_isolation,
+)
+from barnabas.replica.grants import Decline, Grants
+from barnabas.replica.partition import Partition
+from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.system.cold_reads import ColdReadError
+
+_NO_WAIT: Final = FetchReason.NO_WAIT
+_ENOUGH_BYTES: Final = FetchReason.ENOUGH_BYTES
+
+Read = tuple[tuple[Partition, ...], tuple[LogOffsetMetadata, ...], list[Any], list[int]]
+"""For each request its partition and the position of its fetch offset; of a session also the requests that
+had records, and the indexes of those that have read everything committed."""
+
+
+class FastFetches:
+    """Serves the fetches that the extension accepts.
+
+    Attributes:
+        paths: counts finished fetches by their `Decline`; None is the fast path.
+    """
+
+    def __init__(
+        self, native: ModuleType, grants: Grants, replicas: ReplicaManager, fetches: FetchService
+    ) -> None:
+        self.native = native
+        self.grants = grants
+        self.paths: Counter[str | None] = Counter()
+        self._replicas = replicas
+        self._fetches = fetches
+
+    def serve(
+        self, context: FetchContext, frame: memoryview, offset: int, fetch_max_bytes: int
+    ) -> str | None:
+        """Serve or park a request whose body starts at `offset`, or return a `Decline`."""
+        version = context.api_version
+        decoded = self.native.decode_fetch(self.grants, frame, offset, version)
+        if isinstance(decoded, str):
+            return decoded
+        (requests, replica_id, replica_epoch, wait_ms, min_bytes, max_bytes, isolation_level, session_id,
+         session_epoch, has_rack) = decoded  # fmt: skip
+        if self._fetches.verifier is not None or (has_rack and self._fetches.selects_replicas):
+            return Decline.CONFIG
+        if replica_id >= 0 and not context.admit_follower():
+            return Decline.CONFIG
+        quota = context.fetch_quota
+        quota_bytes = None if quota is None else quota.fetch_bytes_max()
+        max_bytes, min_bytes = bounded_limits(max_bytes, min_bytes, fetch_max_bytes, quota_bytes)
+        params = FetchParams(
+            wait_ms and context.wait_within_login(wait_ms),
+            min_bytes,
+            max_bytes,
+            fetch_isolation(replica_id, isolation_level),
+            replica_id,
+            replica_epoch,
+            UNTOLD_CLIENT if version >= FIRST_WITH_RACK else None,
+        )
+        permitted = (
+            None if context.services.authorizer is None else permitted_topics(context, replica_id >= 0)
+        )
+        session = None
+        if session_id or session_epoch != FINAL_EPOCH:
+            session, _ = context.services.fetch_sessions.resume(
+                session_id, session_epoch, uses_topic_ids=version >= FIRST_WITH_TOPIC_IDS
+            )
+            if (
+                session is None
+                or not session.partitions
+                or not _prepare(context, session, params, requests, permitted)
+            ):
+                return Decline.SESSION
+            requests = session.reading.changed()
+        elif not requests:
+            return Decline.REQUEST
+        return self._begin(context, params, requests, session, permitted)
+
+    def _begin(
+        self,
+        context: FetchContext,
+        params: FetchParams,
+        requests: list[FetchPartition],
+        session: FetchSession | None,
+        permitted: Permitted | None,
+    ) -> str | None:
+        may_wait = params.max_wait_ms > 0
+        result = self.read(context, params, requests, session, permitted, may_wait)
+        if isinstance(result, str):
+            return result
+        parts, records_bytes, read = result
+        if session is not None:
+            context.services.fetch_sessions.advance(session, context.received_us // 1000)
+            session.reading.count_read()
+        if params.is_from_follower:
+            self._update_followers(params, requests, read)
+        if parts is not None:
+            self._replicas.fetch_reasons[_ENOUGH_BYTES if may_wait else _NO_WAIT] += 1
+            self.respond(context, params, requests, session, result)
+            return None
+        context.connection.outlives_peer = False
+        parked = ParkedFastFetch(self, context, params, requests, session, permitted)
+        respond = parked.respond if context.fetch_quota is None else parked.respond_within_quota
+        reading = None if session is None else session.reading
+        self._fetches.park(params, reading, requests, read[0], read[1], respond, context.connection, parked)
+        return None
+
+    def read(  # noqa: PLR0917 - keyword arguments are slower, and this runs for every fetch
+        self,
+        context: FetchContext,
+        params: FetchParams,
+        requests: Sequence[FetchPartition],
+        session: FetchSession | None,
+        permitted: Permitted | None,
+        may_wait: bool,
+    ) -> Any:
+        """Return a `Decline`, or the response (None to wait), the bytes of its records and a `Read`.
+
+        There is no `Read` with the response to a consumer without a session.
+        """
+        quota = context.fetch_quota
+        try:
+            return self.native.fetch(
+                self.grants, params, requests, may_wait, permitted, quota and quota.pay_for_fetch,
+                context.api_version, context.correlation_id, session.id if session else 0,
+                context.connection.traffic,
+            )  # fmt: skip
+        except ColdReadError as cold:
+            cold.release()
+            return Decline.LOOKUP
+        except (ApiError, OSError, ValueError):  # from a segment or its indexes; the Python path reports it
+            return Decline.STORAGE
+
+    def _update_followers(self, params: FetchParams, requests: Sequence[FetchPartition], read: Read) -> None:
+        now_ms = self._replicas.clock.monotonic_ms()
+        for request, partition, position in zip(requests, read[0], read[1], strict=True):
+            if partition.update_follower_fetch_state(
+                partition.replica_set.followers[params.replica_id],
+                position,
+                log_start_offset=request.log_start_offset,
+                now_ms=now_ms,
+                leader_log_end_offset=partition.log.log_end_offset,
+                broker_epoch=params.replica_epoch,
+            ):
+                self._replicas.watermark_moved(partition)
+
+    def respond(
+        self,
+        context: FetchContext,
+        params: FetchParams,
+        requests: Sequence[Any],
+        session: FetchSession | None,
+        result: tuple[list[Any], int, Read],
+    ) -> None:
+        """Send a response of `read`, and note in the session what the client then knows (F37)."""
+        parts, records_bytes, read = result
+        self.paths[None] += 1
+        if params.is_from_follower:
+            self._replicas.replication_bytes_out += records_bytes
+        if session is not None:
+            partitions, positions, with_records, at_end = read
+            session.move_behind(with_records)
+            changes = self._fetches.quiet_changes
+            for index in at_end:
+                session.reading.make_quiet(requests[index], partitions[index], positions[index], changes)
+        context.respond_parts(parts)
+
+
+def _prepare(
+    context: FetchContext,
+    session: FetchSession,
+    params: FetchParams,
+    named: list[FetchPartition],
+    permitted: Permitted | None,
+) -> bool:
+    """Apply a request to its session, except for the epoch. False unless it only moves readable partitions."""
+    if not session.move(named) or session.resolve(
+        context.services.image, in_order=params.is_from_follower, permitted=permitted
+    ):
+        return False
+    session.read_by(params, all_of_them=False)
+    return True
+
+
+class ParkedFastFetch(PendingFetch):
+    """A fetch that the extension has read once. What it cannot complete, `PendingFetch.respond` does."""
+
+    __slots__ = ("_fast",)
+
+    def __init__(  # noqa: PLR0917 - keyword arguments are slower, and this runs for every long poll
+        self,
+        fast: FastFetches,
+        context: FetchContext,
+        params: FetchParams,
+        requests: list[FetchPartition],
+        session: FetchSession | None,
+        permitted: Permitted | None,
+    ) -> None:
+        self._fast = fast
+        self._context = context
+        self._session = session
+        self._from_follower = params.is_from_follower
+        self._permitted = permitted
+        self._failed = ()
+        self._epoch = FINAL_EPOCH if session is None else session.epoch
+        self.readable = requests if session is None else session.reading
+
+    def available_bytes(
+        self,
+        params: FetchParams,
+        requests: Sequence[FetchPartition],
+        watched: tuple[Partition, ...],
+        positions: tuple[LogOffsetMetadata, ...],
+    ) -> int:
+        fast = self._fast
+        return int(fast.native.available_bytes(fast.grants, params, requests, watched, positions))
+
+    def complete(self, params: FetchParams, requests: Sequence[FetchPartition]) -> bool:
+        fast, context, session, permitted = self._fast, self._context, self._session, self._permitted
+        if session is not None and session.epoch != self._epoch:
+            result = Decline.SESSION
+        elif permitted is not None and permitted is not permitted_topics(context, self._from_follower):
+            result = Decline.ACL
+        else:
+            result = fast.read(context, params, requests, session, permitted, False)
+        if isinstance(result, str):
+            fast.paths[result] += 1
+            return False
+        fast.respond(context, params, requests, session, result)
+        return True

@@ -1,0 +1,123 @@
+/* What leaders and followers do alike for an appended batch. The reference is Log._note_batch in storage/log.py. */
+#include "fast_path.h"
+
+enum { MAGIC = 2, LOG_OVERHEAD_BYTES = 12, CRC_END = 21 };
+
+bool read_batch(Cursor *in, Batch *batch) {
+    Reader r = {*in, false, false};
+    batch->base_offset = get_int(&r, 8);
+    batch->size = LOG_OVERHEAD_BYTES + get_int(&r, 4);
+    batch->leader_epoch = get_int(&r, 4);
+    int64_t magic = get_int(&r, 1);
+    batch->crc = (uint32_t)get_int(&r, 4);
+    batch->attributes = get_int(&r, 2);
+    batch->last_delta = get_int(&r, 4);
+    batch->base_timestamp = get_int(&r, 8);
+    batch->max_timestamp = get_int(&r, 8);
+    batch->producer_id = get_int(&r, 8);
+    batch->producer_epoch = get_int(&r, 2);
+    batch->base_sequence = get_int(&r, 4);
+    batch->count = get_int(&r, 4);
+    get_bytes(&r, batch->size - BATCH_HEADER_BYTES);
+    if (r.failed || magic != MAGIC || batch->last_delta < 0) return false;
+    batch->bytes = (Cursor){in->at, r.in.at};
+    *in = r.in;
+    return true;
+}
+
+bool has_valid_crc(PyObject *grants, const Batch *batch) {
+    PyObject *covered = view_of(batch->bytes.at + CRC_END, batch->size - CRC_END);
+    PyObject *crc = call_with(SLOT(grants, crc32c), covered);
+    bool is_valid = as_int(crc) == batch->crc;
+    Py_XDECREF(crc);
+    return is_valid;
+}
+
+PyObject *producer_of(PyObject *grant, const Batch *batch) {
+    PyObject *id = PyLong_FromLongLong(batch->producer_id);
+    PyObject *producer = look_up(SLOT(SLOT(SLOT(grant, log), producers), _producers), id);
+    bool continues = producer && batch->base_sequence >= 0 && INT(producer, epoch) == batch->producer_epoch &&
+                     SLOT(producer, txn_first_offset) == Py_None;
+    return continues ? producer : NULL;
+}
+
+bool fits_segment(PyObject *grant, const Batch *batch, int64_t position) {
+    return position + batch->size <= INT(grant, size_max) && batch->max_timestamp <= INT(grant, timestamp_max) &&
+           batch->base_offset <= INT(grant, offset_max) - batch->last_delta;
+}
+
+/* The last entry of a sequence of integers, or -1. */
+static int64_t last_of(PyObject *sequence) {
+    Py_ssize_t count = PyErr_Occurred() ? 0 : PySequence_Size(sequence);
+    PyObject *last = count > 0 ? PySequence_GetItem(sequence, count - 1) : NULL;
+    int64_t value = as_int(last);
+    Py_XDECREF(last);
+    return value;
+}
+
+static void add_index_entries(PyObject *segment, int64_t last_offset, int64_t position) {
+    PyObject *offsets = SLOT(segment, _offset_index), *times = SLOT(segment, _time_index);
+    int64_t base_offset = INT(segment, base_offset), timestamp = INT(segment, _max_timestamp);
+    push(SLOT(offsets, _offsets), PyLong_FromLongLong(last_offset - base_offset));
+    push(SLOT(offsets, _positions), PyLong_FromLongLong(position));
+    if (timestamp > last_of(SLOT(times, _timestamps))) {
+        push(SLOT(times, _timestamps), PyLong_FromLongLong(timestamp));
+        push(SLOT(times, _offsets), PyLong_FromLongLong(INT(segment, _max_timestamp_offset) - base_offset));
+    }
+    SET_INT(segment, bytes_since_index_entry, 0);
+    SET(segment, index_grew, Py_NewRef(Py_True));
+}
+
+static void note_in_segment(PyObject *grant, const Batch *batch, int64_t last_offset) {
+    PyObject *segment = SLOT(grant, segment);
+    int64_t position = INT(segment, size);
+    ADD(segment, size, batch->size);
+    if (batch->max_timestamp > INT(segment, _max_timestamp)) {
+        SET_INT(segment, _max_timestamp, batch->max_timestamp);
+        SET_INT(segment, _max_timestamp_offset, last_offset);
+    }
+    if (INT(segment, bytes_since_index_entry) > INT(segment, index_interval_bytes))
+        add_index_entries(segment, last_offset, position);
+    ADD(segment, bytes_since_index_entry, batch->size);
+    if (last_offset > INT(segment, _recent_floor)) {
+        push(SLOT(segment, _recent_offsets), PyLong_FromLongLong(last_offset));
+        push(SLOT(segment, _recent_positions), PyLong_FromLongLong(position));
+        int64_t count_max = INT(SLOT(grant, grants), recent_batches_max);
+        if (!PyErr_Occurred() && PySequence_Size(SLOT(segment, _recent_offsets)) >= count_max)
+            Py_XDECREF(CALL(segment, "trim_recent", NULL));
+    }
+}
+
+static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_offset) {
+    PyObject *producer = producer_of(grant, batch);
+    int64_t last_sequence = (batch->base_sequence + batch->last_delta) & INT32_MAX;
+    int64_t fields[] = {last_sequence, last_offset, batch->last_delta, batch->max_timestamp};
+    PyObject *metadata = tuple_like(SLOT(SLOT(grant, grants), batch_metadata), 4, fields);
+    push(SLOT(producer, batches), metadata);
+    SET_INT(producer, last_timestamp, batch->max_timestamp);
+}
+
+void begin_notes(PyObject *grant) {
+    SET(SLOT(grant, segment), index_grew, Py_NewRef(Py_False)); /* the grant has left room in the indexes */
+}
+
+void note_batch(PyObject *grant, const Batch *batch) {
+    int64_t last_offset = batch->base_offset + batch->last_delta;
+    note_in_segment(grant, batch, last_offset);
+    if (batch->producer_id >= 0) note_in_producer(grant, batch, last_offset);
+    PyObject *log = SLOT(grant, log), *segment = SLOT(grant, segment);
+    int64_t fields[] = {last_offset + 1, INT(segment, base_offset), INT(segment, size)};
+    PyObject *end = tuple_like(SLOT(log, log_end_offset_metadata), 3, fields);
+    SET(log, log_end_offset_metadata, end);
+    SET_INT(SLOT(log, producers), map_end_offset, last_offset + 1);
+}
+
+void abandon_log(PyObject *grant) {
+    PyObject *type, *value, *traceback;
+    PyErr_Fetch(&type, &value, &traceback);
+    PyObject *directory = SLOT(SLOT(grant, log), directory), *error = SLOT(SLOT(grant, grants), interrupted);
+    Py_XDECREF(CALL(grant, "fail", "O", error));
+    /* If even that call had no memory, this still stops all use of the log. */
+    if (SLOT(directory, failure) == Py_None) SET(directory, failure, Py_XNewRef(error));
+    PyErr_Restore(type, value, traceback);
+}

@@ -1,0 +1,98 @@
+/* What the files of the fast path share. docs/internals/fast-path.md describes the design. */
+#pragma once
+#include "objects.h"
+#include "wire.h"
+
+enum { BATCH_HEADER_BYTES = 61, BATCH_PREFIX_BYTES = 16, FIRST_WITH_TOPIC_IDS = 13 };
+
+/* grants.c */
+
+/* Reads a topic's id or name. Returns its TopicImage, borrowed; NULL if there is no such topic. */
+PyObject *get_topic(Reader *r, PyObject *grants, int version);
+
+/* Whether a mapping from topic names to permissions, or None for all topics, allows this one. */
+bool is_permitted(PyObject *permitted, PyObject *name);
+
+/* A new reference to the Grant of a partition; NULL if there is none. `topic_id` may be NULL_UUID. */
+PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, PyObject *index);
+
+/* False if the partition is repeated in a request. Each request begins by increasing `Grants.visit`. */
+bool is_first_visit(PyObject *grant);
+
+/* files.c */
+
+/* One positioned write at the end of a grant's segment: a prefix, if any, and then the body. */
+typedef struct {
+    PyObject *grant, *descriptor;
+    int fd;
+    int64_t position;
+    uint8_t prefix[BATCH_PREFIX_BYTES];
+    int64_t prefix_size;
+    Cursor body;
+    bool is_done;
+} Write;
+
+/* Does all writes, or takes all back and returns false. */
+bool write_all(Write *writes, Py_ssize_t count);
+
+/* Reads from a segment's open file unless that would wait for the disk. Returns whether all bytes came. */
+bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size);
+
+/* append.c */
+
+typedef struct {
+    Cursor bytes;
+    int64_t size, base_offset, leader_epoch, crc, attributes, last_delta, base_timestamp, max_timestamp, producer_id,
+        producer_epoch, base_sequence, count;
+} Batch;
+
+/* Reads the next batch of magic 2. False if no whole one follows. */
+bool read_batch(Cursor *in, Batch *batch);
+bool has_valid_crc(PyObject *grants, const Batch *batch);
+
+/* The ProducerState that a batch continues in the same epoch, borrowed; NULL if there is none. */
+PyObject *producer_of(PyObject *grant, const Batch *batch);
+
+/* Whether a batch may be written at `position` of the grant's segment without a roll. */
+bool fits_segment(PyObject *grant, const Batch *batch, int64_t position);
+
+/* After a write: `begin_notes`, then `note_batch` updates the segment, the producer and the log end for each batch. */
+void begin_notes(PyObject *grant);
+void note_batch(PyObject *grant, const Batch *batch);
+
+/* Takes a log offline whose state may be half updated, and keeps the exception. */
+void abandon_log(PyObject *grant);
+
+/* lookup.c */
+
+typedef struct {
+    PyObject *segment; /* borrowed from the log */
+    int64_t position, size;
+    bool is_recent;
+} Found;
+
+/* Finds the first batch that reaches `offset`. False if that takes more than memory and the page cache. */
+bool find_batch(PyObject *grant, int64_t offset, Found *found);
+
+/* fetch_read.c */
+
+/* What one partition contributes to a Fetch response. The references are owned. */
+typedef struct {
+    PyObject *request, *grant, *segment, *position, *aborted;
+    int64_t high_watermark, last_stable_offset, log_start_offset, start, length;
+    bool is_recent, is_skipped;
+} Fetched;
+
+/* Reads `fetched->request`, of which only `bytes_left` of the fetch's limit remain (F6, F7, F10-F21). */
+Decline read_partition(PyObject *grants, PyObject *params, Fetched *fetched, int64_t bytes_left, bool is_first_batch);
+void clear_fetched(Fetched *fetched);
+
+/* fetch_response.c */
+
+typedef struct {
+    int version, correlation_id, session_id;
+    PyObject *grants, *traffic;
+} FetchResponse;
+
+/* Returns a list of bytes and FileSlice objects. */
+PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, Py_ssize_t count);

@@ -1,0 +1,104 @@
+/* One read of all partitions of a fetch under its byte limit, and the response if it need not wait. The references
+ * are FetchReader.read in fetch/reader.py and FetchSession.news in fetch/session.py. */
+#include "fast_path.h"
+
+typedef struct {
+    FetchResponse response;
+    PyObject *params, *permitted, *pay;
+    Fetched *fetched;
+    Py_ssize_t count;
+    int64_t records_bytes;
+} Fetch;
+
+static Decline read_all(Fetch *f, PyObject *requests) {
+    PyObject *grants = f->response.grants, *permitted_topic = NULL;
+    int64_t bytes_left = INT(f->params, max_bytes);
+    ADD(grants, visit, 1);
+    for (Py_ssize_t i = 0; i < f->count; i++) {
+        Fetched *one = &f->fetched[i];
+        one->request = Py_XNewRef(PyList_GetItem(requests, i));
+        PyObject *topic = SLOT(one->request, topic);
+        if (topic != permitted_topic && !is_permitted(f->permitted, topic)) return TEXT("acl");
+        permitted_topic = topic;
+        Decline decline = read_partition(grants, f->params, one, bytes_left, f->records_bytes == 0);
+        if (decline) return decline;
+        if (one->length == 0) continue;
+        f->records_bytes += one->length;
+        bytes_left = Py_MAX(bytes_left - one->length, 0);
+    }
+    return NULL;
+}
+
+/* A session's response leaves out the partitions that are as the client knows them (F37). */
+static bool is_unchanged(const Fetched *one) {
+    return one->length == 0 && INT(one->request, told_high_watermark) == one->high_watermark &&
+           INT(one->request, told_log_start_offset) == one->log_start_offset;
+}
+
+static void count_read(const Fetch *f, bool is_sent) {
+    bool is_consumer = !IS_TRUE(f->params, is_from_follower);
+    for (const Fetched *one = f->fetched; one < f->fetched + f->count; one++) {
+        PyObject *traffic = SLOT(SLOT(one->grant, partition), traffic);
+        ADD(traffic, fetches, 1);
+        if (is_sent && is_consumer && one->length) ADD(traffic, bytes_out, one->length);
+        if (is_sent && f->response.session_id && !one->is_skipped) {
+            SET_INT(one->request, told_high_watermark, one->high_watermark);
+            SET_INT(one->request, told_log_start_offset, one->log_start_offset);
+        }
+    }
+}
+
+/* What Python needs to park the fetch or to update a session or a follower: the partitions, the positions of the
+ * fetch offsets, the requests that had records, and the indexes of those that are at the end of the committed data. */
+static PyObject *describe(const Fetch *f) {
+    bool is_read_committed = SLOT(f->params, isolation) == SLOT(f->response.grants, read_committed);
+    PyObject *partitions, *positions, *with_records, *at_end;
+    PyObject *result = Py_BuildValue("NN[][]", PyTuple_New(f->count), PyTuple_New(f->count));
+    if (!result || !PyArg_ParseTuple(result, "OOOO", &partitions, &positions, &with_records, &at_end)) return result;
+    for (Py_ssize_t i = 0; i < f->count; i++) {
+        const Fetched *one = &f->fetched[i];
+        PyTuple_SetItem(partitions, i, Py_XNewRef(SLOT(one->grant, partition)));
+        PyTuple_SetItem(positions, i, Py_NewRef(one->position));
+        int64_t end = is_read_committed ? one->last_stable_offset : one->high_watermark;
+        if (!f->response.session_id) continue;
+        if (one->length) PyList_Append(with_records, one->request);
+        else if (INT(one->request, fetch_offset) == end) append_new(at_end, PyLong_FromSsize_t(i));
+    }
+    return result;
+}
+
+static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
+    Decline decline = read_all(f, requests);
+    if (decline || PyErr_Occurred()) return PyErr_Occurred() ? NULL : Py_NewRef(decline);
+    bool waits = may_wait && f->records_bytes < INT(f->params, min_bytes);
+    if (!waits && f->pay != Py_None && !drop_is(call_with(f->pay, PyLong_FromLongLong(f->records_bytes)), Py_True))
+        return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("quota"));
+    for (Py_ssize_t i = 0; f->response.session_id && i < f->count; i++)
+        f->fetched[i].is_skipped = is_unchanged(&f->fetched[i]);
+    bool is_described = waits || f->response.session_id || IS_TRUE(f->params, is_from_follower);
+    PyObject *read = is_described ? describe(f) : Py_NewRef(Py_None);
+    PyObject *parts = waits || PyErr_Occurred() ? Py_NewRef(Py_None) : encode_fetched(&f->response, f->fetched, f->count);
+    if (!PyErr_Occurred()) count_read(f, !waits);
+    PyObject *result = PyErr_Occurred() ? NULL : Py_BuildValue("OLO", parts, (long long)f->records_bytes, read);
+    Py_XDECREF(parts);
+    Py_XDECREF(read);
+    return result;
+}
+
+PyObject *fetch(PyObject *Py_UNUSED(module), PyObject *args) {
+    Fetch f = {0};
+    FetchResponse *response = &f.response;
+    PyObject *requests;
+    int may_wait;
+    if (!PyArg_ParseTuple(args, "OOO!pOOiiiO", &response->grants, &f.params, &PyList_Type, &requests, &may_wait,
+                          &f.permitted, &f.pay, &response->version, &response->correlation_id, &response->session_id,
+                          &response->traffic))
+        return NULL;
+    f.count = PyList_Size(requests);
+    if (f.count > INT(response->grants, reads_max)) return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("size"));
+    if (!(f.fetched = PyMem_Calloc(f.count, sizeof(Fetched)))) return PyErr_NoMemory();
+    PyObject *result = serve(&f, requests, may_wait);
+    while (f.count > 0) clear_fetched(&f.fetched[--f.count]);
+    PyMem_Free(f.fetched);
+    return result;
+}

@@ -1,0 +1,133 @@
+/* One partition of a fetch: its checks, its bounds and its slice. The references are Partition.read in
+ * replica/partition.py and reason_to_answer in fetch/delayed_fetch.py. */
+#include "fast_path.h"
+
+typedef struct {
+    Position high_watermark, last_stable, bound;
+    PyObject *bound_metadata; /* owned */
+} Bounds;
+
+static PyObject *grant_for(PyObject *grants, PyObject *request) {
+    return grant_of(grants, SLOT(request, topic), SLOT(request, topic_id), SLOT(request, partition));
+}
+
+static bool is_read_committed(PyObject *grants, PyObject *params) {
+    return SLOT(params, isolation) == SLOT(grants, read_committed);
+}
+
+/* Whether the fetch is from an in-sync follower, and not from an earlier run of it (KIP-903). */
+static bool is_known_follower(PyObject *grant, PyObject *params) {
+    PyObject *follower = look_up(SLOT(grant, followers), Py_XNewRef(SLOT(params, replica_id)));
+    int64_t broker_epoch = INT(params, replica_epoch);
+    return follower && (broker_epoch == -1 || broker_epoch >= INT(follower, broker_epoch));
+}
+
+/* Whether this replica may be read, and has the history that the reader expects (F10-F12, F16). */
+static bool may_read(PyObject *grant, PyObject *params, PyObject *request) {
+    int64_t current_epoch = INT(request, current_leader_epoch), last_epoch = INT(request, last_fetched_epoch);
+    if (current_epoch != -1 && current_epoch != INT(grant, leader_epoch)) return false;
+    if (IS_TRUE(params, fetch_only_leader) && !IS_TRUE(grant, is_leader)) return false;
+    if (IS_TRUE(params, is_from_follower) && !is_known_follower(grant, params)) return false;
+    if (last_epoch == -1 || last_epoch == INT(SLOT(SLOT(grant, log), leader_epochs), latest_epoch)) return true;
+    long long fetch_offset = INT(request, fetch_offset);
+    return drop_is(CALL(SLOT(grant, partition), "diverging_epoch", "LL", (long long)last_epoch, fetch_offset), Py_None);
+}
+
+static Bounds bounds_of(PyObject *grants, PyObject *grant, PyObject *params) {
+    PyObject *partition = SLOT(grant, partition), *log = SLOT(grant, log);
+    if (field_of(SLOT(partition, _high_watermark), 1) < INT(log, places_from))
+        Py_XDECREF(CALL(partition, "high_watermark_metadata", NULL));
+    PyObject *stable = SLOT(log, first_unstable_offset) == Py_None
+                           ? Py_XNewRef(SLOT(partition, _high_watermark))
+                           : CALL(partition, "last_stable_offset_metadata", NULL);
+    PyObject *high_watermark = SLOT(partition, _high_watermark);
+    PyObject *bound = is_read_committed(grants, params) ? stable : high_watermark;
+    if (IS_TRUE(params, is_from_follower)) bound = SLOT(log, log_end_offset_metadata);
+    Bounds bounds = {.high_watermark = position_of(high_watermark), .bound_metadata = Py_XNewRef(bound)};
+    bounds.last_stable = stable == high_watermark ? bounds.high_watermark : position_of(stable);
+    bounds.bound = bound == high_watermark ? bounds.high_watermark : position_of(bound);
+    Py_XDECREF(stable);
+    return bounds;
+}
+
+static PyObject *aborted_in(const Fetched *f) {
+    if (f->length == 0 || (f->segment == SLOT(f->grant, segment) && !IS_TRUE(f->grant, may_have_aborts)))
+        return PyTuple_New(0);
+    return CALL(f->grant, "aborted", "OOL", f->segment, f->position, (long long)f->length);
+}
+
+/* Cuts the slice from the fetch offset to the bound or the limit, whichever comes first (F20, F21). */
+static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bool is_first_batch, bool *is_partial) {
+    int64_t offset = INT(f->request, fetch_offset);
+    Found found;
+    if (!find_batch(f->grant, offset, &found)) return TEXT("lookup");
+    f->segment = Py_NewRef(found.segment);
+    int64_t base_offset = INT(f->segment, base_offset);
+    if (bounds->bound.segment < base_offset) return TEXT("lookup");
+    int64_t end = bounds->bound.segment > base_offset ? INT(f->segment, size) : bounds->bound.position;
+    int64_t limit = is_first_batch && found.size > max_bytes ? found.size : max_bytes;
+    int64_t length = Py_MIN(end - found.position, limit);
+    *is_partial = length > 0 && limit < found.size;
+    f->start = found.position;
+    f->length = length > 0 && !*is_partial ? length : 0;
+    f->is_recent = found.is_recent;
+    f->position = tuple_like(bounds->bound_metadata, 3, (int64_t[]){offset, base_offset, found.position});
+    return NULL;
+}
+
+Decline read_partition(PyObject *grants, PyObject *params, Fetched *f, int64_t bytes_left, bool is_first_batch) {
+    if (!(f->grant = grant_for(grants, f->request)) || !may_read(f->grant, params, f->request))
+        return TEXT("partition");
+    if (!is_first_visit(f->grant)) return TEXT("request");
+    Bounds bounds = bounds_of(grants, f->grant, params);
+    f->high_watermark = bounds.high_watermark.offset;
+    f->last_stable_offset = bounds.last_stable.offset;
+    f->log_start_offset = INT(SLOT(f->grant, log), log_start_offset);
+    int64_t offset = INT(f->request, fetch_offset), max_bytes = INT(f->request, max_bytes);
+    bool is_partial = false;
+    Decline decline = NULL;
+    if (PyErr_Occurred() || offset < f->log_start_offset || offset > bounds.bound.offset) decline = TEXT("offset");
+    else if (offset == bounds.bound.offset) f->position = Py_NewRef(bounds.bound_metadata);
+    else decline = cut_slice(f, &bounds, Py_MIN(max_bytes, bytes_left), is_first_batch, &is_partial);
+    Py_XDECREF(bounds.bound_metadata);
+    if (!decline && !is_partial && is_read_committed(grants, params)) f->aborted = aborted_in(f);
+    return decline;
+}
+
+void clear_fetched(Fetched *f) {
+    Py_CLEAR(f->request);
+    Py_CLEAR(f->grant);
+    Py_CLEAR(f->segment);
+    Py_CLEAR(f->position);
+    Py_CLEAR(f->aborted);
+}
+
+/* The bytes that a parked fetch could read from one partition (F26); -1 if more than bytes has changed. */
+static int64_t available_in(PyObject *grants, PyObject *params, PyObject *request, PyObject *watched, Position from) {
+    PyObject *grant = grant_for(grants, request);
+    int64_t available = -1;
+    if (grant && SLOT(grant, partition) == watched && may_read(grant, params, request)) {
+        Bounds bounds = bounds_of(grants, grant, params);
+        Py_XDECREF(bounds.bound_metadata);
+        int64_t max_bytes = INT(request, max_bytes);
+        if (from.offset == bounds.bound.offset) available = 0;
+        if (from.offset < bounds.bound.offset && from.segment >= 0 && from.segment == bounds.bound.segment)
+            available = Py_MIN(bounds.bound.position - from.position, max_bytes);
+    }
+    Py_XDECREF(grant);
+    return available;
+}
+
+PyObject *available_bytes(PyObject *Py_UNUSED(module), PyObject *args) {
+    PyObject *grants, *params, *requests, *watched, *positions;
+    if (!PyArg_ParseTuple(args, "OOO!O!O!", &grants, &params, &PyList_Type, &requests, &PyTuple_Type, &watched,
+                          &PyTuple_Type, &positions))
+        return NULL;
+    int64_t total = 0;
+    for (Py_ssize_t i = 0; total >= 0 && i < PyList_Size(requests); i++) {
+        Position from = position_of(PyTuple_GetItem(positions, i));
+        int64_t available = available_in(grants, params, PyList_GetItem(requests, i), PyTuple_GetItem(watched, i), from);
+        total = available < 0 ? -1 : total + available;
+    }
+    return PyErr_Occurred() ? NULL : PyLong_FromLongLong(total);
+}

@@ -1,0 +1,94 @@
+/* Reads and writes of segment files. Whatever is not one complete system call is left to system/disk.py, which
+ * handles short writes, descriptor shortages, other platforms and simulated disks. */
+#include "fast_path.h"
+
+#ifdef __linux__
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+#endif
+
+/* The segment's OsFile, borrowed; NULL if it is closed or of another class. */
+static PyObject *open_file(PyObject *segment) {
+    PyObject *leased = SLOT(segment, _leased);
+    if (!leased || leased == Py_None || !IS_TRUE(leased, is_plain)) return NULL;
+    Py_XDECREF(call_with(SLOT(SLOT(segment, _cache), used), Py_NewRef(segment)));
+    return SLOT(SLOT(segment, _leased), file);
+}
+
+/* A new reference, which keeps other threads from closing the descriptor; NULL while the file is suspended. */
+static PyObject *descriptor_of(PyObject *file) {
+    PyObject *descriptor = file ? SLOT(SLOT(file, _entry), descriptor) : NULL;
+    return descriptor && descriptor != Py_None ? Py_NewRef(descriptor) : NULL;
+}
+
+static bool write_natively(const Write *write) {
+#ifdef __linux__
+    int64_t size = write->body.end - write->body.at;
+    struct iovec parts[] = {{(void *)write->prefix, write->prefix_size}, {(void *)write->body.at, size}};
+    return write->fd >= 0 && pwritev(write->fd, parts, 2, write->position) == write->prefix_size + size;
+#else
+    return (void)write, false;
+#endif
+}
+
+/* Returns None or the OSError, as a new reference. */
+static PyObject *write_in_python(const Write *write) {
+    const char *prefix = (const char *)write->prefix, *body = (const char *)write->body.at;
+    return CALL(write->grant, "write", "y#y#", prefix, (Py_ssize_t)write->prefix_size, body,
+                (Py_ssize_t)(write->body.end - write->body.at));
+}
+
+static void take_back(Write *writes, Py_ssize_t count) {
+    PyObject *type, *value, *traceback;
+    PyErr_Fetch(&type, &value, &traceback);
+    for (Py_ssize_t i = 0; i < count; i++) {
+        Py_XDECREF(CALL(writes[i].grant, "take_back", NULL));
+        if (type) PyErr_Clear();
+    }
+    if (type) PyErr_Restore(type, value, traceback);
+}
+
+bool write_all(Write *writes, Py_ssize_t count) {
+    /* Opening a file may close another, so no Python code runs between here and the last native write. */
+    for (Write *write = writes; write < writes + count; write++) {
+        write->descriptor = descriptor_of(open_file(SLOT(write->grant, segment)));
+        write->fd = write->descriptor ? (int)INT(write->descriptor, fd) : -1;
+    }
+    if (!PyErr_Occurred()) {
+        Py_BEGIN_ALLOW_THREADS
+        for (Write *write = writes; write < writes + count; write++) write->is_done = write_natively(write);
+        Py_END_ALLOW_THREADS
+    }
+    for (Write *write = writes; write < writes + count; write++) Py_CLEAR(write->descriptor);
+    for (Write *write = writes; write < writes + count; write++) {
+        PyObject *error = write->is_done ? Py_NewRef(Py_None) : write_in_python(write);
+        if (error != Py_None) {
+            take_back(writes, count);
+            if (error) Py_XDECREF(CALL(write->grant, "fail", "O", error));
+        }
+        if (!drop_is(error, Py_None)) return false;
+    }
+    return true;
+}
+
+bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size) {
+    int64_t count = -1;
+#ifdef __linux__
+    PyObject *file = open_file(segment), *descriptor = descriptor_of(file);
+    if (!descriptor) return false;
+    int fd = (int)INT(descriptor, fd);
+    if (IS_TRUE(file, _can_refuse)) {
+        struct iovec part = {into, size};
+        count = syscall(SYS_preadv2, (long)fd, &part, 1L, (long)position, (long)(position >> 32), READ_NOWAIT);
+    } else {
+        Py_BEGIN_ALLOW_THREADS
+        count = pread(fd, into, size, position);
+        Py_END_ALLOW_THREADS
+    }
+    Py_DECREF(descriptor);
+#else
+    (void)segment, (void)position, (void)into;
+#endif
+    return count == size;
+}

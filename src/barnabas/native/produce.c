@@ -1,0 +1,224 @@
+/* A Produce request, v3-13: checks all of it and encodes the response, then writes, then updates the logs.
+ * The references are handlers/api_00_produce.py and storage/batch_validation.py. */
+#include "fast_path.h"
+
+enum { ZSTD = 4, FIRST_WITH_LOG_START = 5, FIRST_WITH_ZSTD = 7, FIRST_WITH_RECORD_ERRORS = 8, FIRST_FLEXIBLE = 9 };
+
+typedef struct {
+    PyObject *grants, *writable;
+    PyObject *waiting;    /* (position of the error code in the response, partition, required offset) */
+    PyObject *idempotent; /* partitions whose batch has a producer id */
+    PyObject *watched;    /* partitions that somebody waits for */
+    int version;
+    int64_t acks, now_ms, bytes_left;
+    Reader in;
+    Writer out;
+    Batch *batches;
+    Write *writes;
+    Py_ssize_t count;
+} Produce;
+
+static bool has_valid_records(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
+    RecordSummary summary;
+    int64_t highest, lowest;
+    return summarize_records(&section, batch->count, &summary) == batch->count && section.at == section.end &&
+           summary.misplaced < 0 && (summary.keyless < 0 || !IS_TRUE(grant, needs_keys)) &&
+           !__builtin_add_overflow(batch->base_timestamp, summary.highest, &highest) &&
+           !__builtin_add_overflow(batch->base_timestamp, summary.lowest, &lowest) && lowest >= 0 &&
+           highest == batch->max_timestamp && highest - p->now_ms <= INT(grant, after_max_ms) &&
+           p->now_ms - lowest <= INT(grant, before_max_ms);
+}
+
+static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
+    Cursor stored = {batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end};
+    if (batch->attributes == 0) return has_valid_records(p, grant, batch, stored) ? NULL : TEXT("records");
+    PyObject *section = CALL(p->grants, "decompress", "Ly#L", (long long)batch->attributes, stored.at,
+                             (Py_ssize_t)(stored.end - stored.at), (long long)batch->count);
+    Decline decline = TEXT("size");
+    Py_buffer view;
+    if (section && section != Py_None && PyObject_GetBuffer(section, &view, PyBUF_SIMPLE) == 0) {
+        if ((p->bytes_left -= view.len) >= 0 && view.len <= INT(grant, record_bytes_max))
+            decline = has_valid_records(p, grant, batch, reader_of(&view, 0, false).in) ? NULL : TEXT("records");
+        PyBuffer_Release(&view);
+    }
+    Py_XDECREF(section);
+    return decline;
+}
+
+/* Whether the batch follows the producer's last one and repeats none of those that are remembered (P4). */
+static bool is_next_of_producer(PyObject *grant, const Batch *batch) {
+    PyObject *producer = producer_of(grant, batch), *batches = producer ? SLOT(producer, batches) : NULL;
+    Py_ssize_t count = batches ? PySequence_Size(batches) : 0;
+    int64_t last_sequence = -1;
+    for (Py_ssize_t i = 0; i < count; i++) {
+        PyObject *remembered = PySequence_GetItem(batches, i);
+        last_sequence = field_of(remembered, 0);
+        Py_XDECREF(remembered);
+        if (last_sequence == ((batch->base_sequence + batch->last_delta) & INT32_MAX)) return false;
+    }
+    return last_sequence >= 0 && batch->base_sequence == ((last_sequence + 1) & INT32_MAX);
+}
+
+/* Reads and checks a partition's batch, and gives it the next offsets. */
+static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *write) {
+    PyObject *grant = write->grant, *decline = SLOT(grant, produce_decline);
+    if (decline != Py_None) return decline ? decline : Py_None;
+    if (!read_batch(&records, batch) || records.at != records.end || batch->base_offset != 0 ||
+        batch->last_delta != batch->count - 1 || batch->attributes < 0 || batch->attributes > ZSTD ||
+        (batch->attributes == ZSTD && p->version < FIRST_WITH_ZSTD) || batch->size > INT(grant, batch_bytes_max))
+        return TEXT("records");
+    if (batch->producer_id >= 0 && !is_next_of_producer(grant, batch)) return TEXT("producer");
+    batch->base_offset = field_of(SLOT(SLOT(grant, log), log_end_offset_metadata), 0);
+    write->position = INT(SLOT(grant, segment), size);
+    if (!fits_segment(grant, batch, write->position)) return TEXT("segment");
+    if (!has_valid_crc(p->grants, batch)) return TEXT("records");
+    memcpy(write->prefix, batch->bytes.at, BATCH_PREFIX_BYTES);
+    write_int(write->prefix, 8, batch->base_offset);
+    write_int(write->prefix + 12, 4, INT(grant, leader_epoch));
+    write->prefix_size = BATCH_PREFIX_BYTES;
+    write->body = (Cursor){batch->bytes.at + BATCH_PREFIX_BYTES, batch->bytes.end};
+    return check_records(p, grant, batch);
+}
+
+static bool is_watched(PyObject *grant) {
+    if (SLOT(SLOT(SLOT(grant, log), watch), _watchers) != Py_None) return true;
+    PyObject *tables = SLOT(SLOT(grant, grants), watchers), *partition = SLOT(grant, partition);
+    for (Py_ssize_t i = 0; !PyErr_Occurred() && i < PyTuple_Size(tables); i++)
+        if (look_up(PyTuple_GetItem(tables, i), Py_NewRef(partition))) return true;
+    return false;
+}
+
+static void put_result(Produce *p, int64_t index, PyObject *grant, const Batch *batch) {
+    PyObject *partition = SLOT(grant, partition);
+    if (!partition) return;
+    put_int(&p->out, 4, index);
+    if (p->acks == -1 && !IS_TRUE(grant, is_only_replica)) {
+        long long required_offset = batch->base_offset + batch->count;
+        append_new(p->waiting, Py_BuildValue("nOL", p->out.size, partition, required_offset));
+    }
+    if (batch->producer_id >= 0) PyList_Append(p->idempotent, partition);
+    if (is_watched(grant)) PyList_Append(p->watched, partition);
+    put_int(&p->out, 2, 0); /* no error */
+    put_int(&p->out, 8, batch->base_offset);
+    put_int(&p->out, 8, -1); /* no log append time */
+    if (p->version >= FIRST_WITH_LOG_START) put_int(&p->out, 8, INT(SLOT(grant, log), log_start_offset));
+    if (p->version >= FIRST_WITH_RECORD_ERRORS) {
+        put_length(&p->out, 4, 0);
+        put_length(&p->out, 2, -1); /* no error message */
+    }
+    put_no_tags(&p->out);
+}
+
+static Decline check_partition(Produce *p, PyObject *topic) {
+    int64_t index = get_int(&p->in, 4);
+    Cursor records = get_bytes(&p->in, get_length(&p->in, 4));
+    get_no_tags(&p->in);
+    if (p->in.failed) return TEXT("request");
+    PyObject *number = PyLong_FromLongLong(index);
+    PyObject *grant = grant_of(p->grants, SLOT(topic, name), SLOT(topic, topic_id), number);
+    Py_XDECREF(number);
+    if (!grant) return TEXT("partition");
+    Batch *batch = &p->batches[p->count];
+    Write *write = &p->writes[p->count++];
+    *write = (Write){.grant = grant};
+    if (!is_first_visit(grant)) return TEXT("request");
+    Decline decline = check_batch(p, records, batch, write);
+    if (!decline) put_result(p, index, grant, batch);
+    return decline;
+}
+
+static bool make_room(Produce *p, int64_t count) {
+    Batch *batches = PyMem_Realloc(p->batches, count * sizeof(Batch));
+    if (batches) p->batches = batches;
+    Write *writes = PyMem_Realloc(p->writes, count * sizeof(Write));
+    if (writes) p->writes = writes;
+    return (batches && writes) || PyErr_NoMemory();
+}
+
+static Decline check_topic(Produce *p) {
+    PyObject *topic = get_topic(&p->in, p->grants, p->version);
+    int64_t count = get_length(&p->in, 4);
+    if (count == 0) return TEXT("request");
+    if (!topic) return TEXT("partition");
+    if (!is_permitted(p->writable, SLOT(topic, name))) return TEXT("acl");
+    if (p->count + count > INT(p->grants, appends_max) || !make_room(p, p->count + count)) return TEXT("size");
+    put_topic(&p->out, p->version >= FIRST_WITH_TOPIC_IDS ? SLOT(topic, topic_id) : SLOT(topic, name));
+    put_length(&p->out, 4, count);
+    Decline decline = NULL;
+    while (count-- && !decline) decline = check_partition(p, topic);
+    get_no_tags(&p->in);
+    put_no_tags(&p->out);
+    return decline;
+}
+
+static Decline check_request(Produce *p, int64_t *timeout_ms) {
+    if (get_nullable_length(&p->in, 2) != -1) return TEXT("transaction");
+    p->acks = get_int(&p->in, 2);
+    *timeout_ms = get_int(&p->in, 4);
+    int64_t count = get_length(&p->in, 4);
+    if (count == 0 || p->acks < -1 || p->acks > 1) return TEXT("request");
+    if ((p->bytes_left -= p->in.in.end - p->in.in.at) < 0) return TEXT("size");
+    put_length(&p->out, 4, count);
+    Decline decline = NULL;
+    while (count-- && !decline) decline = check_topic(p);
+    get_no_tags(&p->in);
+    put_int(&p->out, 4, 0); /* no throttle time */
+    put_no_tags(&p->out);
+    return decline || is_finished(&p->in) ? decline : TEXT("request");
+}
+
+static void note_appended(PyObject *grant, const Batch *batch) {
+    begin_notes(grant);
+    note_batch(grant, batch);
+    PyObject *partition = SLOT(grant, partition), *traffic = SLOT(partition, traffic);
+    if (IS_TRUE(grant, is_only_replica) && !PyErr_Occurred())
+        SET(partition, _high_watermark, Py_XNewRef(SLOT(SLOT(grant, log), log_end_offset_metadata)));
+    ADD(traffic, produces, 1);
+    ADD(traffic, messages_in, batch->count);
+    ADD(traffic, bytes_in, batch->size);
+    if (PyErr_Occurred()) abandon_log(grant);
+}
+
+static PyObject *serve(Produce *p) {
+    int64_t timeout_ms = 0;
+    Decline decline = check_request(p, &timeout_ms);
+    if (decline || PyErr_Occurred()) return PyErr_Occurred() ? NULL : Py_NewRef(decline);
+    PyObject *result = Py_BuildValue("NLLOOO", take_bytes(&p->out), (long long)p->acks, (long long)timeout_ms,
+                                     p->waiting, p->idempotent, p->watched);
+    if (!result) return NULL;
+    if (write_all(p->writes, p->count)) {
+        for (Py_ssize_t i = 0; i < p->count; i++) note_appended(p->writes[i].grant, &p->batches[i]);
+        if (!PyErr_Occurred()) return result;
+    }
+    Py_DECREF(result);
+    return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("storage"));
+}
+
+PyObject *produce(PyObject *Py_UNUSED(module), PyObject *args) {
+    Produce p = {0};
+    Py_buffer frame;
+    Py_ssize_t offset;
+    int correlation_id;
+    long long now_ms;
+    if (!PyArg_ParseTuple(args, "Oy*niiLO", &p.grants, &frame, &offset, &p.version, &correlation_id, &now_ms,
+                          &p.writable))
+        return NULL;
+    p.now_ms = now_ms;
+    p.bytes_left = INT(p.grants, produce_bytes_max);
+    p.in = reader_of(&frame, offset, p.version >= FIRST_FLEXIBLE);
+    p.out.compact = p.in.compact;
+    put_int(&p.out, 4, correlation_id);
+    put_no_tags(&p.out);
+    ADD(p.grants, visit, 1);
+    bool has_lists = (p.waiting = PyList_New(0)) && (p.idempotent = PyList_New(0)) && (p.watched = PyList_New(0));
+    PyObject *result = has_lists && !PyErr_Occurred() ? serve(&p) : NULL;
+    while (p.count > 0) Py_DECREF(p.writes[--p.count].grant);
+    Py_XDECREF(p.waiting);
+    Py_XDECREF(p.idempotent);
+    Py_XDECREF(p.watched);
+    PyMem_Free(p.batches);
+    PyMem_Free(p.writes);
+    PyMem_Free(p.out.bytes);
+    PyBuffer_Release(&frame);
+    return result;
+}

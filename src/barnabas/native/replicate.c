@@ -1,0 +1,43 @@
+/* A follower's append of the batches that its leader sent. The reference is Log.append_fetched (R10). */
+#include "fast_path.h"
+
+enum { TRANSACTIONAL_OR_CONTROL = 0x30 };
+
+/* Checks the whole batches at the start of `write->body`, and cuts off the partial one that may follow. */
+static bool check_batches(PyObject *grants, Write *write) {
+    PyObject *grant = write->grant;
+    int64_t next_offset = field_of(SLOT(SLOT(grant, log), log_end_offset_metadata), 0), position = write->position;
+    Cursor in = write->body;
+    for (Batch batch; read_batch(&in, &batch); position += batch.size) {
+        if (batch.leader_epoch != INT(grant, leader_epoch) || batch.attributes & TRANSACTIONAL_OR_CONTROL ||
+            batch.base_offset < next_offset || !fits_segment(grant, &batch, position) ||
+            (batch.producer_id >= 0 && !producer_of(grant, &batch)) || !has_valid_crc(grants, &batch))
+            return false;
+        next_offset = batch.base_offset + batch.last_delta + 1;
+    }
+    write->body.end = in.at;
+    return in.at > write->body.at && !PyErr_Occurred();
+}
+
+static int64_t append_batches(PyObject *grants, PyObject *grant, Cursor records) {
+    Write write = {.grant = grant, .position = INT(SLOT(grant, segment), size), .body = records};
+    if (!IS_TRUE(grant, may_replicate) || !check_batches(grants, &write) || !write_all(&write, 1)) return 0;
+    begin_notes(grant);
+    Cursor in = write.body;
+    for (Batch batch; read_batch(&in, &batch);) note_batch(grant, &batch);
+    if (PyErr_Occurred()) abandon_log(grant);
+    return write.body.end - write.body.at;
+}
+
+PyObject *append_fetched(PyObject *Py_UNUSED(module), PyObject *args) {
+    PyObject *grants, *partition;
+    Py_buffer view;
+    if (!PyArg_ParseTuple(args, "OOy*", &grants, &partition, &view)) return NULL;
+    PyObject *grant = grant_of(grants, SLOT(partition, topic), SLOT(partition, topic_id), SLOT(partition, partition));
+    int64_t size = 0;
+    if (grant && SLOT(grant, partition) == partition)
+        size = append_batches(grants, grant, reader_of(&view, 0, false).in);
+    Py_XDECREF(grant);
+    PyBuffer_Release(&view);
+    return PyErr_Occurred() ? NULL : PyLong_FromLongLong(size);
+}

@@ -1,0 +1,254 @@
+"""Python's decisions about a partition, which the C extension repeats for each request.
+
+A grant is issued when the fast path first needs it, and is revoked by `ChangeWatch.tell`: by any change of the
+partition's state, leader, ISR or segments, and by any append that Python makes. The extension itself checks
+that the log's configuration is the same object and that its directory is online.
+
+The extension reads the slots of these classes by name, and declines a whole request if any part of it needs a
+decision that is not here.
+"""
+
+from __future__ import annotations
+
+import errno
+from contextlib import suppress
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.base import limits
+from barnabas.base.errors import DecodeError
+from barnabas.base.uuids import NULL_UUID
+from barnabas.native import extension
+from barnabas.net.output import JOIN_BYTES_MAX
+from barnabas.protocol.checksum import crc32c
+from barnabas.protocol.compression import Codec, decompress_quickly
+from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.replica.fetch import FetchIsolation, FetchPartition
+from barnabas.replica.partition import Partition
+from barnabas.replica.partition_state import PartitionState
+from barnabas.replica.produce import INTERNAL_TOPICS
+from barnabas.storage import log_read
+from barnabas.storage.append_info import FetchDataInfo
+from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.storage.log_config import INT64_MAX, TimestampType
+from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.storage.producer_state.entry import BatchMetadata
+from barnabas.storage.segment import RECENT_BATCHES_MAX, RELATIVE_OFFSET_MAX, LogSegment
+from barnabas.storage.segment_factory import index_entries_left
+from barnabas.system.disk import Buffer
+
+if TYPE_CHECKING:
+    from collections.abc import Container
+
+    from barnabas.metadata.image import MetadataImage
+    from barnabas.system.cold_reads import ColdReads
+
+_CODECS: Final = tuple(Codec)
+
+
+class Decline(StrEnum):
+    """Why the fast path left a request to Python. The extension returns the values."""
+
+    ACL = "acl"
+    CONFIG = "config"
+    LOOKUP = "lookup"
+    OFFSET = "offset"
+    PARTITION = "partition"
+    PRODUCER = "producer"
+    QUOTA = "quota"
+    RECORDS = "records"
+    REQUEST = "request"
+    SEGMENT = "segment"
+    SESSION = "session"
+    SIZE = "size"
+    STORAGE = "storage"
+    TRANSACTION = "transaction"
+
+
+class Grant:
+    """What the fast path may do with one partition.
+
+    Attributes:
+        segment: the active one.
+        followers: those in the ISR, by node id.
+        may_have_aborts: False if the active segment is known to hold no abort marker.
+        produce_decline: why producers' batches are left to Python; None if they are not.
+        may_replicate: whether this follower may append batches of its leader's epoch.
+        size_max, offset_max, timestamp_max: what the segment takes without a roll.
+        is_only_replica: an append advances the high watermark.
+        visit: the last request that named the partition.
+    """
+
+    __slots__ = (
+        "after_max_ms", "batch_bytes_max", "before_max_ms", "config", "followers", "grants", "is_leader",
+        "is_only_replica", "leader_epoch", "log", "may_have_aborts", "may_replicate", "needs_keys",
+        "offset_max", "partition", "produce_decline", "record_bytes_max", "segment", "size_max",
+        "timestamp_max", "visit",
+    )  # fmt: skip
+
+    def __init__(self, grants: Grants, partition: Partition) -> None:
+        self.grants = grants
+        self.partition = partition
+        self.log = log = partition.log
+        self.config = log.config
+        self.segment = log.segments.active
+        self.visit = None
+        self.is_leader = partition.is_leader
+        self.leader_epoch = partition.leader_epoch
+        replicas = partition.replica_set
+        self.followers = {node: one for node, one in replicas.followers.items() if node in replicas.isr}
+        self.may_have_aborts = self.segment.may_have_aborts
+        decline = self._allow_appends()
+        self.may_replicate = not decline and not self.is_leader
+        self.produce_decline = decline or self._allow_producers()
+
+    def _allow_appends(self) -> Decline | None:
+        """Set the limits within which an append is one write and changes nothing else about the log."""
+        log, config, segment = self.log, self.config, self.segment
+        if config.flush_messages != INT64_MAX:
+            return Decline.CONFIG
+        first_timestamp = segment.first_timestamp
+        if (
+            log.is_idle
+            or not log.topic_id_durable
+            or log.durability.is_cut_unsynced
+            or log.durability.held is not None
+            or log.leader_epochs.latest_epoch != self.leader_epoch
+            or not (segment.size and segment.is_loaded)
+            or first_timestamp is None
+            or first_timestamp < 0
+        ):
+            return Decline.SEGMENT
+        # After the next entry, each one takes at least a batch and more than the index interval.
+        entries = index_entries_left(segment, config.segment_index_bytes) - 1
+        index_room = entries * max(segment.index_interval_bytes, HEADER_BYTES)
+        self.size_max = min(config.segment_bytes, segment.size + index_room)
+        self.offset_max = min(segment.base_offset + RELATIVE_OFFSET_MAX, INT64_MAX - 1)
+        self.timestamp_max = min(first_timestamp + config.roll_ms - segment.jitter_ms, INT64_MAX)
+        return None
+
+    def _allow_producers(self) -> Decline | None:
+        """Set what batches must satisfy to be appended as they came."""
+        partition, config = self.partition, self.config
+        replicas = partition.replica_set
+        self.is_only_replica = not replicas.followers
+        is_replicated = len(replicas.isr) > 1 or self.is_only_replica
+        if not self.is_leader or partition.is_under_min_isr or not is_replicated:
+            return Decline.PARTITION
+        if partition.topic in INTERNAL_TOPICS:
+            return Decline.PARTITION
+        if self.log.first_unstable_offset is not None:
+            return Decline.TRANSACTION
+        if (
+            config.compression_type != "producer"
+            or config.message_timestamp_type is not TimestampType.CREATE_TIME
+        ):
+            return Decline.CONFIG
+        self.batch_bytes_max = config.max_message_bytes
+        self.record_bytes_max = config.max_decompressed_message_bytes
+        self.needs_keys = config.compact
+        self.before_max_ms = config.message_timestamp_before_max_ms
+        self.after_max_ms = config.message_timestamp_after_max_ms
+        return None
+
+    # Called by the extension
+
+    def write(self, *parts: bytes) -> OSError | None:
+        """Write at the end of the segment where one system call did not suffice; return the error."""
+        try:
+            self.segment.leased.file.write_at(self.segment.size, parts)
+        except OSError as error:
+            return error
+        return None
+
+    def take_back(self) -> None:
+        """Remove what was written after the end of the segment. If that fails, recovery decides about it."""
+        with suppress(OSError):
+            self.segment.leased.file.truncate(self.segment.size)
+
+    def fail(self, error: OSError) -> None:
+        """Take the log directory offline."""
+        self.log.directory.failed(error, f"appending to {self.log.name}")
+
+    def aborted(self, segment: LogSegment, start: LogOffsetMetadata, length: int) -> list[AbortedTransaction]:
+        """Return the aborted transactions of a slice (F17), or raise ColdReadError."""
+        log, records = self.log, segment.slice(start.position_in_segment, length)
+        try:
+            data = FetchDataInfo(start, records)
+            return log_read.aborted_transactions(
+                log.segments, segment, data, log.log_end_offset, may_wait=False
+            )
+        finally:
+            records.release()
+
+
+class Grants:
+    """Issues grants, and holds the tables, classes and limits that the extension works with.
+
+    Args:
+        partitions: the hosted ones, by topic and number.
+        watchers: for each purgatory, the partitions that something waits for.
+
+    Attributes:
+        appends_max, reads_max: partitions of one request.
+        produce_bytes_max: a Produce request and what it decompresses to, together.
+        copy_bytes_max: records that are copied into one Fetch response.
+        interrupted: the failure of a log directory in which an append could not be completed in memory.
+        visit: counts requests, to detect a partition that one of them repeats.
+    """
+
+    __slots__ = (
+        "appends_max", "batch_metadata", "cold_reads", "copy_bytes_max", "crc32c", "fetch_partition", "image",
+        "interrupted", "null_uuid", "partitions", "produce_bytes_max", "read_committed", "reads_max",
+        "recent_batches_max", "visit", "watchers",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        image: MetadataImage,
+        partitions: dict[tuple[str, int], Partition],
+        watchers: tuple[Container[Any], ...],
+        cold_reads: ColdReads | None,
+    ) -> None:
+        self.image = image
+        self.partitions = partitions
+        self.watchers = watchers
+        self.cold_reads = cold_reads
+        self.appends_max = limits.FAST_APPENDS_MAX
+        self.reads_max = limits.INLINE_FETCH_PARTITIONS_MAX
+        self.produce_bytes_max = limits.FAST_PRODUCE_BYTES_MAX
+        self.copy_bytes_max = JOIN_BYTES_MAX
+        self.recent_batches_max = RECENT_BATCHES_MAX
+        self.crc32c = crc32c
+        self.null_uuid = NULL_UUID
+        self.read_committed = FetchIsolation.TXN_COMMITTED
+        self.fetch_partition = FetchPartition
+        self.batch_metadata = BatchMetadata(0, 0, 0, 0)
+        self.interrupted = OSError(
+            errno.ENOTRECOVERABLE, "an append was interrupted, probably by a lack of memory"
+        )
+        self.visit = 0
+
+    def append_fetched(self, partition: Partition, records: Buffer) -> int:
+        """As `Partition.append_as_follower`, but return 0 and change nothing unless a grant covers it."""
+        size_bytes: int = 0 if extension is None else extension.append_fetched(self, partition, records)
+        if size_bytes:
+            partition.log.watch.advanced()
+        return size_bytes
+
+    # Called by the extension
+
+    def issue(self, partition: Partition) -> Grant | None:
+        """Return a new grant; None for a partition that is not online."""
+        if partition.state is not PartitionState.ONLINE:
+            return None
+        grant = partition.log.watch.grant = Grant(self, partition)
+        return grant
+
+    @staticmethod
+    def decompress(codec: int, stored: bytes, count: int) -> Buffer | None:
+        """Return the records of a batch; None if they are malformed or too much work for the event loop."""
+        try:
+            return decompress_quickly(_CODECS[codec], stored, count)
+        except DecodeError:
+            return None

@@ -1,0 +1,151 @@
+"""A broker without sockets or threads, with or without its fast path, and clients that keep their responses."""
+
+import random
+from contextlib import contextmanager
+
+from barnabas.base.errors import ProtocolError
+from barnabas.config.settings import load_settings
+from barnabas.net.listener_config import ListenerConfig
+from barnabas.net.listener_traffic import ListenerTraffic
+from barnabas.protocol import frames
+from barnabas.protocol import messages as m
+from barnabas.system.disk import OsDisk
+from barnabas.system.region import FileSlice
+from harness.wire import decode_response
+from tests.power_loss.machine import ROOT, Machine, SimulatedBroker, simulated_parts
+
+
+class Client:
+    """One connection. `responses` holds the bytes of each, or how the request ended without one."""
+
+    listener_name = "PLAINTEXT"
+    peer_host = "10.0.0.1"
+    sasl = None
+    is_open = True
+
+    def __init__(self, broker, name, principal="User:app"):
+        self.id, self.principal = name, principal
+        self.traffic = ListenerTraffic(ListenerConfig(name="PLAINTEXT", zero_copy_min_bytes=1500))
+        self.request_in_hand = False
+        self.responses = []
+        self._broker = broker
+        self._muted = None
+
+    def send(self, request, version, change=lambda frame: frame):
+        header = frames.encode_request_header(request.api_key, version, len(self.responses), self.id)
+        self.deliver(change(header + request.encode(version)))
+
+    def ask(self, request, version):
+        self.send(request, version)
+        self._broker.settle()
+        return decode_response(self.responses[-1], request.api_key, version)
+
+    def deliver(self, frame):
+        self.request_in_hand = True
+        try:
+            self._broker.dispatcher.request_received(self, memoryview(frame))
+        except ProtocolError as error:
+            self.close(str(error))
+
+    def respond(self, parts, when_sent):
+        assert self.request_in_hand
+        self._end(b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts))
+        for part in parts:
+            if isinstance(part, FileSlice):
+                part.release()
+        when_sent()
+
+    def complete_without_response(self):
+        self._end("no response")
+
+    def close(self, reason):
+        self._end(f"closed: {reason}")
+
+    def _end(self, response):
+        self.request_in_hand = False
+        self.responses.append(response)
+
+    def copied(self, parts):
+        """Share no response between connections."""
+
+    def mute(self, frame):
+        self._muted = frame
+
+    def unmute(self):
+        frame, self._muted = self._muted, None
+        if frame is not None:
+            self.deliver(frame)
+
+
+class StagedBroker(SimulatedBroker):
+    def _listen_locally(self):
+        self.admin = Client(self, "admin", "User:admin")
+
+    def partition(self, topic, number=0):
+        return self.replicas.partitions.by_name.get((topic, number))
+
+    def paths(self, api):
+        """Return the requests by the reason for declining them; "" is the fast path."""
+        return self.services.fast_path.statistics()[api]
+
+    def make_topic(self, name, partitions=1):
+        topic = m.CreateTopicsRequestCreatableTopic(
+            name=name, num_partitions=partitions, replication_factor=1
+        )
+        return self.admin.ask(m.CreateTopicsRequest(topics=[topic]), 7).topics[0].topic_id
+
+    def configure(self, topic, name, value):
+        config = m.IncrementalAlterConfigsRequestAlterableConfig(
+            name=name, config_operation=int(value is None), value=value
+        )
+        resource = m.IncrementalAlterConfigsRequestAlterConfigsResource(
+            resource_type=2, resource_name=topic, configs=[config]
+        )
+        return (
+            self.admin.ask(m.IncrementalAlterConfigsRequest(resources=[resource]), 1).responses[0].error_code
+        )
+
+    def assign(self, partition, leader, replicas, isr, is_new_epoch=True):
+        """Change a partition as a cluster's metadata would."""
+        partition.apply_leadership(
+            leader_id=leader,
+            leader_epoch=partition.leader_epoch + is_new_epoch,
+            partition_epoch=partition.partition_epoch + 1,
+            replicas=replicas,
+            isr=isr,
+            now_ms=self.services.clock.monotonic_ms(),
+        )
+        self.replicas.watermark_moved(partition)
+
+    def files(self):
+        """Return the content of every file of the topics' partitions."""
+        disk, found = self._disk, {}
+        root = self._settings.log_dirs[0]
+        for folder in disk.list_dir(root):
+            if folder[-1].isdigit() and not folder.startswith("__"):
+                for name in disk.list_dir(f"{root}/{folder}"):
+                    file = disk.open_readonly(f"{root}/{folder}/{name}")
+                    found[f"{folder}/{name}"] = file.read_at(0, file.size())
+                    file.close()
+        return found
+
+
+@contextmanager
+def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, settings=()):
+    """Yield a started broker, on a simulated disk unless there is a directory."""
+    machine = Machine(random.Random(seed))
+    machine.segment_bytes = segment_bytes
+    if directory is not None:
+        machine.disk = OsDisk()
+    overrides = [f"log.dirs={directory or ROOT}", "listeners=PLAINTEXT://localhost:9092", "node.id=1"]
+    overrides += ["log.cleaner.enable=false", *settings]
+    with simulated_parts(machine):
+        broker = StagedBroker(load_settings(files=[], environ={}, overrides=overrides), machine)
+        broker.start()
+        broker.machine = machine
+        if not is_fast:
+            broker.services.fast_path = None
+        try:
+            yield broker
+        finally:
+            broker.stop_cleanly()

@@ -1,0 +1,422 @@
+"""Seeded requests and changes, to be played once with the fast path and once without.
+
+Most requests are those of clients in steady state. The script looks at the broker to choose them, so the two
+runs send the same requests for as long as the two brokers are in the same state.
+"""
+
+import random
+from collections import Counter
+from dataclasses import dataclass, field
+
+from barnabas.base.errors import ApiError
+from barnabas.base.uuids import NULL_UUID
+from barnabas.protocol import messages as m
+from barnabas.protocol.checksum import crc32c
+from barnabas.protocol.compression import Codec
+from barnabas.protocol.control_records import ControlType, build_end_txn_batch
+from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.replica.produce import AppendPartition
+from barnabas.storage.producer_state.states import AppendOrigin
+from harness.wire import decode_response
+from tests.fast_path.stage import Client, running
+from tests.fuzz.native_cases import corrupted, unpadded
+
+TOPICS = {"a": 3, "b": 1}
+AUTHORIZER = (
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+    "super.users=User:admin",
+)
+CONFIGS = {
+    "max.message.bytes": "400",
+    "max.decompressed.message.bytes": "150",
+    "cleanup.policy": "compact",
+    "compression.type": "gzip",
+    "message.timestamp.type": "LogAppendTime",
+    "message.timestamp.before.max.ms": "20",
+    "message.timestamp.after.max.ms": "20",
+    "flush.messages": "3",
+    "min.insync.replicas": "3",
+    "segment.ms": "500",
+    "segment.index.bytes": "96",
+}
+
+
+@dataclass
+class Reader:
+    """A consumer or a follower, with the offsets that it has reached and its session."""
+
+    client: Client
+    version: int
+    replica_id: int
+    isolation_level: int
+    uses_session: bool
+    offsets: dict = field(default_factory=dict)
+    named: dict = field(default_factory=dict)
+    session: tuple = (0, 0)
+    is_awaiting: bool = False
+
+
+class Script:
+    def __init__(self, broker, seed, is_fast):
+        self.broker, self.is_fast = broker, is_fast
+        self.rng = rng = random.Random(seed)
+        self.ids = {name: broker.make_topic(name, count) for name, count in TOPICS.items()}
+        self.producers = [Client(broker, f"producer-{number}") for number in range(4)]
+        self.readers = []
+        for number, replica_id in enumerate((-1, -1, -1, -1, 2, 3)):
+            version = rng.randint(11 if number % 2 else 4, 18) if replica_id < 0 else rng.randint(12, 18)
+            client = Client(broker, f"reader-{number}")
+            self.readers.append(
+                Reader(client, version, replica_id, rng.randrange(2), number % 2 or number > 3)
+            )
+        self.undo = []
+        self.replicated = Counter()
+
+    def rarely(self, usual, *unusual, rate=0.01):
+        return self.rng.choice(unusual) if self.rng.random() < rate else usual
+
+    def partitions(self):
+        return [
+            self.broker.partition(name, number) for name, count in TOPICS.items() for number in range(count)
+        ]
+
+    def maybe_corrupted(self, frame):
+        return corrupted(frame, self.rng) if self.rng.random() < 0.03 else unpadded(frame)
+
+    # Appending
+
+    def batch(self, partition, **options):
+        rng = self.rng
+        producer_id = rng.choice((-1, 7, 8))
+        if producer_id >= 0 and "producer_id" not in options:
+            known = partition.log.producers.producers.get(producer_id)
+            first = rng.choice((0, 2**31 - 20))
+            epoch, sequence = (max(known.epoch, 0), known.last_sequence + 1) if known else (0, first)
+            options["producer_id"] = producer_id
+            options["producer_epoch"] = epoch + self.rarely(0, 1, -1)
+            options["base_sequence"] = self.rarely(sequence, 0, sequence - 1, sequence + 1, rate=0.03) % 2**31
+        builder = BatchBuilder(codec=self.rarely(Codec.NONE, *Codec, rate=0.3), **options)
+        now_ms = self.broker.services.clock.wall_ms()
+        for _ in range(rng.choice((1, 1, 2, 6))):
+            timestamp = self.rarely(now_ms + rng.randint(-22, 22), -1, 0, now_ms + 10**7, rate=0.003)
+            builder.append(
+                timestamp=timestamp,
+                key=self.rarely(b"k", None, rate=0.1),
+                value=rng.randbytes(rng.randrange(200)),
+            )
+        batch = bytearray(builder.build())
+        if rng.random() < 0.03:
+            batch[rng.randrange(min(len(batch), 72))] ^= 1 << rng.randrange(8)
+            batch[17:21] = self.rarely(crc32c(batch[21:], 0).to_bytes(4, "big"), batch[17:21], rate=0.2)
+        return bytes(batch)
+
+    def produce(self):
+        rng, client = self.rng, self.rng.choice(self.producers)
+        if client.request_in_hand:
+            return
+        topics = {}
+        led = [
+            one for one in self.partitions() if self.rarely(one.is_leader, True, rate=0.1)
+        ] or self.partitions()
+        chosen = rng.sample(led, min(len(led), rng.choice((1, 1, 2, 3))))
+        for partition in self.rarely(chosen, chosen * 2):
+            records = self.batch(partition)
+            data = m.ProduceRequestPartitionProduceData(
+                index=self.rarely(partition.partition, -1, 9),
+                records=self.rarely(records, None, records * 2, records + b"x"),
+            )
+            topics.setdefault(partition.topic, []).append(data)
+        request = m.ProduceRequest(
+            acks=self.rarely(rng.choice((-1, -1, 1, 0)), 2),
+            timeout_ms=rng.choice((50, 400)),
+            topic_data=[
+                m.ProduceRequestTopicProduceData(name=name, topic_id=self.ids[name], partition_data=data)
+                for name, data in topics.items()
+            ],
+        )
+        client.send(request, rng.randint(3, 13), self.maybe_corrupted)
+
+    def replicate(self):
+        """Append to a follower what its leader might send."""
+        partition = next((one for one in self.partitions() if not one.is_leader), None)
+        if partition is None:
+            return
+        records, offset = b"", partition.log.log_end_offset
+        for _ in range(self.rng.randint(1, 3)):
+            epoch = partition.leader_epoch + self.rarely(0, 1)
+            offset = max(0, offset + self.rarely(0, -1, 5, 2**31, rate=0.03))
+            records += (batch := self.batch(partition, base_offset=offset, partition_leader_epoch=epoch))
+            offset += batch[26] + 1
+        records = self.maybe_corrupted(records[: self.rarely(None, -5, -70, rate=0.2)])
+        try:
+            size = self.is_fast and self.broker.replicas.grants.append_fetched(partition, records)
+            self.replicated[bool(size)] += 1
+            size = size or partition.append_as_follower(records)
+        except ApiError as error:
+            size = error.code
+        self.producers[0].responses.append(size)
+        partition.follow_watermarks(partition.log.log_end_offset - self.rng.choice((0, 0, 2)), 0)
+        self.broker.replicas.bounds_moved(partition)
+
+    def transact(self):
+        partition = self.rng.choice(self.partitions())
+        if partition.is_leader:
+            self._append(
+                partition,
+                self.batch(
+                    partition, producer_id=9, producer_epoch=0, base_sequence=0, is_transactional=True
+                ),
+            )
+            marker = build_end_txn_batch(
+                control_type=self.rng.choice((ControlType.ABORT, ControlType.COMMIT)),
+                coordinator_epoch=0,
+                producer_id=9,
+                producer_epoch=0,
+                timestamp=self.broker.services.clock.wall_ms(),
+            )
+            self.undo.append(lambda: self._append(partition, marker))
+
+    def _append(self, partition, batch):
+        one = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
+        self.broker.replicas.append(
+            acks=1, timeout_ms=0, partitions=[one], respond=lambda _: None, origin=AppendOrigin.COORDINATOR
+        )
+
+    # Reading
+
+    def fetch(self):
+        rng, reader = self.rng, self.rng.choice(self.readers)
+        if reader.client.request_in_hand:
+            return
+        if reader.is_awaiting:
+            self._take_response(reader)
+        session_id, epoch = reader.session if reader.uses_session and reader.version >= 7 else (0, -1)
+        wanted = [one for one in self.partitions() if self.rarely(self._serves(one, reader), True, False)]
+        if not wanted and rng.random() < 0.9:
+            return
+        named = {(one.topic, one.partition): self._fetched(reader, one) for one in wanted}
+        before, reader.named = reader.named if epoch > 0 else {}, named
+        request = m.FetchRequest(
+            max_wait_ms=rng.choice((0, 100, 500)),
+            min_bytes=self.rarely(1, 0, 700, 5000, rate=0.3),
+            max_bytes=self.rarely(1 << 20, -1, 0, 100, 900, rate=0.2),
+            isolation_level=self.rarely(reader.isolation_level, 0, 1, 2),
+            session_id=session_id,
+            session_epoch=self.rarely(epoch, -1, 0, epoch + 1),
+            topics=[
+                m.FetchRequestFetchTopic(topic=name, topic_id=self.ids[name], partitions=changed)
+                for name in self.rarely(list(TOPICS), ["a", "b", "a"])
+                if (
+                    changed := [
+                        one for key, one in named.items() if key[0] == name and before.get(key) != one
+                    ]
+                )
+            ],
+            forgotten_topics_data=[
+                m.FetchRequestForgottenTopic(topic=name, topic_id=self.ids[name], partitions=[number])
+                for name, number in before
+                if (name, number) not in named
+            ],
+        )
+        if reader.version < 15:
+            request.replica_id = reader.replica_id
+        elif reader.replica_id >= 0:
+            epoch = self.rarely(5, 4, -1)
+            request.replica_state = m.FetchRequestReplicaState(
+                replica_id=reader.replica_id, replica_epoch=epoch
+            )
+        reader.is_awaiting = True
+        reader.client.send(request, reader.version, self.maybe_corrupted)
+
+    @staticmethod
+    def _serves(partition, reader):
+        if reader.replica_id >= 0:
+            return reader.replica_id in partition.replica_set.followers
+        return partition.is_leader or reader.version >= 11
+
+    def _fetched(self, reader, partition):
+        log, key = partition.log, (partition.topic, partition.partition)
+        offset = min(max(reader.offsets.get(key, 0), log.log_start_offset), log.log_end_offset)
+        offset = self.rarely(
+            offset, self.rng.randint(log.log_start_offset - 1, log.log_end_offset + 1), rate=0.04
+        )
+        one = m.FetchRequestFetchPartition(
+            partition=partition.partition,
+            fetch_offset=offset,
+            partition_max_bytes=self.rarely(1 << 20, -1, 0, 100, 600, rate=0.05),
+        )
+        if reader.version >= 9:
+            one.current_leader_epoch = self.rarely(partition.leader_epoch, -1, -2, 0, 99)
+        if reader.replica_id >= 0:
+            one.log_start_offset = log.log_start_offset
+            one.last_fetched_epoch = self.rarely(log.leader_epochs.epoch_for(offset - 1), 0, 99)
+        return one
+
+    def _take_response(self, reader):
+        """Advance to the end of what the response could have held."""
+        reader.is_awaiting = False
+        try:
+            response = decode_response(reader.client.responses[-1], 1, reader.version)
+        except Exception:  # the request was corrupted
+            response = m.FetchResponse(error_code=1)
+        is_kept = response.session_id and not response.error_code
+        epoch = reader.session[1] if response.session_id == reader.session[0] else 0
+        reader.session = (response.session_id, epoch + 1) if is_kept else (0, 0)
+        names = {topic_id: name for name, topic_id in self.ids.items()}
+        for topic in response.responses:
+            for one in topic.partitions:
+                records, at = one.records or b"", 0
+                while at + 61 <= len(records):
+                    first, size, delta = (
+                        int.from_bytes(records[at + a : at + b], "big")
+                        for a, b in ((0, 8), (8, 12), (23, 27))
+                    )
+                    reader.offsets[topic.topic or names.get(topic.topic_id), one.partition_index] = (
+                        first + delta + 1
+                    )
+                    at += 12 + size
+
+    # Changes. Those that keep requests off the fast path are undone a little later.
+
+    def reconfigure(self):
+        topic, (name, value) = self.rng.choice(list(TOPICS)), self.rng.choice(list(CONFIGS.items()))
+        assert self.broker.configure(topic, name, value) == 0
+        self.undo.append(lambda: self.broker.configure(topic, name, None))
+
+    def reassign(self):
+        partition = self.rng.choice(self.partitions())
+        three = (1, 2, 3)
+        leader, replicas, isr = self.rng.choice(
+            (
+                (1, (1,), (1,)),
+                (1, three, three),
+                (1, three, (1, 2)),
+                (1, three, (1,)),
+                *[(2, three, three)] * 3,
+            )
+        )
+        is_new_epoch = leader != partition.leader_id or self.rng.random() < 0.5
+        self.broker.assign(partition, leader, replicas, isr, is_new_epoch)
+        if leader == 2 or len(isr) < len(replicas):
+            self.undo.append(lambda: self.broker.assign(partition, 1, three, three))
+
+    def deny(self):
+        acl = {
+            "resource_type": 2,
+            "principal": "User:app",
+            "host": "*",
+            "operation": self.rng.choice((3, 4)),
+            "permission_type": 2,
+        }
+        creation = m.CreateAclsRequestAclCreation(
+            resource_name=self.rng.choice("ab"), resource_pattern_type=3, **acl
+        )
+        self.broker.admin.ask(m.CreateAclsRequest(creations=[creation]), 3)
+        everything = m.DeleteAclsRequestDeleteAclsFilter(
+            resource_type_filter=1, resource_name_filter=None, pattern_type_filter=1, principal_filter=None,
+            host_filter=None, operation=1, permission_type=1,
+        )  # fmt: skip
+        self.undo.append(lambda: self.broker.admin.ask(m.DeleteAclsRequest(filters=[everything]), 3))
+
+    def limit(self):
+        def alter(key, value):
+            entity = m.AlterClientQuotasRequestEntityData(entity_type="user", entity_name="app")
+            change = m.AlterClientQuotasRequestOpData(key=key, value=value, remove=not value)
+            entry = m.AlterClientQuotasRequestEntryData(entity=[entity], ops=[change])
+            self.broker.admin.ask(m.AlterClientQuotasRequest(entries=[entry]), 1)
+
+        key = self.rng.choice(("producer_byte_rate", "consumer_byte_rate"))
+        alter(key, self.rng.choice((300.0, 3000.0)))
+        self.undo.append(lambda: alter(key, 0.0))
+
+    def cut(self):
+        partition = self.rng.choice(self.partitions())
+        offset = self.rng.randint(partition.log.log_start_offset, partition.log.log_end_offset)
+        if not partition.is_leader:
+            self.rng.choice((partition.truncate_to, partition.truncate_to, partition.restart_at))(offset)
+        elif offset <= partition.high_watermark:
+            partition.log.advance_log_start(offset)
+        self.broker.replicas.bounds_moved(partition)
+
+    def roll(self):
+        self.rng.choice(self.partitions()).log.roll()
+
+    def evict(self):
+        for segment in self.rng.choice(self.partitions()).log.segments:
+            segment.continue_in(segment.directory)  # closes the file
+            if segment.sealed:
+                segment.drop_indexes()
+
+    def recreate(self):
+        name = self.rng.choice(list(TOPICS))
+        self.restore(len(self.undo))
+        self.broker.admin.ask(m.DeleteTopicsRequest(topic_names=[name]), 3)
+        self.ids[name] = self.broker.make_topic(name, TOPICS[name])
+
+    def restore(self, count=1):
+        for undo in self.undo[:count]:
+            undo()
+        del self.undo[:count]
+
+    def wait(self):
+        self.broker.machine.clock.advance_ms(self.rng.choice((1, 10, 120)))
+
+    def step(self):
+        """Do one thing, and return its name, the responses since the last step and the broker's state."""
+        weights = {
+            self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3, self.transact: 0.4,
+            self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2, self.limit: 0.2, self.cut: 0.8, self.roll: 0.2,
+            self.evict: 0.3, self.recreate: 0.1,
+        }  # fmt: skip
+        (action,) = self.rng.choices(list(weights), list(weights.values()))
+        action()
+        if self.rng.random() < 0.7:
+            self.broker.settle()
+        clients = [*self.producers, *(reader.client for reader in self.readers)]
+        responses = [(len(client.responses), client.responses[-1:]) for client in clients]
+        return (
+            action.__name__,
+            responses,
+            [state_of(one) for one in self.partitions()],
+            dict(self.broker.replicas.fetch_reasons),
+        )
+
+
+def state_of(partition):
+    log, traffic = partition.log, partition.traffic
+    return (
+        log.log_end_offset_metadata,
+        log.producers.map_end_offset,
+        partition.high_watermark,
+        partition.fetches,
+        [getattr(traffic, name) for name in traffic.__slots__],
+        [(one.snapshot(), list(one.batches)) for one in log.producers.producers.values()],
+        [[getattr(one, name) for name in one.__slots__] for one in partition.replica_set.followers.values()],
+    )
+
+
+def play(seed, steps, directory, *, is_fast):
+    """Return every step's result with the files at the end, and how many requests took which path."""
+    settings = AUTHORIZER if seed % 2 else ()
+    segment_bytes = (4000, 20_000, 1 << 20)[seed % 3]
+    with running(
+        directory, seed=seed, is_fast=is_fast, segment_bytes=segment_bytes, settings=settings
+    ) as broker:
+        script = Script(broker, seed, is_fast)
+        trace = [script.step() for _ in range(steps)]
+        paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
+        logs = [partition.log for partition in script.partitions()]
+        assert not any(segment.may_be_leased for log in logs for segment in log.segments), (
+            "a slice was not released"
+        )
+    return [*trace, *broker.files().items()], paths
+
+
+def compare(seed, steps, directory=None):
+    """Assert that both paths give the same results, and return which requests took the fast path."""
+    expected, _ = play(seed, steps, directory and directory / "python", is_fast=False)
+    found, paths = play(seed, steps, directory and directory / "fast", is_fast=True)
+    for number, (one, other) in enumerate(zip(found, expected, strict=True)):
+        assert one == other, f"seed {seed}, step {number}: {one[0]}"
+    return paths
