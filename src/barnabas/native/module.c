@@ -7,6 +7,8 @@ static PyMethodDef functions[] = {
     {"encode_fetch_response", encode_fetch_response, METH_VARARGS, "See fetch/encoding.py."},
     {"encode_produce_response", encode_produce_response, METH_VARARGS, "See handlers/produce_encoding.py."},
     {"decode_message", decode_message, METH_VARARGS, "See protocol/native_decoder.py."},
+    {"encode_offset_commit", encode_offset_commit, METH_VARARGS, "See coordinator/groups/record_codec.py."},
+    {"encode_records", encode_records, METH_O, "See protocol/record_batch_builder.py."},
     {"produce", produce, METH_VARARGS, "See handlers/fast_produce.py."},
     {"append_fetched", append_fetched, METH_VARARGS, "See replica/grants.py."},
     {"decode_fetch", decode_fetch, METH_VARARGS, "See fetch/fast_fetch.py."},

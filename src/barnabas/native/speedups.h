@@ -74,6 +74,8 @@ PyObject *send_spans(PyObject *module, PyObject *args);
 PyObject *encode_fetch_response(PyObject *module, PyObject *args);
 PyObject *encode_produce_response(PyObject *module, PyObject *args);
 PyObject *decode_message(PyObject *module, PyObject *args);
+PyObject *encode_offset_commit(PyObject *module, PyObject *args);
+PyObject *encode_records(PyObject *module, PyObject *pairs);
 PyObject *produce(PyObject *module, PyObject *args);
 PyObject *append_fetched(PyObject *module, PyObject *args);
 PyObject *decode_fetch(PyObject *module, PyObject *args);

@@ -7,7 +7,7 @@ source is kept where tracebacks and debuggers look for it: at the loader of the 
 Generating and compiling takes a millisecond each. What every start needs, thirty of them, therefore stands
 generated in `start_codecs`, which is compiled when the package is installed.
 
-Produce and Fetch messages are decoded by the C extension where it is built (`native_decoder`).
+The most frequent messages are decoded by the C extension where it is built (`native_decoder`).
 
 exec of generated source is what namedtuple and dataclasses do too; closures assembled at run time would
 need no exec but decode four times slower.

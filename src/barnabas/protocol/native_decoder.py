@@ -1,4 +1,4 @@
-"""Plans by which the C extension decodes Produce and Fetch messages (`native/messages.c`).
+"""Plans by which the C extension decodes Produce, Fetch and OffsetCommit messages (`native/messages.c`).
 
 A plan is derived from the catalogue, like the generated decoder that is its reference and its fallback.
 """
@@ -13,7 +13,7 @@ from barnabas.protocol import schema
 from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.schema import FieldSpec, StructSpec
 
-MESSAGES = ("FetchRequest", "FetchResponse", "ProduceRequest")
+MESSAGES = ("FetchRequest", "FetchResponse", "OffsetCommitRequest", "ProduceRequest")
 
 _KINDS = {"int8": 1, "int16": 2, "int32": 4, "int64": 8, "uuid": 16, "string": ord("s"), "records": ord("r")}
 _ARRAY, _NULLABLE_ARRAY, _STRUCT, _CONSTANT, _CALL, _NO_TAGS, _ONE_TAG = b"[?{=(tT"

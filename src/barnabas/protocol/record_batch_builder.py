@@ -7,6 +7,7 @@ Java, so that an uncompressed batch of the same records is the same bytes.
 
 from collections.abc import Sequence
 
+from barnabas.native import accelerated
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, compress
 from barnabas.protocol.record_batch import (
@@ -29,6 +30,14 @@ from barnabas.protocol.records import encode_record
 from barnabas.system.disk import Buffer
 
 _OFFSET_DELTA_MAX = 0x7FFFFFFF
+
+
+def encode_records_in_python(pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]:
+    """Return the first records of a batch, one for each key and value, all with the batch's timestamp."""
+    return [encode_record(0, delta, key, value) for delta, (key, value) in enumerate(pairs)]
+
+
+_encode_records = accelerated("encode_records", encode_records_in_python)
 
 
 class BatchBuilder:
@@ -142,6 +151,14 @@ class BatchBuilder:
         self._last_offset = offset
         self._max_timestamp = max(self._max_timestamp, timestamp)
         return offset
+
+    def fill(self, timestamp: int, pairs: Sequence[tuple[bytes, bytes | None]]) -> None:
+        """Give an empty builder a record for each key and value, as `append` would."""
+        assert self._base_timestamp is None
+        self._parts = _encode_records(pairs)
+        self.records_bytes = sum(map(len, self._parts))
+        self._last_offset += len(pairs)
+        self._base_timestamp = self._max_timestamp = timestamp
 
     def build(self, *, last_offset: int | None = None) -> bytes:
         """Return the batch.

@@ -13,6 +13,7 @@ from barnabas.base.uuids import NULL_UUID
 from barnabas.coordinator.offsets.commits import VALUE_VERSION
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.runtime.record_codec import RecordCodec
+from barnabas.native import accelerated
 from barnabas.protocol import messages
 from barnabas.system.disk import Buffer
 
@@ -61,7 +62,7 @@ class GroupRecordCodec(RecordCodec):
         return super().decode(key, value)
 
 
-def _encode_offset_commit(key: Any, value: Any) -> tuple[bytes, bytes] | None:
+def encode_offset_commit_in_python(key: Any, value: Any, /) -> tuple[bytes, bytes] | None:
     """Return key and value of version 4; None for what is not usual, which the generated encoders take.
 
     Args:
@@ -95,6 +96,9 @@ def _encode_offset_commit(key: Any, value: Any) -> tuple[bytes, bytes] | None:
         )
     except error:
         return None
+
+
+_encode_offset_commit = accelerated("encode_offset_commit", encode_offset_commit_in_python)
 
 
 def _decode_offset_commit(key: bytes, value: bytes) -> CoordinatorRecord | None:

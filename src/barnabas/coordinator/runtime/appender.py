@@ -216,9 +216,7 @@ class Appender:
             base_sequence=NO_SEQUENCE if producer is None else 0,
             is_transactional=producer is not None,
         )
-        now_ms = self._clock.wall_ms()
-        for key, value in encoded:
-            builder.append(timestamp=now_ms, key=key, value=value)
+        builder.fill(self._clock.wall_ms(), encoded)
         return builder.build()
 
     def _replay(
