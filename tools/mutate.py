@@ -15,6 +15,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import time
 from collections.abc import Iterator
@@ -84,6 +85,8 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
     with copy_of_source() as source:
         path = source.parent / broken.file
         path.write_text(broken.applied_to(path.read_text()))
+        if path.suffix == ".c":
+            compile_extension(path.parent)
         status, output = run_tests(source, sorted(rule.tests, key=quickness), timeout_s=BREAK_TIMEOUT_S)
     seconds = time.monotonic() - started
     if status == _TESTS_FAILED:
@@ -95,6 +98,20 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
     tail = "\n".join(output.splitlines()[-15 if status else -1 :])
     word = "UNNOTICED" if status == 0 else f"the tests did not run (exit {status})"
     return f"{rule.name:4} {word}  {broken.what} ({broken.file})\n{tail}", False
+
+
+def compile_extension(folder: Path) -> None:
+    """Replace the extension in a copy of the source."""
+    command = [
+        "cc",
+        "-shared",
+        "-fPIC",
+        "-O1",
+        "-isystem",
+        sysconfig.get_path("include"),
+        *folder.glob("*.c"),
+    ]
+    subprocess.run([*command, "-o", folder / "_speedups.abi3.so"], check=True)
 
 
 def quickness(test: str) -> int:

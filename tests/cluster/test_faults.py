@@ -9,10 +9,11 @@ from collections import Counter
 import pytest
 
 from barnabas.protocol import messages as m
-from harness.cluster import BARNABAS, KAFKA, Cluster
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.namespaces import Namespaces
 from tests.cluster.faults import Faults
 from tests.cluster.workload import Workload, tiered_storage
+from tests.fast_path.paths import counts_of_brokers, is_taken
 
 pytestmark = pytest.mark.interop
 
@@ -32,6 +33,17 @@ MISTAKES = {
 
 NOT_WITH_KAFKA = ("wrong_bucket", "reset_controllers", "restored_controllers")
 """Kafka's broker cannot use our remote tier, and makes no promise about controllers that lose metadata."""
+
+
+def wait_for_the_fast_path(cluster):
+    """The counts begin anew when a broker restarts, and our brokers may not lead at first."""
+    ours = [node.data_dir for node in cluster.live if node.kind == BARNABAS]
+
+    def is_counted():
+        cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
+        return is_taken(counts_of_brokers(ours))
+
+    eventually(is_counted, "requests on the fast path")
 
 
 def settings(directory, brokers):
@@ -60,6 +72,7 @@ def test_a_few_faults(tmp_path, brokers, controller, mistakes):
             workload.wait_for_progress()
             faults.inject(kind, 1, 1)
         workload.wait_for_progress(of_all=True)
+        wait_for_the_fast_path(cluster)
 
 
 def run_faults(directory, brokers, kinds):
@@ -82,6 +95,7 @@ def run_faults(directory, brokers, kinds):
             print(f"{time.strftime('%X')} fault {number}: {kind}, broker {victim}", flush=True)
             faults.inject(kind, victim, chance.uniform(1, 7))
         workload.wait_for_progress(of_all=True)
+        wait_for_the_fast_path(cluster)
     history = workload.history
     print(f"{len(kinds)} faults in {time.monotonic() - began:.0f} s, {len(faults.refusals)} exits of brokers")
     print("acknowledged records:", {name: len(records) for name, records in workload.written.items()})

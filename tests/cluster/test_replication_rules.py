@@ -9,7 +9,6 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.replica.partition import Partition
 from harness.batches import build_batch
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, LAG_MS, SESSION_MS
@@ -274,18 +273,15 @@ def test_a_follower_acknowledges_only_what_flush_messages_has_synced():
         assert [stage.replica(node_id).log.recovery_point for node_id in (1, 2, 3)] == [1, 1, 1]
 
 
-def test_idle_partitions_are_not_read_for_a_follower_fetch(monkeypatch):
+def test_idle_partitions_are_not_read_for_a_follower_fetch():
     with Stage() as stage:
         stage.create([(1, 2, 3)] * 200)
         stage.run_for(2000)
-        read, seen = Partition.read, set()
-        monkeypatch.setattr(
-            Partition, "read", lambda self, *rest: seen.add(self.partition) or read(self, *rest)
-        )
+        reads = {one: one.traffic.fetches for one in stage.brokers[1].services.replicas.partitions}
         for _ in range(5):
             assert stage.produce(b"a") == E.NONE
             stage.run_for(SESSION_MS)
-        assert seen == {0}
+        assert [one.partition for one, before in reads.items() if one.traffic.fetches != before] == [0]
 
 
 def test_a_leader_without_session_slots_replicates_every_partition():

@@ -12,13 +12,15 @@ from barnabas.replica.replica_set import ReplicaSet
 from tests.cluster.history import ViolationError
 from tests.cluster.simulated_run import RefusedError, simulate
 from tests.cluster.simulator import Served
+from tests.fast_path.paths import taking_the_fast_path
 
 SEEDS = [*range(20), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(20, 1000))]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nothing_acknowledged_is_lost(seed):
-    assert simulate(seed).acknowledged
+    with taking_the_fast_path():
+        assert simulate(seed).acknowledged
 
 
 @pytest.mark.parametrize("seed", SEEDS[:10] + SEEDS[20:300])

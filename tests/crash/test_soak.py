@@ -9,6 +9,7 @@ never go back. Thirty seconds in every run, ten minutes with --slow.
 import random
 import threading
 import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
 from tests.crash.stream import _NUMBER, Stream, make_value
+from tests.fast_path.paths import counts_of_brokers, is_taken
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -302,8 +304,10 @@ def test_a_broker_that_is_killed_all_the_time_loses_and_repeats_nothing(
         ]
         keyed, watch = KeyedStream(broker.bootstrap), Watch(broker.bootstrap)
         end, kills = time.monotonic() + (RUN_S_SLOW if slow else RUN_S), 0
+        paths = Counter()
         while time.monotonic() < end:
             time.sleep(rng.uniform(0.5, 4))
+            paths += counts_of_brokers([broker.data_dir])
             broker.kill()
             if rng.random() < 0.2:
                 broker.start_and_kill(rng.uniform(0, 0.3))
@@ -329,6 +333,7 @@ def test_a_broker_that_is_killed_all_the_time_loses_and_repeats_nothing(
         )
         assert watch.log_start(SHORT) > 0, "retention took nothing"
         assert left < keyed.sent, "nothing was compacted"
+        assert is_taken(paths), paths
         broker.stop()
     except BaseException as error:
         error.add_note(f"the broker's log ends:\n{broker.log_tail()}")

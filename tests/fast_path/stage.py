@@ -1,4 +1,4 @@
-"""A broker without sockets or threads, with or without its fast path, and clients that keep their responses."""
+"""A broker without sockets or threads, and clients that keep their responses."""
 
 import random
 from contextlib import contextmanager
@@ -81,6 +81,9 @@ class StagedBroker(SimulatedBroker):
     def _listen_locally(self):
         self.admin = Client(self, "admin", "User:admin")
 
+    def stop(self, **_):
+        """Go on after the last log directory has failed."""
+
     def partition(self, topic, number=0):
         return self.replicas.partitions.by_name.get((topic, number))
 
@@ -93,6 +96,9 @@ class StagedBroker(SimulatedBroker):
             name=name, num_partitions=partitions, replication_factor=1
         )
         return self.admin.ask(m.CreateTopicsRequest(topics=[topic]), 7).topics[0].topic_id
+
+    def delete_topic(self, name):
+        self.admin.ask(m.DeleteTopicsRequest(topic_names=[name]), 3)
 
     def configure(self, topic, name, value):
         config = m.IncrementalAlterConfigsRequestAlterableConfig(

@@ -58,8 +58,8 @@ class Reader:
 
 
 class Script:
-    def __init__(self, broker, seed, is_fast):
-        self.broker, self.is_fast = broker, is_fast
+    def __init__(self, broker, seed, is_fast, corruption_rate):
+        self.broker, self.is_fast, self.corruption_rate = broker, is_fast, corruption_rate
         self.rng = rng = random.Random(seed)
         self.ids = {name: broker.make_topic(name, count) for name, count in TOPICS.items()}
         self.producers = [Client(broker, f"producer-{number}") for number in range(4)]
@@ -82,7 +82,7 @@ class Script:
         ]
 
     def maybe_corrupted(self, frame):
-        return corrupted(frame, self.rng) if self.rng.random() < 0.03 else unpadded(frame)
+        return corrupted(frame, self.rng) if self.rng.random() < self.corruption_rate else unpadded(frame)
 
     # Appending
 
@@ -106,7 +106,7 @@ class Script:
                 value=rng.randbytes(rng.randrange(200)),
             )
         batch = bytearray(builder.build())
-        if rng.random() < 0.03:
+        if rng.random() < self.corruption_rate:
             batch[rng.randrange(min(len(batch), 72))] ^= 1 << rng.randrange(8)
             batch[17:21] = self.rarely(crc32c(batch[21:], 0).to_bytes(4, "big"), batch[17:21], rate=0.2)
         return bytes(batch)
@@ -351,7 +351,7 @@ class Script:
     def recreate(self):
         name = self.rng.choice(list(TOPICS))
         self.restore(len(self.undo))
-        self.broker.admin.ask(m.DeleteTopicsRequest(topic_names=[name]), 3)
+        self.broker.delete_topic(name)
         self.ids[name] = self.broker.make_topic(name, TOPICS[name])
 
     def restore(self, count=1):
@@ -365,9 +365,9 @@ class Script:
     def step(self):
         """Do one thing, and return its name, the responses since the last step and the broker's state."""
         weights = {
-            self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3, self.transact: 0.4,
-            self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2, self.limit: 0.2, self.cut: 0.8, self.roll: 0.2,
-            self.evict: 0.3, self.recreate: 0.1,
+            self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3,
+            self.transact: 0.4, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2, self.limit: 0.2,
+            self.cut: 0.8, self.roll: 0.2, self.evict: 0.3, self.recreate: 0.1,
         }  # fmt: skip
         (action,) = self.rng.choices(list(weights), list(weights.values()))
         action()
@@ -396,14 +396,14 @@ def state_of(partition):
     )
 
 
-def play(seed, steps, directory, *, is_fast):
+def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
     """Return every step's result with the files at the end, and how many requests took which path."""
     settings = AUTHORIZER if seed % 2 else ()
     segment_bytes = (4000, 20_000, 1 << 20)[seed % 3]
     with running(
         directory, seed=seed, is_fast=is_fast, segment_bytes=segment_bytes, settings=settings
     ) as broker:
-        script = Script(broker, seed, is_fast)
+        script = Script(broker, seed, is_fast, corruption_rate)
         trace = [script.step() for _ in range(steps)]
         paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
         logs = [partition.log for partition in script.partitions()]
@@ -413,10 +413,10 @@ def play(seed, steps, directory, *, is_fast):
     return [*trace, *broker.files().items()], paths
 
 
-def compare(seed, steps, directory=None):
+def compare(seed, steps, directory=None, **options):
     """Assert that both paths give the same results, and return which requests took the fast path."""
-    expected, _ = play(seed, steps, directory and directory / "python", is_fast=False)
-    found, paths = play(seed, steps, directory and directory / "fast", is_fast=True)
+    expected, _ = play(seed, steps, directory and directory / "python", is_fast=False, **options)
+    found, paths = play(seed, steps, directory and directory / "fast", is_fast=True, **options)
     for number, (one, other) in enumerate(zip(found, expected, strict=True)):
         assert one == other, f"seed {seed}, step {number}: {one[0]}"
     return paths

@@ -18,10 +18,12 @@ from types import SimpleNamespace
 
 from barnabas import native
 from barnabas.base.errors import DecodeError
+from barnabas.coordinator.groups.record_codec import encode_offset_commit_in_python
 from barnabas.fetch import encoding
 from barnabas.handlers import produce_encoding
 from barnabas.protocol import messages, schema
 from barnabas.protocol.native_decoder import MESSAGES
+from barnabas.protocol.record_batch_builder import encode_records_in_python
 from barnabas.protocol.record_places import locate_records_in_python
 from barnabas.protocol.record_walk import walk_records_in_python
 from barnabas.protocol.records import encode_record
@@ -114,11 +116,34 @@ def response_cases(rng):
     yield native.extension.encode_fetch_response, encoding.encode_response_in_python, arguments
 
 
+def commit_cases(rng):
+    def text():
+        return rng.choice(("", "group", "é" * 63, "x" * 127, "x" * 32767, "é" * 16384))
+
+    def number():
+        return rng.choice(
+            (random_scalar("int32", rng), random_scalar("int32", rng), random_scalar("int64", rng), 1 << 63)
+        )
+
+    key = messages.OffsetCommitKey(group=text(), topic=text(), partition=number())
+    value = messages.OffsetCommitValue(
+        offset=number(),
+        leader_epoch=number(),
+        metadata=text(),
+        commit_timestamp=number(),
+        topic_id=rng.choice((bytes(16), rng.randbytes(16))),
+    )
+    yield native.extension.encode_offset_commit, encode_offset_commit_in_python, (key, value)
+    fields = [(rng.randbytes(rng.randrange(70)), rng.choice((None, b"", bytes(64), bytes(9000))))]
+    yield native.extension.encode_records, encode_records_in_python, (fields * rng.choice((0, 1, 2, 70)),)
+
+
 def compare(rounds, seed):
     """Return the share of inputs that both accepted; raise where the two differ."""
     rng, accepted = random.Random(seed), []
     for number in range(rounds):
-        for in_c, reference, arguments in (*record_cases(rng), *request_cases(rng), *response_cases(rng)):
+        kinds = record_cases, request_cases, response_cases, commit_cases
+        for in_c, reference, arguments in (case for kind in kinds for case in kind(rng)):
             expected = outcome(reference, *arguments)
             assert outcome(in_c, *arguments) == expected, (seed, number, in_c)
             accepted.append(not isinstance(expected, str))
@@ -149,6 +174,19 @@ def main(rounds="20000", seed="1"):
     spec = importlib.util.spec_from_file_location("_speedups", os.environ["SANITIZED_LIBRARY"])
     native.extension = importlib.util.module_from_spec(spec)
     print(f"{rounds} rounds under the sanitizers, {compare(int(rounds), int(seed)):.0%} of inputs valid")
+    print(f"{fuzz_fast_path(int(rounds) // 5000, int(seed))} requests on the fast path under the sanitizers")
+
+
+def fuzz_fast_path(runs, first_seed):
+    from barnabas.replica import grants
+    from tests.fast_path import traffic
+
+    grants.extension, count = native.extension, 0
+    for seed in range(first_seed, first_seed + runs):
+        with tempfile.TemporaryDirectory() as directory:
+            paths = traffic.compare(seed, 1500, Path(directory), corruption_rate=0.25)
+        count += paths["Produce"][""] + paths["Fetch"][""]
+    return count
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ only the process dies. After each, `check.py` compares what is there with what c
 
 import pytest
 
+from tests.fast_path.paths import taking_the_fast_path
 from tests.power_loss.broken_rules import RULES, broken
 from tests.power_loss.replay import run_many, run_seed
 
@@ -42,6 +43,12 @@ def test_after_power_loss_the_broker_has_what_it_promised(seed: int) -> None:
 def test_a_broken_rule_is_noticed(rule: str) -> None:
     with broken(RULES[rule]), pytest.raises(AssertionError, match="replay:"):
         run_until_noticed()
+
+
+def test_the_fast_path_is_exercised() -> None:
+    with taking_the_fast_path():
+        for seed in range(5):
+            run_seed(seed)
 
 
 def run_until_noticed() -> None:

@@ -16,6 +16,7 @@ NAMES = [
     *(f"P{number}" for number in range(1, 6)), "E1", "E2", "E3",
     *re.findall(r"(?m)^\| (R\d+) \|", (ROOT / "docs/internals/replication.md").read_text()),
     *(f"{area}{number + 1}" for area, count in (("T", 6), ("S", 5), ("A", 3)) for number in range(count)),
+    "N1", "N2",
 ]  # fmt: skip
 
 
@@ -36,7 +37,8 @@ def test_a_rule_has_tests_and_breaks_that_fit(rule: Rule) -> None:
         assert f"def {name.rpartition('::')[2]}" in (ROOT / path).read_text(), test
     for broken in rule.breaks:
         text = broken.applied_to((ROOT / broken.file).read_text())
-        ast.parse(text)  # a break that does not even parse would be noticed by anything
+        if broken.file.endswith(".py"):  # C is compiled when the break is tried
+            ast.parse(text)  # a break that does not even parse would be noticed by anything
 
 
 def test_a_test_belongs_to_a_file_once() -> None:

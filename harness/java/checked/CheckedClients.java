@@ -1,6 +1,7 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.LockSupport;
@@ -40,7 +41,7 @@ public final class CheckedClients {
     }
 
     private static void produce(String bootstrap, List<String> topics, int partitions, long pauseUs) {
-        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap);
+        Map<String, Object> config = withLogin(Map.of("bootstrap.servers", bootstrap));
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             for (int number = 0; producing; number++) {
                 String topic = topics.get(number / partitions % topics.size());
@@ -60,7 +61,7 @@ public final class CheckedClients {
 
     private static void consume(String bootstrap, List<String> topics, String group) {
         Map<String, Object> config =
-            Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest");
+            withLogin(Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest"));
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(topics);
             while (true) {
@@ -69,6 +70,17 @@ public final class CheckedClients {
                 }
             }
         }
+    }
+
+    /** Adds the system properties that begin with "client.". */
+    private static Map<String, Object> withLogin(Map<String, Object> settings) {
+        var config = new HashMap<>(settings);
+        for (String name : System.getProperties().stringPropertyNames()) {
+            if (name.startsWith("client.")) {
+                config.put(name.substring("client.".length()), System.getProperty(name));
+            }
+        }
+        return config;
     }
 
     private static void print(String event, String topic, int partition, long offset, String value) {

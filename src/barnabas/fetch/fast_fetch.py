@@ -1,4 +1,4 @@
-"""Fetch on the fast path: the extension decodes, reads and encodes; sessions, followers and waiting stay here.
+"""Fetch on the fast path: the extension decodes, reads and encodes; sessions and waiting stay in Python.
 
 Until the extension has read all partitions, nothing is done that the Python path could not do again. So a
 request may be declined up to then, and a parked fetch may be completed by either path.
@@ -113,7 +113,7 @@ class FastFetches:
         result = self.read(context, params, requests, session, permitted, may_wait)
         if isinstance(result, str):
             return result
-        parts, records_bytes, read = result
+        parts, _, read = result
         if session is not None:
             context.services.fetch_sessions.advance(session, context.received_us // 1000)
             session.reading.count_read()
@@ -198,7 +198,7 @@ def _prepare(
     named: list[FetchPartition],
     permitted: Permitted | None,
 ) -> bool:
-    """Apply a request to its session, except for the epoch. False unless it only moves readable partitions."""
+    """Apply a request to its session, except for the epoch. False if it adds a partition or one fails."""
     if not session.move(named) or session.resolve(
         context.services.image, in_order=params.is_from_follower, permitted=permitted
     ):
@@ -242,6 +242,7 @@ class ParkedFastFetch(PendingFetch):
 
     def complete(self, params: FetchParams, requests: Sequence[FetchPartition]) -> bool:
         fast, context, session, permitted = self._fast, self._context, self._session, self._permitted
+        result: Any
         if session is not None and session.epoch != self._epoch:
             result = Decline.SESSION
         elif permitted is not None and permitted is not permitted_topics(context, self._from_follower):

@@ -199,13 +199,13 @@ class FetchService:
             self._complete_shared(operation, operation.shared_read, operation.requests, reason)
             return
         requests = operation.to_read()
-        if operation.fast is not None and operation.fast.complete(operation.params, requests):
-            return
-        if len(requests) > INLINE_FETCH_PARTITIONS_MAX:
-            outcome = FetchOutcome(requests, [], reason, 0, operation.parked_us)
-            self._steps.run(self._complete_in_steps(operation.params, outcome, operation.respond))
-            return
         try:
+            if operation.fast is not None and operation.fast.complete(operation.params, requests):
+                return
+            if len(requests) > INLINE_FETCH_PARTITIONS_MAX:
+                outcome = FetchOutcome(requests, [], reason, 0, operation.parked_us)
+                self._steps.run(self._complete_in_steps(operation.params, outcome, operation.respond))
+                return
             partition = self._sharing_partition(operation, requests)
             if partition is not None:
                 read = self._shared_reads.find(partition, key_of(operation.params, requests[0]))

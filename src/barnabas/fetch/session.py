@@ -259,7 +259,7 @@ class FetchSession:
     def move_behind(self, moved: Collection[CachedPartition]) -> None:
         """Read these partitions after all others from now on."""
         partitions = self.partitions
-        if len(moved) == len(partitions):
+        if len(moved) >= len(partitions):
             return
         for partition in moved:
             key = self._key(partition)

@@ -121,7 +121,7 @@ class RequestContext:
         return False
 
     def admit_follower(self) -> bool:
-        """Treat this as a follower's Fetch. Return False if it is forbidden or a replication throttle is set."""
+        """Treat this as a follower's Fetch. False if it is forbidden or a replication throttle is set."""
         replication = self.services.replication
         if not self.allows(Operation.CLUSTER_ACTION, Resource.CLUSTER, quiet=True):
             return False

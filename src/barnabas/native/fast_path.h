@@ -96,3 +96,6 @@ typedef struct {
 
 /* Returns a list of bytes and FileSlice objects. */
 PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, Py_ssize_t count);
+
+/* Releases the slices of such a list, and keeps the exception. */
+void release_slices(PyObject *parts);

@@ -80,6 +80,7 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
     PyObject *parts = waits || PyErr_Occurred() ? Py_NewRef(Py_None) : encode_fetched(&f->response, f->fetched, f->count);
     if (!PyErr_Occurred()) count_read(f, !waits);
     PyObject *result = PyErr_Occurred() ? NULL : Py_BuildValue("OLO", parts, (long long)f->records_bytes, read);
+    if (!result && parts && parts != Py_None) release_slices(parts);
     Py_XDECREF(parts);
     Py_XDECREF(read);
     return result;

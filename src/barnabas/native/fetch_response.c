@@ -91,7 +91,7 @@ static void count_copies(const Encoder *e) {
     if (cold_reads != Py_None) ADD(cold_reads, hits, e->copies);
 }
 
-static void release_slices(PyObject *parts) {
+void release_slices(PyObject *parts) {
     PyObject *type, *value, *traceback;
     PyErr_Fetch(&type, &value, &traceback);
     for (Py_ssize_t i = 1; i < PyList_Size(parts); i += 2) Py_XDECREF(CALL(PyList_GetItem(parts, i), "release", NULL));

@@ -35,7 +35,10 @@ static inline void store(PyObject **address, PyObject *value) {
     Py_XDECREF(dropped);
 }
 
-static inline int64_t as_int(PyObject *number) { return number ? PyLong_AsLongLong(number) : -1; }
+static inline int64_t as_int(PyObject *number) {
+    if (!number) return -1;
+    return sizeof(long) == 8 ? PyLong_AsLong(number) : PyLong_AsLongLong(number); /* the first is faster */
+}
 
 static inline void increase(PyObject **address, const char *name, int64_t amount) {
     store(address, PyLong_FromLongLong((int64_t)((uint64_t)as_int(slot_value(address, name)) + amount)));

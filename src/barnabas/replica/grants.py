@@ -1,8 +1,8 @@
 """Python's decisions about a partition, which the C extension repeats for each request.
 
-A grant is issued when the fast path first needs it, and is revoked by `ChangeWatch.tell`: by any change of the
-partition's state, leader, ISR or segments, and by any append that Python makes. The extension itself checks
-that the log's configuration is the same object and that its directory is online.
+A grant is issued when the fast path first needs it. `ChangeWatch.tell` revokes it: any change of the
+partition's state, leader, ISR or segments, and any append that Python makes. The extension itself checks that
+the log's configuration is the same object and that its directory is online.
 
 The extension reads the slots of these classes by name, and declines a whole request if any part of it needs a
 decision that is not here.

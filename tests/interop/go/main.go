@@ -67,6 +67,10 @@ func main() {
 		runLogin(os.Args[3], os.Args[4], os.Args[5], os.Args[6])
 		return
 	}
+	if len(os.Args) > 4 && os.Args[2] == "steady" {
+		runSteady(os.Args[3], os.Args[4], os.Args[5:])
+		return
+	}
 	commands := bufio.NewScanner(os.Stdin)
 	for commands.Scan() {
 		answer, err := run(chosen, strings.Fields(commands.Text()))

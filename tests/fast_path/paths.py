@@ -1,0 +1,38 @@
+"""Which path requests took, for tests that must show that they exercise the fast path."""
+
+from collections import Counter
+from contextlib import contextmanager
+from unittest import mock
+
+from barnabas import native
+from barnabas.handlers.fast_path import FastPath
+from barnabas.net.local_client import ask, socket_path
+
+
+def statistics(data_dir):
+    return ask(socket_path(str(data_dir)), "statistics", timeout_s=60)
+
+
+def counts(all_paths):
+    """Add up the brokers' requests by API and reason for declining; "" is the fast path."""
+    total = Counter()
+    for paths in all_paths:
+        total.update({(api, why): count for api, reasons in paths.items() for why, count in reasons.items()})
+    return total
+
+
+def counts_of_brokers(data_dirs):
+    return counts(statistics(one)["request_paths"] for one in data_dirs)
+
+
+def is_taken(counted):
+    return native.extension is None or (counted["Produce", ""] > 0 and counted["Fetch", ""] > 0)
+
+
+@contextmanager
+def taking_the_fast_path():
+    """Assert that brokers made in this process meanwhile served Produce and Fetch on the fast path."""
+    with mock.patch.object(FastPath, "__init__", autospec=True, side_effect=FastPath.__init__) as made:
+        yield
+    counted = counts(call.args[0].statistics() for call in made.call_args_list)
+    assert is_taken(counted), counted

@@ -1,0 +1,14 @@
+"""The Python path is the specification: the fast path gives the same responses, state and files."""
+
+import pytest
+
+from tests.fast_path.traffic import compare
+
+SEEDS = [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 200))]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_both_paths_give_the_same_results(seed, tmp_path):
+    paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
+    assert paths["Produce"][""] > 10
+    assert paths["Fetch"][""] > 50

@@ -1,0 +1,191 @@
+"""Writes that fail or are short, allocations that fail, and memory that must not grow."""
+
+import gc
+import os
+import resource
+import subprocess
+import sys
+
+import pytest
+
+from barnabas import native
+from barnabas.base.errors import ErrorCode
+from barnabas.protocol.compression import Codec
+from barnabas.protocol.record_batch import iter_batches
+from barnabas.replica.fetch import FetchIsolation, FetchParams
+from harness import toolchain
+from tests.fast_path.stage import Client, running
+from tests.fast_path.steady import FETCH, PRODUCE, Steady
+
+FAILED = (ErrorCode.KAFKA_STORAGE_ERROR, -1)
+
+
+def in_process_of_its_own(function, *arguments):
+    """Limits and counts apply to a whole process, and a test worker has other threads."""
+    program = f"from {__name__} import *; {function.__name__}(*{arguments!r})"
+    done = subprocess.run(
+        [sys.executable, "-c", program],
+        cwd=toolchain.TESTS.parent,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+
+
+def sizes(broker):
+    return [len(content) for name, content in sorted(broker.files().items()) if name.endswith(".log")]
+
+
+def surviving_a_failure(directory=None):
+    """The metadata log is kept apart, so that it can record the failure of the log directory."""
+    return running(directory, settings=[f"metadata.log.dir={directory or '/data'}-metadata"])
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+@pytest.mark.parametrize("failing", range(3))
+def test_a_failed_write_takes_back_the_whole_request(tmp_path, failing):
+    with surviving_a_failure(tmp_path / "data") as broker, open("/dev/full", "wb") as full:
+        steady = Steady(broker, partitions=3)
+        before = sizes(broker)
+        os.dup2(full.fileno(), broker.partition("t", failing).log.segments.active.leased.file.fileno())
+        assert steady.produce() == [FAILED] * 3
+        assert broker.paths("Produce")["storage"] == 1
+        assert not broker.logs.directories[0].online
+        assert sizes(broker) == before
+
+
+def short_write(directory):
+    with surviving_a_failure(directory) as broker:
+        steady = Steady(broker)
+        steady.produce(value=bytes(100_000))  # now it is the largest file
+        before = sizes(broker)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (before[0] + 30, resource.RLIM_INFINITY))
+        assert steady.produce() == [FAILED]
+        resource.setrlimit(resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+        assert broker.paths("Produce")["storage"] == 1
+        assert sizes(broker) == before
+
+
+def test_a_short_write_is_not_acknowledged_and_leaves_no_part_of_a_batch(tmp_path):
+    in_process_of_its_own(short_write, str(tmp_path / "data"))
+
+
+def test_a_closed_or_suspended_file_is_opened_again(tmp_path):
+    with running(tmp_path) as broker:
+        steady = Steady(broker, partitions=2)
+        broker.partition("t", 0).log.segments.active.continue_in(steady.partition.log.path)
+        broker.partition("t", 1).log.segments.active.leased.file._entry.descriptor = None
+        assert steady.produce() == [(0, 1), (0, 1)]
+        assert broker.paths("Produce")[""] == 1
+        assert len(list(iter_batches(steady.fetch().records))) == 2
+
+
+def with_failing_allocation(number, function, *arguments):
+    """Return the result, or None after a MemoryError."""
+    import _testcapi
+
+    try:
+        _testcapi.set_nomemory(number, number + 1)
+        try:
+            return function(*arguments)
+        finally:
+            _testcapi.remove_mem_hooks()
+    except MemoryError:
+        return None
+
+
+def failing_allocations():
+    """Fail each allocation in turn. A log is then offline, or its state and its file agree."""
+    outcomes = set()
+    for number in range(1000):
+        with surviving_a_failure() as broker:
+            steady, grants = Steady(broker), broker.replicas.grants
+            producer = {"producer_id": 1000, "producer_epoch": 0, "value": bytes(500)}
+            steady.produce(base_sequence=0, **producer)
+            steady.fetch()
+            log, now_ms = steady.partition.log, broker.services.clock.wall_ms()
+            frame = bytes(steady.produce_request(base_sequence=1, **producer).encode(PRODUCE))
+            served = with_failing_allocation(
+                number, native.extension.produce, grants, frame, 0, PRODUCE, 1, now_ms, None
+            )
+            outcomes.add((served is not None, log.directory.online))
+            if log.directory.online:
+                end, segment = 2 if served is None else 3, log.segments.active
+                assert (log.log_end_offset, segment.next_offset(), steady.partition.high_watermark) == (
+                    end,
+                ) * 3
+                assert sizes(broker) == [segment.size]
+                assert log.producers.producers[1000].last_offset == end - 1
+                failing_fetch(number, steady)
+        if served is not None:
+            break
+    assert outcomes == {(False, True), (False, False), (True, True)}
+
+
+def failing_fetch(number, steady):
+    fast, context = steady.broker.services.fast_path._fetches, steady.client
+    frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
+    with_failing_allocation(number, fast.native.decode_fetch, fast.grants, frame, 0, FETCH)
+    requests = fast.native.decode_fetch(fast.grants, frame, 0, FETCH)[0]
+    params = FetchParams(0, 1, 1 << 20, FetchIsolation.TXN_COMMITTED)
+    arguments = fast.grants, params, requests, False, None, None, FETCH, 1, 0, context.traffic
+    if result := with_failing_allocation(number, fast.native.fetch, *arguments):
+        result[0][1].release()
+    assert not steady.partition.log.segments.active.may_be_leased
+
+
+def test_a_failed_allocation_corrupts_nothing():
+    pytest.importorskip("_testcapi")
+    in_process_of_its_own(failing_allocations)
+
+
+def leaks(directory, rounds):
+    """Eight requests in a round: accepted, declined, parked and woken, with and without a session."""
+    with running(directory, segment_bytes=100_000) as broker:
+        steady, waiting, reader = Steady(broker), Client(broker, "waiting"), Client(broker, "reader")
+        log, clients = steady.partition.log, (steady.client, waiting, reader)
+        session_id = reader.ask(steady.fetch_request(session_epoch=0), FETCH).session_id
+        watched = (
+            None,
+            True,
+            False,
+            steady.partition,
+            log,
+            log.topic,
+            steady.topic_id,
+            broker.replicas.grants,
+        )
+        counts = []
+        for number in range(2 * rounds):
+            end = log.log_end_offset
+            waiting.send(steady.fetch_request(end, max_wait_ms=500, min_bytes=1, isolation_level=1), FETCH)
+            steady.client.send(
+                steady.produce_request(producer_id=7, producer_epoch=0, base_sequence=number), PRODUCE
+            )
+            steady.client.send(steady.produce_request(codec=Codec.LZ4), PRODUCE)
+            steady.client.send(steady.produce_request(acks=0, value=bytes(2000)), PRODUCE)
+            steady.client.send(steady.produce_request(base_offset=1), PRODUCE)
+            reader.send(steady.fetch_request(end, session_id=session_id, session_epoch=number + 1), FETCH)
+            steady.client.send(steady.fetch_request(end + 1), FETCH)
+            steady.client.send(steady.fetch_request(end + 100), FETCH)
+            broker.settle()
+            for client in clients:
+                client.responses.clear()
+            if number % 500 == 499:
+                log.roll()
+                log.advance_log_start(log.log_end_offset)
+                broker.machine.clock.advance_ms(120_000)
+                broker.settle()
+            if number % rounds == rounds - 1:
+                gc.collect()
+                counts.append([sys.getallocatedblocks(), *map(sys.getrefcount, watched)])
+        assert broker.paths("Produce")[""] > 5 * rounds < broker.paths("Fetch")[""]
+        assert max(after - before for before, after in zip(*counts, strict=True)) < 300, counts
+
+
+@pytest.mark.parametrize(
+    "requests", [16_000, pytest.param(1_000_000, marks=[pytest.mark.slow, pytest.mark.timeout(1800)])]
+)
+def test_requests_leak_no_memory_or_references(tmp_path, requests):
+    in_process_of_its_own(leaks, str(tmp_path), requests // 16)

@@ -1,0 +1,114 @@
+"""Each kind of change ends what a grant allowed. `tests/rules/N1.toml` removes the revocations one by one."""
+
+import errno
+
+import pytest
+
+from barnabas.base.errors import ErrorCode
+from barnabas.protocol.control_records import ControlType, build_end_txn_batch
+from barnabas.protocol.record_batch import iter_batches
+from barnabas.storage.producer_state.states import AppendOrigin
+from tests.fast_path.stage import running
+from tests.fast_path.steady import Steady
+
+THREE = (1, 2, 3)
+
+
+@pytest.fixture
+def steady():
+    """The log holds offsets 0 and 1, and has a grant."""
+    with running() as broker:
+        steady = Steady(broker)
+        assert steady.produce() == [(0, 1)]
+        assert broker.paths("Produce")[""] == 1
+        yield steady
+
+
+def follow(steady):
+    """Make the partition a follower that holds offsets 0 to 3, and has a grant."""
+    steady.broker.assign(steady.partition, 2, THREE, THREE)
+    assert [steady.replicate(), steady.replicate()] == [False, True]
+
+
+def test_a_new_leader(steady):
+    steady.broker.assign(steady.partition, 2, THREE, THREE)
+    assert steady.produce() == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)]
+    assert steady.fetch(epoch=0).error_code == ErrorCode.FENCED_LEADER_EPOCH
+
+
+def test_a_new_epoch(steady):
+    steady.broker.assign(steady.partition, 1, (1,), (1,))
+    steady.produce()
+    assert [header.partition_leader_epoch for _, header in iter_batches(steady.fetch().records)] == [0, 0, 1]
+
+
+def test_a_larger_isr(steady):
+    steady.broker.assign(steady.partition, 1, THREE, THREE, is_new_epoch=False)
+    assert steady.produce(acks=-1) == [(ErrorCode.REQUEST_TIMED_OUT, 2)]
+    assert steady.broker.paths("Produce")[""] == 2
+
+
+def test_a_replica_that_goes_offline(steady):
+    steady.broker.replicas.take_offline(steady.partition, "a test")
+    assert steady.produce() == [(ErrorCode.KAFKA_STORAGE_ERROR, -1)]
+    assert steady.fetch().error_code == ErrorCode.KAFKA_STORAGE_ERROR
+
+
+def test_a_directory_that_has_just_failed(steady):
+    steady.partition.log.directory.failure = OSError(errno.EIO, "a test")
+    assert steady.produce() == [(ErrorCode.KAFKA_STORAGE_ERROR, -1)]
+
+
+def test_a_configuration(steady):
+    steady.broker.configure("t", "cleanup.policy", "compact")
+    assert steady.produce() == [(ErrorCode.INVALID_RECORD, -1)]
+
+
+def test_a_roll(steady):
+    log = steady.partition.log
+    log.roll()
+    steady.produce()
+    assert [segment.next_offset() for segment in log.segments] == [2, 3]
+
+
+def test_an_append_by_python(steady):
+    producer = {"producer_id": 5, "producer_epoch": 0}
+    now_ms = steady.broker.services.clock.wall_ms()
+    for batch in (
+        steady.batch(base_sequence=0, is_transactional=True, **producer),
+        build_end_txn_batch(
+            control_type=ControlType.ABORT, coordinator_epoch=0, timestamp=now_ms, **producer
+        ),
+    ):
+        steady.partition.append_as_leader(batch, acks=1, now_ms=now_ms, origin=AppendOrigin.COORDINATOR)
+    assert [one.first_offset for one in steady.fetch(isolation_level=1).aborted_transactions] == [2]
+    assert steady.broker.paths("Fetch") == {"": 1}
+
+
+def test_a_truncation(steady):
+    follow(steady)
+    assert steady.partition.truncate_step(3)
+    assert not steady.replicate(), "the cut must be synced before the next append"
+
+
+def test_a_restart_at_another_offset(steady):
+    follow(steady)
+    steady.partition.restart_at(10)
+    steady.replicate()
+    assert [(one.base_offset, one.next_offset()) for one in steady.partition.log.segments] == [(10, 11)]
+
+
+def test_a_recreated_topic(steady):
+    steady.broker.delete_topic("t")
+    stale, steady.topic_id = steady.topic_id, steady.broker.make_topic("t")
+    assert steady.produce() == [(0, 0)]
+    steady.topic_id = stale
+    assert steady.produce() == [(ErrorCode.UNKNOWN_TOPIC_ID, -1)]
+
+
+def test_the_high_watermark_revokes_nothing(steady):
+    steady.broker.assign(steady.partition, 1, (1, 2), (1, 2), is_new_epoch=False)
+    steady.produce()
+    grant = steady.partition.log.watch.grant
+    steady.fetch(3, follower=2)
+    assert (steady.partition.high_watermark, steady.partition.log.watch.grant) == (3, grant)
