@@ -1,6 +1,6 @@
 """Three Barnabas brokers beside three Apache Kafka brokers: `python -m benchmarks.cluster`.
 
-Both clusters run under one Apache Kafka controller, one after the other. docs/performance.md has the method.
+Both clusters run under one Apache Kafka controller, one after the other. docs/benchmarks.md has the method.
 """
 
 import argparse
@@ -29,6 +29,7 @@ LOADS = {
     "4 partitions of 10 records": Produce(4, 10, connections=8),
     "one record": Produce(1, 1, connections=8),
 }
+RATE_TARGET, MEMORY_TARGET = 1.3, 0.15
 CATCH_UP_BATCHES = 10_000
 SHARED = {
     "min.insync.replicas": "2",
@@ -175,6 +176,17 @@ class Measurements:
             yield f"{size:,} partitions: failover (s)", self.failover(topics)
 
 
+def verdict(name: str, ratio: float) -> str:
+    if name.endswith("/s)"):
+        target, is_met = f"≥ {RATE_TARGET}", ratio >= RATE_TARGET
+    elif "CPU" in name:
+        return ""
+    else:
+        bound = MEMORY_TARGET if name.endswith("(MB)") else 1.0
+        target, is_met = f"≤ {bound}", ratio <= bound
+    return f"{target}: {'met' if is_met else '**missed**'}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--python", default=sys.executable, help="the interpreter to install Barnabas on")
@@ -187,7 +199,7 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as scratch:
             directory = Path(scratch)
             if kind == BARNABAS:
-                print(install(options.python, directory / "venv"))
+                print(install(options.python, directory / "venv"), file=sys.stderr)
             cluster = Cluster(directory, [kind] * 3, [KAFKA], defaults=SETTINGS | SHARED)
             for node in cluster.brokers.values():
                 node.program, node.jvm_flags = [*ISOLATED, f"{directory}/venv/bin/barnabas"], [*JVM_FLAGS]
@@ -195,10 +207,12 @@ def main() -> None:
                 for name, value in Measurements(cluster, directory, warm_ups).all(options.partitions):
                     print(f"{kind}: {name}: {value:,.1f}", file=sys.stderr, flush=True)
                     figures.setdefault(name, []).append(value)
-    print("| Measurement | Barnabas | Apache Kafka | Ratio |\n|---|---:|---:|---:|")
+    print("| Measurement | Barnabas | Apache Kafka | Ratio | Target |\n|---|---:|---:|---:|---|")
     for name, (ours, theirs) in figures.items():
         digits = 1 if theirs < 100 else 0
-        print(f"| {name} | {ours:,.{digits}f} | {theirs:,.{digits}f} | {ours / theirs:.2f} |")
+        print(
+            f"| {name} | {ours:,.{digits}f} | {theirs:,.{digits}f} | {ours / theirs:.2f} | {verdict(name, ours / theirs)} |"
+        )
 
 
 if __name__ == "__main__":

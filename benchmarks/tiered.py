@@ -1,4 +1,4 @@
-"""Tiered storage against MinIO on loopback: `python -m benchmarks.tiered`. See docs/performance.md."""
+"""Tiered storage against MinIO on loopback: `python -m benchmarks.tiered`. See docs/benchmarks.md."""
 
 import argparse
 import os

@@ -1,9 +1,11 @@
 """Formats results as Markdown: the setup, the method, and one table per workload."""
 
+import statistics
 import textwrap
 
 from benchmarks.compare.brokers import SETTINGS
 from benchmarks.compare.comparison import FLAT_TOLERANCE, JIT_SHARE_MAX
+from benchmarks.compare.programs import PROGRAMS
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.targets import TARGETS
 from benchmarks.compare.workloads import WORKLOADS
@@ -31,12 +33,30 @@ def render(results: Results) -> str:
         if results.select("case", workload=name):
             method = f"{wrap(workload.method)}\nCommand: `./dev bench --workloads {name}`."
             parts += [f"## {workload.title}", method, table(rows(results, name))]
+            parts += geometric_mean(results) if name == "headline" else []
+    for name, program in PROGRAMS.items():
+        for output in results.select("output", workload=name):
+            method = f"{wrap(program.method)}\nCommand: `./dev bench --workloads {name}`."
+            is_table = output.startswith("|")
+            parts += [f"## {program.title}", method, output if is_table else f"```text\n{output}\n```"]
     if failed := [line for line in results.lines if "failed" in line]:
         parts += [
             "## Failures",
             "\n".join(map("- {workload}, {case}, {server}: {failed}".format_map, failed)),
         ]
     return "\n\n".join(parts) + "\n"
+
+
+def geometric_mean(results: Results) -> list[str]:
+    cases = WORKLOADS["headline"].cases
+    ratios = [
+        ratio for case in cases if (ratio := results.ratio("requests_per_s", workload="headline", case=case))
+    ]
+    if len(ratios) < len(cases):
+        return []
+    return [
+        f"The geometric mean of the rate ratios is {statistics.geometric_mean(ratios):.2f}; the aim is 2."
+    ]
 
 
 def rows(results: Results, name: str) -> list[list[str]]:

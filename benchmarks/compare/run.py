@@ -16,6 +16,7 @@ from pathlib import Path
 
 from benchmarks.compare import brokers, host
 from benchmarks.compare.comparison import Comparison
+from benchmarks.compare.programs import PROGRAMS
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS
@@ -36,8 +37,8 @@ FORMER_WORKLOADS = {
 def main() -> int:
     options = parse(sys.argv[1:])
     if options.list:
-        for name, workload in WORKLOADS.items():
-            print(f"{name:12}{workload.title}")
+        for name, workload in (WORKLOADS | PROGRAMS).items():
+            print(f"{name:14}{workload.title}")
         print("brokers: " + ", ".join(BROKERS))
         return 0
     if options.report:
@@ -64,6 +65,9 @@ def main() -> int:
     began = time.monotonic()
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
         compare(options, Path(scratch), results)
+    for name in filter(PROGRAMS.__contains__, options.workloads):
+        print(f"\n{PROGRAMS[name].title}", flush=True)
+        PROGRAMS[name].run(name, options.python, results)
     busy_after = host.busy_share()
     warning = ". **The machine was busy, so the figures are unreliable.**"
     results.add(
@@ -95,7 +99,8 @@ def compare(options: argparse.Namespace, scratch: Path, results: Results) -> Non
     os.sync()
     comparison = Comparison(results, options.rounds, options.seconds, options.warm_up)
     for starts_brokers in (False, True):
-        names = [name for name in options.workloads if WORKLOADS[name].starts_brokers == starts_brokers]
+        chosen = filter(WORKLOADS.__contains__, options.workloads)
+        names = [name for name in chosen if WORKLOADS[name].starts_brokers == starts_brokers]
         if not names:
             continue
         with contextlib.ExitStack() as stack:
@@ -139,7 +144,11 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__)
     add = parser.add_argument
     add("--brokers", type=partial(names_among, BROKERS, FORMER_BROKERS), default=BROKERS)
-    add("--workloads", type=partial(names_among, WORKLOADS, FORMER_WORKLOADS), default=list(WORKLOADS))
+    add(
+        "--workloads",
+        type=partial(names_among, WORKLOADS | PROGRAMS, FORMER_WORKLOADS),
+        help="default: the single-node comparisons; with --publish, all",
+    )
     add("--python", default=sys.executable, help="interpreter to install Barnabas for (default: this one)")
     add("--rounds", type=int, help="measurements per broker and case (default: 3)")
     add("--seconds", type=float, help="duration of a measurement (default: 1)")
@@ -152,6 +161,8 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add("--report", type=Path, help="only write the report for a results.jsonl")
     add("--list", action="store_true", help="list the workloads and brokers")
     options = parser.parse_args(arguments)
+    if options.workloads is None:
+        options.workloads = [*WORKLOADS, *(PROGRAMS if options.publish else ())]
     for name, normal, quick in (("rounds", 3, 1), ("seconds", 1, 0.3), ("warm_up", 1, 0)):
         if getattr(options, name) is None:
             setattr(options, name, quick if options.quick else normal)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from benchmarks.compare.results import OURS, Results
-from benchmarks.compare.workloads import clients, lifecycle, share
+from benchmarks.compare.workloads import lifecycle, share
 from benchmarks.traffic import HEADLINE
 
 
@@ -29,10 +29,19 @@ class Target:
 TARGETS = {
     **{
         ("headline", case, "requests_per_s"): Target(bound, at_least=True)
-        for case, bound in zip(HEADLINE, (1.2, 1.2, 1.0, 1.0, 1.5, 1.1, 1.5), strict=True)
+        for case, bound in zip(HEADLINE, (1.5, 1.5, 1.5, 1.5, 3.0, 1.1, 1.5), strict=True)
     },
     **{("headline", case, "request_cpu_us"): Target(1.0) for case in HEADLINE},
-    **{("latency", case, "p99_us"): Target(0.5) for case in clients.WITHOUT_LINGER},
+    **{
+        (workload, case, metric): Target(bound if is_rate else 1.0, at_least=is_rate)
+        for workload, case, bound in (
+            ("requests", "Produce, 12 partitions of 10 records, idempotent", 1.5),
+            ("requests", "Produce, 100 partitions of 10 records", 1.2),
+            ("requests", "OffsetCommit, 12 partitions", 1.0),
+            ("fetch-path", "500 idle partitions, no session", 3.0),
+        )
+        for metric, is_rate in (("requests_per_s", True), ("request_cpu_us", False))
+    },
     **{("share", case, "records_per_s"): Target(1.0, at_least=True) for case in share.THROUGHPUT.cases},
     **{
         ("share-delay", case, metric): Target(1.0)

@@ -1,0 +1,78 @@
+"""Benchmarks that start their own servers. The report shows what they print."""
+
+import subprocess
+import sys
+from dataclasses import dataclass
+
+from benchmarks.compare.host import ROOT
+from benchmarks.compare.results import OURS, Results
+
+
+@dataclass(frozen=True, kw_only=True)
+class Program:
+    """One section of the report.
+
+    Attributes:
+        installs: it takes `--python` and installs Barnabas itself. The others run the checkout.
+    """
+
+    title: str
+    module: str
+    method: str
+    installs: bool = False
+
+    def run(self, name: str, python: str, results: Results) -> None:
+        command = [sys.executable, "-m", self.module, *(["--python", python] if self.installs else [])]
+        done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+        print(done.stdout, flush=True)
+        if done.returncode:
+            results.add(workload=name, case="all", server=OURS, failed=f"exit status {done.returncode}")
+        else:
+            results.add(workload=name, output=done.stdout.strip())
+
+
+PROGRAMS = {
+    "cluster": Program(
+        title="Clusters",
+        module="benchmarks.cluster",
+        installs=True,
+        method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
+        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. Rates and latencies"
+        " are medians of three 2-second runs, which for Kafka follow six warm-up runs. The first three rows"
+        " keep one request in flight per connection. Catch-up adds a replica to a partition of about 1 GB."
+        " The 1,000 and 10,000 partitions are idle, beside 12 busy ones. Failover is one `kill -9`, timed"
+        " until every partition has a leader; the controller's 9-second session timeout is most of it. All"
+        " processes share the CPUs, which favors the single-threaded broker: Kafka's p99 mostly shows a"
+        " shortage of CPU and varies tenfold between runs.",
+    ),
+    "tiered": Program(
+        title="Tiered storage",
+        module="benchmarks.tiered",
+        method="MinIO on loopback holds a topic of 1 GiB, four times the cache. A scan in fetches of 1 MiB"
+        " is compared with one GET of an object of the same size, first directly and then through a proxy"
+        " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. Figures are"
+        " medians of three alternating rounds. Store, proxy, broker and client share the CPUs, and a scan"
+        " also verifies checksums and sends the bytes through a second socket.",
+    ),
+    "test-brokers": Program(
+        title="Test brokers",
+        module="benchmarks.testing_kit",
+        method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
+        " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
+        " 1,000 small tests run, each on a new broker, to show whether the test process or the helper grows.",
+    ),
+    "security": Program(
+        title="ACLs and quotas",
+        module="benchmarks.security",
+        method="Two brokers run side by side; ratios are medians of nine alternating rounds, with their"
+        " range. Half of the ACLs are prefixes, and decisions are cached, so the first lines measure cache"
+        " hits (target: 1.1x). A producer and a consumer that ignore throttle times have quotas of 1 MiB/s"
+        " (target: 0.9x to 1.1x), while another client sends 1,000 small fetches a second (target: 1.2x).",
+    ),
+    "console": Program(
+        title="Web console",
+        module="benchmarks.console",
+        method="Figures are medians of five alternating 4-second rounds. The Fetches page is measured as"
+        " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
+    ),
+}
