@@ -62,6 +62,7 @@ nav:
       - docs/benchmarks.md
   - Internals:
       - docs/internals/architecture.md
+      - docs/internals/fast-path.md
       - docs/internals/replication.md
       - docs/internals/data-safety.md
       - docs/internals/testing.md

@@ -1,3 +1,5 @@
+"""Without the C extension there is no fast path to test."""
+
 import pytest
 
 from barnabas import native
