@@ -210,9 +210,8 @@ def main() -> None:
     print("| Measurement | Barnabas | Apache Kafka | Ratio | Target |\n|---|---:|---:|---:|---|")
     for name, (ours, theirs) in figures.items():
         digits = 1 if theirs < 100 else 0
-        print(
-            f"| {name} | {ours:,.{digits}f} | {theirs:,.{digits}f} | {ours / theirs:.2f} | {verdict(name, ours / theirs)} |"
-        )
+        cells = f"{ours:,.{digits}f} | {theirs:,.{digits}f} | {ours / theirs:.2f}"
+        print(f"| {name} | {cells} | {verdict(name, ours / theirs)} |")
 
 
 if __name__ == "__main__":

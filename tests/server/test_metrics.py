@@ -16,6 +16,7 @@ import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as open_metrics
 from prometheus_client.parser import text_string_to_metric_families
 
+from barnabas import native
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages
 from harness.broker import BarnabasBroker
@@ -131,6 +132,30 @@ def test_f32_parked_fetches_are_gauged_exactly(served, asking):
     assert told[size] == 0
     assert told["barnabas_fetch_answers_total", "CASE_G_ENOUGH_BYTES"] == 6
     assert told["barnabas_delayed_operations_cancelled_total", "Fetch"] == 1
+
+
+@pytest.mark.skipif(native.extension is None, reason="there is no fast path")
+def test_requests_are_counted_by_path(served, asking):
+    def counted(*labels):
+        return sum(
+            count
+            for (name, *found), count in served.samples().items()
+            if name == "barnabas_request_paths_total" and set(found) == set(labels)
+        )
+
+    asking.make_topic("paths")
+    rows = [
+        ("Produce", "python", "segment"),
+        ("Produce", "fast", ""),
+        ("Fetch", "fast", ""),
+        ("Fetch", "python", "offset"),
+    ]
+    before = [counted(*row) for row in rows]
+    for _ in range(3):
+        asking.produce_values("paths", [b"x"])
+    asking.fetch("paths", 0)
+    asking.fetch("paths", 99)
+    assert [counted(*row) - count for row, count in zip(rows, before, strict=True)] == [1, 2, 1, 1]
 
 
 def test_what_was_written_and_read_is_counted_by_topic(served, asking):

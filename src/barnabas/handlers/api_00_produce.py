@@ -16,19 +16,18 @@ Versions
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import partial
 from types import MappingProxyType
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.brokers import NamedLeaders
+from barnabas.handlers.pipeline import survive_failover
 from barnabas.handlers.produce_encoding import DIRECT_VERSIONS, FIRST_WITH_TOPIC_IDS, encode_response
 from barnabas.handlers.request import RequestContext
-from barnabas.metadata.features import DURABLE_BATCHES
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CODEC_MASK, HEADER_BYTES, TRANSACTIONAL_BIT
-from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartition, AppendPartitionResult
 from barnabas.security.resources import Operation, Resource
 from barnabas.storage.batch_validation import QUICK_BYTES_MAX, SlowValidationError, validate_produced_records
@@ -121,21 +120,6 @@ def _admit(pending: _PendingProduce) -> None:
 
 def _has_producer_id(records: Buffer | None) -> bool:
     return records is not None and len(records) >= HEADER_BYTES and records[_PRODUCER_ID_POSITION] < 0x80
-
-
-def survive_failover(context: RequestContext, batches: Sequence[AppendPartition | Partition]) -> bool:
-    """Return whether every replica would still know five batches of a producer after a restart."""
-    image = context.services.image
-    forgetful = {
-        broker.broker_id
-        for broker in image.brokers.values()
-        if DURABLE_BATCHES not in broker.features and broker.broker_id != context.services.node_id
-    }
-    return not forgetful or all(
-        forgetful.isdisjoint(known.replicas)
-        for one in batches
-        if (known := image.partition(one.topic, one.partition))
-    )
 
 
 def error_response(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import ModuleType
 
-from barnabas.handlers.api_00_produce import survive_failover
+from barnabas.handlers.pipeline import survive_failover
 from barnabas.handlers.request import RequestContext
 from barnabas.replica.grants import Grants
 from barnabas.replica.partition import Partition

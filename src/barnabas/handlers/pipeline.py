@@ -7,17 +7,36 @@ Batches that are appended but not acknowledged must be recognized when they are 
 requests of an idempotent producer overlap, and none if a broker that may forget them could become the leader.
 """
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from barnabas.metadata.features import DURABLE_BATCHES
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 
 if TYPE_CHECKING:
+    from barnabas.handlers.request import RequestContext
     from barnabas.net.connection import Connection
+    from barnabas.replica.partition import Partition
+    from barnabas.replica.produce import AppendPartition
 
 REQUESTS_MAX: Final = 16
 BYTES_MAX: Final = 1024 * 1024
 """A request behind n others may have an nth of this, because waiting requests keep their frames in memory."""
+
+
+def survive_failover(context: "RequestContext", batches: "Sequence[AppendPartition | Partition]") -> bool:
+    """Return whether every replica would still know five batches of a producer after a restart."""
+    image = context.services.image
+    forgetful = {
+        broker.broker_id
+        for broker in image.brokers.values()
+        if DURABLE_BATCHES not in broker.features and broker.broker_id != context.services.node_id
+    }
+    return not forgetful or all(
+        forgetful.isdisjoint(known.replicas)
+        for one in batches
+        if (known := image.partition(one.topic, one.partition))
+    )
 
 
 class Pipeline:
