@@ -14,9 +14,11 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from harness import toolchain
 from harness.broker import BarnabasBroker
+from harness.kafka import free_ports
 from harness.wire import Wire
 
 ROOT = Path(__file__).parents[2]
+SEED = ROOT / "examples/seed.toml"
 BARNABAS = [sys.executable, "-m", "barnabas"]
 
 
@@ -82,6 +84,32 @@ def test_plugin_under_xdist(tmp_path):
         assert text in output, output
 
 
+RESET_TESTS = """
+import pytest
+
+@pytest.fixture(scope="session")
+def kafka_session_options():
+    return {"topics": {"a": {"records": ["seed"]}}, "reset_after_test": True}
+
+@pytest.fixture
+def application(kafka_session_broker):
+    yield
+    kafka_session_broker.produce("a", "written at shutdown")
+
+@pytest.mark.parametrize("number", range(2))
+def test_clean(kafka_session_broker, application, number):
+    assert [one.value for one in kafka_session_broker.records("a")] == [b"seed"]
+    kafka_session_broker.create_topic("b")
+    kafka_session_broker.kill()
+"""
+
+
+def test_the_session_broker_resets_after_each_test(tmp_path):
+    (tmp_path / "test_user.py").write_text(RESET_TESTS)
+    done = run_pytest(tmp_path)
+    assert (done.returncode, "2 passed" in done.stdout) == (0, True), done.stdout
+
+
 @pytest.mark.timeout(400)
 def test_python_examples():
     done = run_pytest(ROOT, "-p", "pytest_timeout", "examples")
@@ -111,6 +139,8 @@ def test_kafkajs_example():
         (["run", "--report", "--topic", "a:2", "sh", "-c", "exit 7"], 7, "a-1: start 0"),
         (["run", "--", "no-such-program"], 127, "cannot run"),
         (["run", "--topic", "a:0", "true"], 2, "NAME[:PARTITIONS]"),
+        (["run", "--seed", "no-such.toml", "true"], 2, "cannot read no-such.toml"),
+        (["serve", "--ephemeral", "--container-listener", "0.0.0.0:0"], 2, "as containers see it"),
         (["serve", "--ephemeral", "--listen", "0", "--topic", "a b"], 2, "'a b'"),
         (["serve", "--ephemeral", "--listen", "0", "--override", "process.roles=controller"], 2, "--testing"),
     ],
@@ -125,6 +155,57 @@ def test_run_ignores_the_login_for_another_broker(tmp_path, monkeypatch):
     monkeypatch.setenv("BARNABAS_COMMAND_CONFIG", str(file))
     command = [*BARNABAS, "run", "--topic", "orders", *BARNABAS, "topics", "list"]
     assert b"orders" in subprocess.check_output(command)
+
+
+def test_run_exports_the_client_settings():
+    (port,) = free_ports(1)
+    options = [
+        "--port",
+        str(port),
+        "--security",
+        "sasl_ssl",
+        "--sasl-mechanism",
+        "SCRAM-SHA-512",
+        "--console",
+    ]
+    script = 'env; "$@" wait --topic extra && "$@" consume prices --from-beginning --exit-at-end'
+    command = ["run", *options, "--seed", SEED, "sh", "-c", script, "sh", *BARNABAS]
+    done = run(*BARNABAS, *command, KAFKA_CREATE_TOPICS="extra:1:1")
+    for text in (
+        f"KAFKA_BOOTSTRAP_SERVERS=127.0.0.1:{port}\n",
+        "KAFKA_SECURITY_PROTOCOL=SASL_SSL\n",
+        "KAFKA_SASL_PASSWORD=test-secret\n",
+        "KAFKA_SSL_CA_LOCATION=/",
+        "BARNABAS_CONSOLE_URL=http://",
+        "\n2.50\n",
+    ):
+        assert text in done.stdout
+
+
+def test_serve_applies_a_seed_once(tmp_path, monkeypatch):
+    def barnabas(*arguments):
+        return CliRunner().invoke(root, [*arguments, "-b", served.bootstrap])
+
+    user = "[users.alice]\npassword = 'x'\nacls = [{group = 'g', operations = ['read', 'READ']}]\n"
+    (seed := tmp_path / "seed.toml").write_text(SEED.read_text() + user)
+    monkeypatch.setenv("KAFKA_CREATE_TOPICS", "extra:2:1")
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    served = BarnabasBroker(
+        tmp_path, overrides={"authorizer.class.name": authorizer, "super.users": "User:ANONYMOUS"}
+    )
+    command = served.command
+    served.command = lambda: [*command(), "--seed", str(seed)]
+    for _ in range(2):
+        with served:
+            assert barnabas("wait", "--topic", "extra").exit_code == 0
+            values = barnabas("consume", "orders", "--from-beginning", "--exit-at-end").stdout.splitlines()
+            assert sorted(values) == ["first", '{"total": 12}']
+            assert len(json.loads(barnabas("acls", "list", "-o", "json").stdout)) == 1
+            assert "alice" in barnabas("users", "list").stdout
+            for option, text in ((["--topic", "b"], "no topic 'b'"), (["--brokers", "2"], "1 of 2 brokers")):
+                late = barnabas("wait", *option, "--timeout", "0.1")
+                assert (late.exit_code, text in late.output or "respon" in late.output) == (1, True)
+    assert "users cannot log in" in served.log_path.read_text()
 
 
 def test_run_passes_signals_on():

@@ -41,6 +41,7 @@ _COMMANDS = {
     "serve": ("barnabas.cli.serve_command", "Run a broker."),
     "topics": ("barnabas.cli.topics", "List, create, describe, alter and delete topics."),
     "users": ("barnabas.cli.users", "List, create and delete SCRAM users."),
+    "wait": ("barnabas.cli.wait", "Wait until a cluster serves clients."),
 }
 
 

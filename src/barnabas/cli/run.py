@@ -5,6 +5,7 @@ import signal
 import subprocess
 import warnings
 from contextlib import closing, suppress
+from typing import Any
 
 import click
 
@@ -12,8 +13,10 @@ from barnabas.cli.options import KeyValue
 from barnabas.cli.output import print_notice
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.serve_options import parse_topics
-from barnabas.testing.kafka import KafkaBroker, KafkaCluster, Options
+from barnabas.testing.kafka import KafkaBroker, KafkaCluster
+from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS
 from barnabas.testing.processes import StartupError
+from barnabas.testing.seed import command_topics
 
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
@@ -28,6 +31,28 @@ from barnabas.testing.processes import StartupError
     "--override", "overrides", multiple=True, type=KeyValue(), help="Set a broker config. May be repeated."
 )
 @click.option("--brokers", type=int, default=1, show_default=True, help="More than one starts a cluster.")
+@click.option(
+    "--seed", metavar="FILE", help="A TOML file with topics, records, users and ACLs to create first."
+)
+@click.option("--port", type=int, help="The first broker's port; the others count up.  [default: free ports]")
+@click.option(
+    "--container-listener",
+    metavar="HOST[:PORT]",
+    help="Add a listener for containers, which reach this machine as HOST. It is open to the network.",
+)
+@click.option(
+    "--security",
+    type=click.Choice(PROTOCOLS, case_sensitive=False),
+    metavar="PROTOCOL",
+    help=f"Of the client listener: {', '.join(PROTOCOLS)}.",
+)
+@click.option(
+    "--sasl-mechanism",
+    type=click.Choice(MECHANISMS, case_sensitive=False),
+    metavar="NAME",
+    help=f"{', '.join(MECHANISMS)}.  [default: PLAIN]",
+)
+@click.option("--console", is_flag=True, help="Serve the web console, and print its address.")
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(
@@ -37,40 +62,62 @@ def command(
     brokers: int,
     report: bool,
     arguments: tuple[str, ...],
+    **given: Any,
 ) -> None:
     """Run a command against a temporary broker, and exit with the command's exit code.
 
-    The command finds the broker in KAFKA_BOOTSTRAP_SERVERS. Other barnabas commands that it runs, including
-    `barnabas faults`, use that broker by default.
+    The command finds the broker in KAFKA_BOOTSTRAP_SERVERS and KAFKA_SECURITY_PROTOCOL. Where they apply, it
+    also gets KAFKA_SASL_MECHANISM, KAFKA_SASL_USERNAME, KAFKA_SASL_PASSWORD, KAFKA_SSL_CA_LOCATION,
+    KAFKA_CONTAINER_BOOTSTRAP_SERVERS and BARNABAS_CONSOLE_URL. Other barnabas commands that it runs,
+    including `barnabas faults`, use that broker by default.
 
     \b
     Examples:
       barnabas run --topic orders:3 -- npm test
       barnabas run --brokers 3 -- go test ./...
+      barnabas run --port 9092 --seed seed.toml -- mvn verify
     """
     try:
-        options: Options = {"topics": parse_topics(topics), "config": dict(overrides)}
+        declared = command_topics(parse_topics(topics), os.environ, brokers, _warn)
+        options = {key: value for key, value in given.items() if value is not None}
+        options |= {"topics": declared, "config": dict(overrides)}
         kafka = KafkaBroker(**options) if brokers == 1 else KafkaCluster(brokers, **options)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     with warnings.catch_warnings(record=True) as warned:
         try:
             kafka.start()
-        except StartupError as error:
+        except (StartupError, ImportError) as error:
             raise CommandFailed(str(error)) from None
     with closing(kafka):
         for warning in warned:
-            print_notice(f"warning: {warning.message}")
-        variables = {
-            "KAFKA_BOOTSTRAP_SERVERS": kafka.bootstrap_servers,
-            "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
-            "BARNABAS_COMMAND_CONFIG": "",  # a login for another broker
-            "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),
-        }
+            _warn(str(warning.message))
+        variables = _variables(kafka)
+        if given["container_listener"]:
+            variables["KAFKA_CONTAINER_BOOTSTRAP_SERVERS"] = kafka.container_bootstrap_servers
+        if given["console"]:
+            variables["BARNABAS_CONSOLE_URL"] = kafka.console_url
+            print_notice(f"console on {kafka.console_url}")
         code = _run(arguments, variables)
         if code and report:
             click.echo(kafka.report(), err=True)
     click.get_current_context().exit(code)
+
+
+def _warn(text: str) -> None:
+    print_notice(f"warning: {text}")
+
+
+def _variables(kafka: KafkaBroker | KafkaCluster) -> dict[str, str]:
+    properties = kafka.brokers[0].data_dir.with_name("client.properties")
+    properties.write_text(kafka.login().java_properties)
+    return {
+        f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in kafka.confluent_config.items()
+    } | {
+        "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
+        "BARNABAS_COMMAND_CONFIG": str(properties),
+        "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),
+    }
 
 
 def _run(arguments: tuple[str, ...], variables: dict[str, str]) -> int:

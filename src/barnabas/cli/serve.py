@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK, EXIT_USAGE
 from barnabas.cli.serve_options import ServeOptions, parse_topics
-from barnabas.client.address import address_text, parse_address
+from barnabas.client.address import address_text, parse_address, parse_container_address
 from barnabas.server.collector import tune_collector
 
 if TYPE_CHECKING:
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from barnabas.server.broker import Broker
     from barnabas.server.controller_node import ControllerServer
     from barnabas.storage.loading.scans import RecoveryProgress
+    from barnabas.testing.seed import Seed
     from barnabas.web.metrics_process import MetricsProcess
 
 _DATA_NAME = "barnabas"
@@ -75,6 +76,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
 
     _log_to_stderr()
     settings = settings_of(options, scratch)
+    seed = _load_seed(settings, options)
     broker = _make_node(settings, options)
     is_stopping = _stop_on_signals(broker)
     progress = RecoveryLines(is_stopping=is_stopping)
@@ -92,8 +94,8 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     tune_collector()
     gc.enable()
     try:
-        if options.topics and isinstance(broker, Broker):
-            _create_topics(broker, options.topics)
+        if seed is not None and isinstance(broker, Broker):
+            _apply_seed(broker, settings, seed)
         metrics = _start_metrics(settings, broker) if isinstance(broker, Broker) else None
     except UsageError:
         broker.stop(now=True)
@@ -117,8 +119,6 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
 def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | ControllerServer":
     from barnabas.server.broker import Broker
 
-    if options.topics and (settings.is_controller_only or settings.is_clustered):
-        raise UsageError("--topic needs a standalone broker; in a cluster, use `barnabas topics create`")
     if not settings.is_controller_only:
         if not options.testing:
             return Broker(settings)
@@ -137,20 +137,39 @@ def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | Control
     return ControllerServer(settings)
 
 
-def _create_topics(broker: "Broker", texts: tuple[str, ...]) -> None:
-    from barnabas.base.errors import ApiError
-    from barnabas.controller.topic_changes import TopicCreation
+def _load_seed(settings: "Settings", options: ServeOptions) -> "Seed | None":
+    is_asked = bool(options.topics) or options.seed is not None
+    if not (is_asked or os.environ.get("KAFKA_CREATE_TOPICS")):
+        return None
+    if settings.is_controller_only or settings.is_clustered:
+        why = "needs a standalone broker; in a cluster, use `barnabas topics create`"
+        if is_asked:
+            raise UsageError(f"{'--topic' if options.topics else '--seed'} {why}")
+        _warn(f"KAFKA_CREATE_TOPICS is ignored: it {why}")
+        return None
+    from barnabas.testing.seed import command_topics, load_seed
 
     try:
-        for name, partitions in parse_topics(texts).items():
-            existing = broker.image.topics.get(name)
-            if existing is None:
-                creation = TopicCreation(name=name, num_partitions=partitions)
-                result = broker.services.controller.create_topics([creation])[0]
-                if result.error:
-                    raise UsageError(f"--topic {name!r}: {result.message}")
-            elif partitions not in (-1, len(existing.partitions)):
-                _complain(f"warning: topic {name} keeps its {len(existing.partitions)} partition(s)")
+        return load_seed(options.seed, command_topics(parse_topics(options.topics), os.environ, 1, _warn))
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+
+
+def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
+    from barnabas.base.errors import ApiError
+    from barnabas.server.tls_settings import own_or_shared
+    from barnabas.testing.seeding import apply_seed
+
+    if seed.acls and broker.services.authorizer is None:
+        _warn("the seed's ACLs have no effect without authorizer.class.name")
+    if seed.passwords and not any(
+        one.security_protocol.has_sasl
+        and "SCRAM" in str(own_or_shared(settings, one.name, "sasl.enabled.mechanisms"))
+        for one in broker.addresses
+    ):
+        _warn("the seed's users cannot log in: no listener has a SCRAM mechanism")
+    try:
+        apply_seed(broker.services, seed, _warn)
     except (ValueError, ApiError) as error:
         raise UsageError(str(error)) from None
 
@@ -166,7 +185,7 @@ def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | 
         for key in ("metrics.listener", "console.listener")
     )
     if settings.text("console.allowed.hosts") and console is None:
-        _complain("warning: console.allowed.hosts has no effect without console.listener")
+        _warn("console.allowed.hosts has no effect without console.listener")
     if metrics is None and console is None:
         return None
     from barnabas.web.metrics_process import MetricsError
@@ -195,11 +214,19 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         data_dir = (os.path.abspath(scratch), SettingSource("--ephemeral"))
     elif options.data_dir is not None:
         if not options.data_dir:
-            _complain("warning: --data-dir is empty, so the current directory is used")
+            _warn("--data-dir is empty, so the current directory is used")
         data_dir = (os.path.abspath(options.data_dir), SettingSource("--data-dir"))
     metrics = [] if options.metrics is None else [f"metrics.listener={options.metrics}"]
     console = [] if options.console is None else [f"console.listener={options.console}"]
     unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
+    try:
+        container = (
+            None
+            if options.container_listener is None
+            else parse_container_address(options.container_listener)
+        )
+    except ValueError as error:
+        raise UsageError(f"--container-listener {error}") from None
     try:
         return load_settings(
             files=[] if options.config is None else [options.config],
@@ -208,6 +235,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
             listen=None
             if options.listen is None
             else address_text(*bind_address("--listen", options.listen)),
+            container=container,
             data_dir=data_dir,
         )
     except SettingsError as error:
@@ -361,6 +389,10 @@ def _log_to_stderr() -> None:
 
 def _say(line: str) -> None:
     print(line, flush=True)  # noqa: T201
+
+
+def _warn(line: str) -> None:
+    _complain(f"warning: {line}")
 
 
 def _complain(line: str) -> None:

@@ -24,6 +24,8 @@ class ServeOptions:
         ephemeral: keep everything in a temporary directory that is removed at the end.
         testing: allow what is meant for tests only.
         topics: NAME[:PARTITIONS] to create at startup.
+        seed: path of a TOML file with topics, records and users to create at startup.
+        container_listener: HOST[:PORT] to advertise for an additional listener on all interfaces.
         accept_data_loss: sets `unsafe.accept.data.loss`.
     """
 
@@ -37,6 +39,8 @@ class ServeOptions:
     testing: bool = False
     topics: tuple[str, ...] = ()
     accept_data_loss: bool = False
+    seed: str | None = None
+    container_listener: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,6 +116,19 @@ SERVE_OPTIONS = (
         metavar="NAME[:PARTITIONS]",
         help="Create a topic at startup, unless it exists. May be repeated.",
         repeatable=True,
+    ),
+    OptionSpec(
+        flag="--seed",
+        field="seed",
+        metavar="FILE",
+        help="A TOML file with topics, records, users and ACLs to create at startup, unless they exist.",
+    ),
+    OptionSpec(
+        flag="--container-listener",
+        field="container_listener",
+        metavar="HOST[:PORT]",
+        help="Add a listener for containers, which reach this machine as HOST. It binds all interfaces, so "
+        "it is open to the network.",
     ),
     OptionSpec(
         flag="--accept-data-loss",

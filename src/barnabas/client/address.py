@@ -32,6 +32,16 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
     return [(host or "localhost", port) for host, port in found]
 
 
+def parse_container_address(text: str) -> tuple[str, int]:
+    """Return the host by which containers reach this machine, and the port or 0 for a free one."""
+    host, port = parse_address(text, default_port=0)
+    if "/" in text or "," in text or host.isdecimal() or host in ("", "0.0.0.0", "::"):
+        raise ValueError(
+            f"{text!r} is not HOST[:PORT] as containers see it, such as host.docker.internal:29092"
+        )
+    return host, port
+
+
 def address_text(host: str, port: int) -> str:
     """Return `host:port`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -11,8 +11,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from barnabas.config.definitions import broker_definition
+from barnabas.config.definitions import LISTENER_PREFIX, broker_definition
 from barnabas.config.listeners import (
+    ListenerAddress,
     SecurityProtocol,
     client_protocols,
     listener_names,
@@ -36,6 +37,7 @@ from barnabas.config.sources import (
 _log = logging.getLogger("barnabas.server.settings")
 
 _DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
+_CONTAINER: Final = "CONTAINER"
 
 
 def resolve_values(
@@ -135,3 +137,24 @@ def move_listener(values: Values, address: str) -> None:
         values.pop("advertised.listeners", None)
         if text := ",".join(entry for entry in text.split(",") if dropped.isdisjoint(listener_names(entry))):
             values["advertised.listeners"] = (text, source)
+
+
+def add_container_listener(values: Values, host: str, port: int) -> None:
+    """Apply --container-listener: copy the first client listener to all interfaces, advertising `host`."""
+    protocols = client_protocols(texts_of(values))
+    if not protocols or _CONTAINER in protocols:
+        raise SettingsError(f"--container-listener needs a client listener, and none named {_CONTAINER}")
+    name, protocol = next(iter(protocols.items()))
+    if protocol is None:
+        return  # reported when the listeners are checked
+    source, prefix = SettingSource("--container-listener"), f"{LISTENER_PREFIX}{name.lower()}."
+    advertised = ListenerAddress(name=_CONTAINER, host=host, port=port, security_protocol=protocol)
+    for key, entry in (
+        ("listeners", replace(advertised, host="0.0.0.0")),
+        ("advertised.listeners", advertised),
+        ("listener.security.protocol.map", f"{_CONTAINER}:{protocol.name}"),
+    ):
+        values[key] = (f"{values.get(key, ('', source))[0]},{entry}".lstrip(","), source)
+    for key in [key for key in values if key.startswith(prefix)]:
+        values.setdefault(f"{LISTENER_PREFIX}{_CONTAINER.lower()}.{key.removeprefix(prefix)}", values[key])
+    _log.warning("the container listener is open to the network, with security protocol %s", protocol.name)

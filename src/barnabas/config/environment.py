@@ -23,8 +23,10 @@ _BITNAMI_ALIASES: Final = {
     "KAFKA_MAX_MESSAGE_BYTES": "message.max.bytes",
     "KAFKA_SEGMENT_BYTES": "log.segment.bytes",
 }
-_LAUNCHER: Final = r"KAFKA_((.*_)?OPTS|BASE_LOG_DIR|BOOTSTRAP_SERVERS|CFG|DEBUG|HOME|MODE|VERSION)"
-"""Variables of Kafka's launch scripts, which say nothing about the broker."""
+_LAUNCHER: Final = (
+    r"KAFKA_((.*_)?OPTS|BASE_LOG_DIR|BOOTSTRAP_SERVERS|CFG|CREATE_TOPICS.*|DEBUG|HOME|MODE|VERSION)"
+)
+"""Variables of launch scripts, which name no setting."""
 
 _JAAS_FILE: Final = "java.security.auth.login.config"
 _SECURITY_OPTION: Final = r"(javax?\.(net\.ssl|security)|jdk\.(tls|certpath)|org\.apache\.kafka)\.[\w.]+"

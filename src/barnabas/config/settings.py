@@ -275,6 +275,7 @@ def load_settings(
     overrides: Iterable[str] = (),
     read_text: Callable[[str], str] | None = None,
     listen: str | None = None,
+    container: tuple[str, int] | None = None,
     data_dir: tuple[str, SettingSource] | None = None,
 ) -> Settings:
     """Read all sources, check every key and value, and log what has no effect.
@@ -285,6 +286,7 @@ def load_settings(
         overrides: "key=value" texts; the strongest.
         read_text: returns a file's text; None reads the file system.
         listen: HOST:PORT to move the client listener to.
+        container: the advertised host and the port of an additional listener on all interfaces.
         data_dir: a literal path and its source. It yields to an override; a BUILT_IN one to every source.
 
     Raises:
@@ -309,6 +311,8 @@ def load_settings(
         derived.derive_listeners(values)
         if listen is not None:
             derived.move_listener(values, listen)
+        if container is not None:
+            derived.add_container_listener(values, *container)
         protocols = client_protocols(texts_of(values))
     except ListenersError as error:
         raise _listeners_error(error, provided) from None
@@ -318,10 +322,7 @@ def load_settings(
     _name_assignors(values)
     _check_values(values, provided)
     draft = Settings(values, data_dir=directory)
-    if draft.is_clustered:
-        for name in SHIPPED:
-            if name.endswith(("replication.factor", "min.isr")) and values[name][1] == BUILT_IN:
-                del values[name]  # Apache Kafka's defaults replicate the internal topics
+    _adjust_defaults(values, draft)
     derived.derive_node_id(
         values, draft.integer("broker.id"), draft.text("metadata.log.dir") or draft.log_dirs[0]
     )
@@ -346,6 +347,13 @@ def load_settings(
         ):
             _log.warning("%s is above 1: a single node cannot create the topics that use it", key)
     return settings
+
+
+def _adjust_defaults(values: Values, draft: Settings) -> None:
+    if draft.is_clustered:
+        for name in SHIPPED:
+            if name.endswith(("replication.factor", "min.isr")) and values[name][1] == BUILT_IN:
+                del values[name]  # Apache Kafka's defaults replicate the internal topics
 
 
 def _name_assignors(values: Values) -> None:

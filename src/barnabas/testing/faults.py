@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 
+from barnabas.testing import arguments
+
 if TYPE_CHECKING:
     from barnabas.testing.node import Node
 
@@ -63,7 +65,10 @@ class Faults:
     def __init__(self, nodes: Callable[[], Sequence[Node]]) -> None:
         self._nodes = nodes
 
-    def _add(self, action: str, **fields: Any) -> Rule:
+    def _add(self, action: str, /, **fields: Any) -> Rule:
+        for name, value in fields.items():
+            if not isinstance(value, str | int | float | None):
+                arguments.wrong_type(name, "a string or a number", value)
         running = [node for node in self._nodes() if node.is_running]
         if not running:
             raise RuntimeError("no broker is running")
@@ -100,7 +105,7 @@ class Faults:
     def advance_clock(self, seconds: float) -> None:
         """Move the broker's time forward: sessions, transactions and retained records expire."""
         for node in self._nodes():
-            node._advance_clock(seconds)
+            node._advance_clock(arguments.seconds("seconds", seconds))
 
     def clear(self) -> None:
         """Remove all rules."""

@@ -10,6 +10,7 @@ import json
 import logging
 import os
 import pkgutil
+import re
 import select
 import shutil
 import signal
@@ -35,6 +36,9 @@ from barnabas.testing.injection import broker_with_faults
 from barnabas.testing.node_settings import HOST
 from barnabas.web.metrics_process import MetricsError
 from barnabas.web.startup import start_web
+
+_SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
+"""These belong to the application. Config providers may read all others."""
 
 _PRELOADED_PACKAGES: Final = ("handlers", "controller", "server", "coordinator", "cluster", "diagnostics")
 _PRELOADED_APIS: Final = (18, 3, 19, 0, 1, 2, 22, 10, 11, 14, 12, 13, 8, 9, 68, 56, 58, 60, 62, 63, 67)
@@ -76,13 +80,18 @@ def _run_node(channel: socket.socket) -> None:
         return
     order = json.loads(line)
     os.chdir(order["cwd"])
+    os.environ.clear()
+    os.environ.update(order["environ"])
     with open(order["log"], "ab") as log:
         os.dup2(log.fileno(), 2)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     try:
         overrides = [f"{key}={value}" for key, value in order["config"].items()]
         settings = load_settings(
-            overrides=overrides, data_dir=(order["data_dir"], SettingSource("barnabas.testing"))
+            environ={key: text for key, text in os.environ.items() if not re.match(_SETTING_VARIABLES, key)},
+            overrides=overrides,
+            container=order["container"],
+            data_dir=(order["data_dir"], SettingSource("barnabas.testing")),
         )
         server = (
             ControllerServer(settings)

@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
-from barnabas.client import admin, groups
+from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
 from barnabas.client.errors import BrokerError, ClientError
@@ -49,8 +49,23 @@ def read(
                 consumer.positions[number] = start
 
 
+def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
+    """The start offset trails by one acknowledgement, so only the lag shows that a partition is finished."""
+    topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
+    bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
+    return {
+        (topic, number): bounds[topic][number][1] if one.lag == 0 else one.start_offset or 0
+        for (topic, number), one in share_groups.share_offsets(client, name).items()
+        if number in bounds.get(topic, ())
+    }
+
+
 def _group(client: Cluster, name: str) -> tuple[groups.GroupInfo, Offsets, list[str]]:
-    group, offsets = groups.describe_group(client, name), groups.committed_offsets(client, name)
+    group = groups.describe_group(client, name)
+    if group.kind == "share":
+        offsets = _share_offsets(client, name)
+    else:
+        offsets = groups.committed_offsets(client, name)
     assigned = (one for member in group.members for one in member.partitions or ())
     return group, offsets, sorted({topic for topic, _ in (*offsets, *assigned)})
 
@@ -81,7 +96,7 @@ def _topic_lines(connect: Callable[[], Cluster]) -> Iterator[str]:
 
 def _group_lines(connect: Callable[[], Cluster]) -> Iterator[str]:
     with connect() as client:
-        for listed in groups.list_groups(client, kinds=("classic", "consumer")):
+        for listed in groups.list_groups(client):
             group, offsets, topics = _group(client, listed.group_id)
             yield f"{group.group_id!r}: {group.state}, {len(group.members)} member(s)"
             for topic in topics:

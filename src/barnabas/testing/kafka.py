@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import re
 import shutil
-import ssl
 import threading
 import warnings
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal, Self, TypedDict, Unpack
 
+from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, security
+from barnabas.client.address import PORT_MAX, address_text, parse_container_address
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.errors import BrokerError
 from barnabas.client.producer import Producer
-from barnabas.testing import inspection
+from barnabas.security.acls import AclFilter
+from barnabas.testing import arguments, clearing, inspection
+from barnabas.testing.arguments import Data, Headers
 from barnabas.testing.faults import Faults
 from barnabas.testing.node import Node, _reserve_port
 from barnabas.testing.node_settings import (
@@ -27,63 +34,94 @@ from barnabas.testing.node_settings import (
     PASSWORD,
     RESERVED,
     USERNAME,
+    Login,
     Security,
     config_texts,
 )
 from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, now_s, wait_while
+from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 
 _CONTROLLER_ID: Final = 1000
 _BROKERS_MAX: Final = 32
-
-Data = bytes | str | None
+_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 
 class Options(TypedDict, total=False):
     """The arguments of `KafkaBroker` and `KafkaCluster`.
 
     Attributes:
-        topics: to create at startup: names, or name -> number of partitions.
-        config: broker settings by Kafka's names.
-        security: the protocol of the client listener.
+        topics: to create at startup: names, or name -> number of partitions, or name -> a dict with
+            `partitions`, `replication_factor`, `config` and `records`.
+        users: name -> password, or name -> a dict with `password` and `acls`.
+        seed: a TOML file with topics and users.
+        config: broker settings by Kafka's names. `node.id` is the id of the first broker.
+        port: of the first broker; the others count up. By default each gets a free one.
+        container_listener: HOST[:PORT] by which containers reach this machine. Adds a listener on all
+            interfaces, which is open to the network.
+        security: the protocol of the client listener; PLAINTEXT, or SASL_PLAINTEXT if there are users.
         sasl_mechanism: PLAIN by default.
         console: serve the web console at `console_url`; needs the `web` extra.
     """
 
-    topics: Mapping[str, int] | Iterable[str]
+    topics: Topics
+    users: Users
+    seed: str | os.PathLike[str]
     config: Mapping[str, object]
+    port: int
+    container_listener: str
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
     console: bool
 
 
-def _encoded(data: Data) -> bytes | None:
-    if not isinstance(data, bytes | str | None):
-        raise TypeError(f"keys, values and headers must be bytes, str or None, not {type(data).__name__}")
-    return data.encode() if isinstance(data, str) else data
-
-
 class _Kafka:
     """What a broker and a cluster have in common. Helpers raise ClientError when the broker refuses."""
+
+    _size = 1
 
     def __init__(self, **options: Unpack[Options]) -> None:
         if unknown := options.keys() - Options.__annotations__:
             raise TypeError(f"unknown argument {min(unknown)!r}; use {', '.join(Options.__annotations__)}")
-        topics = options.get("topics", ())
-        topics = [topics] if isinstance(topics, str) else topics
-        self._topics = dict(topics) if isinstance(topics, Mapping) else dict.fromkeys(topics, -1)
-        self._config = dict(options.get("config", {}))
+        self._seed = load_seed(options.get("seed"), options.get("topics", ()), options.get("users"))
+        self._config = arguments.configs("config", options.get("config"))
         if reserved := RESERVED.intersection(self._config):
             raise ValueError(f"{min(reserved)} cannot be set on a test broker")
-        self._security = Security(options.get("security", "PLAINTEXT"), options.get("sasl_mechanism"))
-        if self._config.get("authorizer.class.name"):  # for the internal listener
-            if not self._security.mechanism:
-                raise ValueError("an authorizer needs SASL, because anonymous clients are super users here")
-            self._config["super.users"] = f"{self._config.get('super.users', '')};User:ANONYMOUS".lstrip(";")
-        self._has_console = options.get("console", False)
+        self._first_id = self._take_node_id()
+        self._port = arguments.integer("port", options.get("port") or 0, 0, PORT_MAX + 1 - self._size)
+        self._container = None
+        if (container := options.get("container_listener")) is not None:
+            try:
+                self._container = parse_container_address(arguments.text("HOST[:PORT]", container))
+            except ValueError as error:
+                raise type(error)(f"container_listener: {error}") from None
+        protocol = options.get("security", "SASL_PLAINTEXT" if self._seed.passwords else "PLAINTEXT")
+        self._security = Security(protocol, options.get("sasl_mechanism"))
+        self._passwords = {USERNAME: PASSWORD} | self._seed.passwords
+        self._configure_access()
+        self._has_console = arguments.flag("console", options.get("console"))
         self._cleanup = ExitStack()
         self._lock = threading.Lock()
         self._nodes: list[Node] = []
         self.faults = Faults(lambda: self.brokers)
+
+    def _take_node_id(self) -> int:
+        given = str(self._config.pop("node.id", self._config.pop("broker.id", 1)))
+        return arguments.integer("node.id", int(given) if given.isdecimal() else given)
+
+    def _configure_access(self) -> None:
+        if self._seed.passwords and not self._security.mechanism:
+            raise ValueError("users need security='SASL_PLAINTEXT' or 'SASL_SSL'")
+        for name in self._passwords if self._security.mechanism == "PLAIN" else ():
+            if not re.fullmatch(r"[\w.-]+", name):
+                raise ValueError(f"users: JAAS cannot declare {name!r} for PLAIN; use a SCRAM sasl_mechanism")
+        if self._seed.acls and not self._config.get("authorizer.class.name"):
+            self._config["authorizer.class.name"] = _AUTHORIZER
+            if USERNAME not in self._seed.passwords:
+                self._config.setdefault("super.users", f"User:{USERNAME}")
+        if self._config.get("authorizer.class.name"):  # for the internal listener
+            if not self._security.mechanism:
+                raise ValueError("an authorizer needs SASL, because anonymous clients are super users here")
+            self._config["super.users"] = f"{self._config.get('super.users', '')};User:ANONYMOUS".lstrip(";")
 
     def start(self) -> Self:
         """Start with empty data and return once clients are served, or raise StartupError."""
@@ -96,25 +134,75 @@ class _Kafka:
             for key, reason in self._start_nodes(root, cleanup).items():
                 if key in self._config:
                     warnings.warn(f"{key} has no effect: {reason}", stacklevel=3)
-            if (mechanism := self._security.mechanism) and mechanism != "PLAIN":
-                with self._client() as client:
-                    security.set_password(client, USERNAME, mechanism, PASSWORD)
-                self._wait_on_each(lambda each: not security.list_users(each) and "the user is not known")
-            for name, partitions in self._topics.items():
-                self.create_topic(name, partitions)
+            if self._container:
+                warnings.warn("the container listener is open to the network", stacklevel=2)
+            self._apply_seed()
             self._cleanup = cleanup.pop_all()
         return self
+
+    def _apply_seed(self) -> None:
+        if (mechanism := self._security.mechanism) and mechanism != "PLAIN":
+            with self._client() as client:
+                for name, password in self._passwords.items():
+                    security.set_password(client, name, mechanism, password)
+            self._wait_on_each(lambda each: self._passwords.keys() - security.list_users(each))
+        if acls := self._seed.acls:
+            with self._client() as client:
+                security.create_acls(client, acls)
+            self._wait_on_each(lambda each: set(acls).difference(security.list_acls(each, AclFilter())))
+        for name, topic in self._seed.topics.items():
+            wait_while(partial(self._recreate, name, topic))
+            if topic.records:
+                self._write(name, topic.records)
+
+    def _recreate(self, name: str, topic: Topic) -> str | None:
+        try:
+            self._create(name, topic)
+        except BrokerError as error:
+            if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
+                raise
+            self.delete_topic(name)
+            return f"a client keeps creating {name!r} automatically"
+        return None
+
+    def reset(self) -> None:
+        """Return to the declared topics, records and users, with no groups, transactions, quotas or faults.
+
+        Stopped brokers are restarted. Connections stay open, and the clock is not set back.
+        """
+        self._recover()
+        with self._client() as client:
+            clearing.clear(client, self._passwords, self._config)
+        self._apply_seed()
+
+    def _recover(self) -> None:
+        for node in self.brokers:
+            node.resume()
+        self.faults.clear()
+        for node in self.brokers:
+            if not node.is_running:
+                node.restart()
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
         """Return the settings that no node applies."""
         raise NotImplementedError
 
     def _start_brokers(
-        self, root: Path, cleanup: ExitStack, defaults: Mapping[str, object]
+        self,
+        root: Path,
+        cleanup: ExitStack,
+        defaults: Mapping[str, object],
+        on_change: Callable[[Node], None],
     ) -> dict[str, str]:
-        shared = {**DEFAULTS, **defaults, **self._security.prepare(root), **self._config}
+        secured = self._security.prepare(root, self._passwords, *(self._container or ())[:1])
+        shared = {**DEFAULTS, **defaults, **secured, **self._config}
         shared["listener.security.protocol.map"] = f"{INTERNAL_LISTENER}:PLAINTEXT"
-        for node in self._nodes:
+        for number in range(self._size):
+            node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
+            self._nodes.append(node)
+            if self._container:
+                host, port = self._container
+                node._container = host, _reserve_port(cleanup, port and port + number, "0.0.0.0")
             internal = f"{INTERNAL_LISTENER}://{HOST}:{node._internal_port}"
             node._config = shared | {
                 "listeners": f"{self._security.protocol}://{HOST}:{node.port},{internal}"
@@ -148,7 +236,7 @@ class _Kafka:
 
     @property
     def brokers(self) -> list[Node]:
-        """The brokers in the order of their ids, which start at 1."""
+        """The brokers in the order of their ids, which start at 1 unless `node.id` is set."""
         if not self._nodes:
             raise RuntimeError("not started; use a `with` block or start()")
         return list(self._nodes)
@@ -159,27 +247,37 @@ class _Kafka:
         return ",".join(f"{HOST}:{node.port}" for node in self.brokers)
 
     @property
+    def container_bootstrap_servers(self) -> str:
+        """As `bootstrap_servers`, for applications in containers. Needs `container_listener`."""
+        if self._container is None:
+            raise RuntimeError("there is no listener for containers; pass container_listener='HOST[:PORT]'")
+        return ",".join(address_text(*node._container) for node in self.brokers if node._container)
+
+    @property
     def console_url(self) -> str:
         """The web console of the first running broker, which needs `console=True`."""
         return self._running()[0].console_url
 
+    def login(self, user: str = USERNAME) -> Login:
+        """Return `confluent_config`, `kafka_python_config` and `aiokafka_config` for one of `users`."""
+        if arguments.text("user", user) not in self._passwords:
+            raise ValueError(f"user must be one of {', '.join(self._passwords)}, not {user!r}")
+        return Login(self.bootstrap_servers, self._security, user, self._passwords[user])
+
     @property
     def confluent_config(self) -> dict[str, Any]:
         """Address and credentials for confluent-kafka and other librdkafka clients."""
-        return self._security.client_config(self.bootstrap_servers, librdkafka=True)
+        return self.login().confluent_config
 
     @property
     def kafka_python_config(self) -> dict[str, Any]:
         """Keyword arguments for kafka-python."""
-        return self._security.client_config(self.bootstrap_servers, librdkafka=False)
+        return self.login().kafka_python_config
 
     @property
     def aiokafka_config(self) -> dict[str, Any]:
         """Keyword arguments for aiokafka."""
-        config = self.kafka_python_config
-        if "ssl_cafile" in config:
-            config["ssl_context"] = ssl.create_default_context(cafile=config.pop("ssl_cafile"))
-        return config
+        return self.login().aiokafka_config
 
     def _running(self) -> list[Node]:
         running = [node for node in self.brokers if node.is_running]
@@ -209,78 +307,109 @@ class _Kafka:
         config: Mapping[str, object] | None = None,
     ) -> None:
         """Create a topic and wait until every running broker knows it. -1 takes the broker's default."""
+        given = {"partitions": partitions, "replication_factor": replication_factor, "config": config}
+        self._create(arguments.text("name", name), Topic.of(given))
+
+    def _create(self, name: str, topic: Topic) -> None:
         with self._client() as client:
             admin.create_topic(
                 client,
                 name,
-                partitions=partitions,
-                replication_factor=replication_factor,
-                configs=config_texts(config or {}),
+                partitions=topic.partitions,
+                replication_factor=topic.replication_factor,
+                configs=topic.config,
             )
         self._wait_on_each(partial(inspection.missing_topic, name))
+
+    def delete_topic(self, name: str) -> None:
+        """Delete a topic and wait until no running broker knows it."""
+        with self._client() as client:
+            deleted = client.topic(arguments.topic_name("name", name)).topic_id
+            admin.delete_topic(client, name)
+        self._wait_on_each(lambda each: [one.name for one in each.topics() if one.topic_id == deleted])
 
     def produce(
         self,
         topic: str,
         *values: Data,
         key: Data = None,
-        headers: Mapping[str, Data] | None = None,
+        headers: Headers | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
     ) -> None:
         """Write one record per value with acks=all. Text is encoded as UTF-8.
 
         Args:
+            headers: a dict, or pairs of name and value as in `ConsumedRecord.headers`.
             partition: by default chosen from the key as Java clients do, and 0 without a key.
             timestamp_ms: by default the broker's time.
         """
-        pairs = [(name, _encoded(value)) for name, value in (headers or {}).items()]
-        key, encoded = _encoded(key), [_encoded(value) for value in values]
-        if timestamp_ms is None:
-            timestamp_ms = self._running()[0]._ask("faults")["now_ms"]
+        shared = Record.of(
+            {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
+        )
+        records = [replace(shared, value=arguments.data("each of values", value)) for value in values]
+        self._write(arguments.topic_name("topic", topic), records)
+
+    def _write(self, topic: str, records: list[Record]) -> None:
+        now_ms = self._running()[0]._ask("faults")["now_ms"]
+        may_create = config_texts(self._config).get("auto.create.topics.enable", "").lower() != "false"
         with self._client() as client:
-            known = client.topic(topic, create=True)
+            known = client.topic(topic, create=may_create)
             self._wait_on_each(partial(inspection.missing_topic, topic))
+            numbers = [one.partition_in(topic, len(known.partitions)) for one in records]
             producer = Producer(client, known)
-            if partition is None:
-                partition = producer.accumulator.choose_partition(key)
-            client.leader_of(topic, partition)  # refuses a partition that does not exist
-            for value in encoded:
-                producer.send(key, value, timestamp_ms=timestamp_ms, headers=pairs, partition=partition)
+            for number, one in zip(numbers, records, strict=True):
+                time_ms = now_ms if one.timestamp_ms is None else one.timestamp_ms
+                producer.send(one.key, one.value, timestamp_ms=time_ms, headers=one.headers, partition=number)
             producer.flush()
 
-    def records(self, topic: str, *, read_committed: bool = True) -> list[ConsumedRecord]:
-        """Return the topic's records, ordered by partition and offset."""
+    def records(
+        self, topic: str, *, read_committed: bool = True, missing_ok: bool = False
+    ) -> list[ConsumedRecord]:
+        """Return the topic's records, ordered by partition and offset.
+
+        Args:
+            missing_ok: a topic that does not exist has no records, instead of raising ClientError.
+        """
+        arguments.topic_name("topic", topic)
+        read_committed = arguments.flag("read_committed", read_committed)
         with self._client() as client:
+            if arguments.flag("missing_ok", missing_ok) and inspection.missing_topic(topic, client):
+                return []
             return list(inspection.read(client, topic, {}, read_committed=read_committed))
 
     def wait_for_records(
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:
         """Return the topic's records once there are at least `count`, or raise TimeoutError."""
+        arguments.topic_name("topic", topic)
+        arguments.integer("count", count)
         found: list[ConsumedRecord] = []
 
         def missing() -> object:
             found[:] = self.records(topic)
             return len(found) < count and f"{topic!r} has {len(found)} of {count} records"
 
-        deadline_s = now_s() + timeout
+        deadline_s = now_s() + arguments.seconds("timeout", timeout)
         self._wait_on_each(partial(inspection.missing_topic, topic), timeout)
         wait_while(missing, max(0, round(deadline_s - now_s(), 1)))
         return found
 
     def wait_until_consumed(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
-        """Wait until a group has committed offsets past all records, or raise TimeoutError.
+        """Wait until a group has committed or acknowledged all records, or raise TimeoutError.
 
         Args:
             topics: by default those that the group is assigned or has committed offsets for.
         """
+        arguments.text("group", group)
+        for topic in topics:
+            arguments.topic_name("each of topics", topic)
 
         def unconsumed() -> object:
             with self._client() as client:
                 return inspection.unconsumed(client, group, topics)
 
-        wait_while(unconsumed, timeout)
+        wait_while(unconsumed, arguments.seconds("timeout", timeout))
 
     async def wait_for_records_async(
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
@@ -298,11 +427,10 @@ class _Kafka:
 
 
 class KafkaBroker(_Kafka):
-    """A standalone broker in its own process, on a free loopback port. Use `with` or `async with`."""
+    """A standalone broker in its own process, on a loopback port. Use `with` or `async with`."""
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
-        self._nodes.append(Node(1, root, cleanup, lambda _: None))
-        return self._start_brokers(root, cleanup, {})
+        return self._start_brokers(root, cleanup, {}, lambda _: None)
 
     def kill(self) -> None:
         """Crash the broker with SIGKILL. Its data stays for `restart`."""
@@ -329,22 +457,20 @@ class KafkaCluster(_Kafka):
     """Replicating brokers under the embedded controller. Use `with` or `async with`."""
 
     def __init__(self, brokers: int = 3, **options: Unpack[Options]) -> None:
-        if brokers not in range(1, _BROKERS_MAX + 1):
-            raise ValueError(f"brokers must be from 1 to {_BROKERS_MAX}, not {brokers!r}")
+        self._size = arguments.integer("brokers", brokers, 1, _BROKERS_MAX)
         super().__init__(**options)
-        self._size = brokers
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
         topics = ("default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
         shared: dict[str, object] = {f"{name}.replication.factor": min(3, self._size) for name in topics}
         shared |= {f"{name}.min.isr": 1 for name in topics[2:]}
-        controller = self._controller = Node(_CONTROLLER_ID, root, cleanup, lambda _: None)
+        controller_id = max(_CONTROLLER_ID, self._first_id + self._size)
+        controller = self._controller = Node(controller_id, root, cleanup, lambda _: None)
         address = f"{HOST}:{controller.port}"
         role = {"process.roles": "controller", "listeners": f"CONTROLLER://{address}"}
         controller._config = {**DEFAULTS, **shared, **self._config, **role}
         controller._launch()
         not_applied = controller._wait_until_started()
-        self._nodes += [Node(number + 1, root, cleanup, self._settle) for number in range(self._size)]
         shared |= {
             "process.roles": "broker",
             "controller.quorum.bootstrap.servers": address,
@@ -353,7 +479,7 @@ class KafkaCluster(_Kafka):
             "broker.heartbeat.interval.ms": 100,
             "replica.fetch.backoff.ms": 50,
         }
-        ignored = self._start_brokers(root, cleanup, shared)
+        ignored = self._start_brokers(root, cleanup, shared, self._settle)
         self._settle(*self._nodes)
         return {key: reason for key, reason in ignored.items() if key in not_applied}
 
@@ -375,7 +501,10 @@ class KafkaCluster(_Kafka):
     def leader(self, topic: str, partition: int = 0) -> Node:
         """Return the leader of a partition, waiting for an election if it has none."""
         with self._client() as client:
-            return self.brokers[client.leader_of(topic, partition).leader - 1]
+            found = client.leader_of(
+                arguments.topic_name("topic", topic), arguments.integer("partition", partition)
+            )
+        return self.brokers[found.leader - self._first_id]
 
     def wait_until_in_sync(self, *, timeout: float = TIMEOUT_S) -> None:
         """Wait until the ISR of every partition is its running replicas, or raise TimeoutError."""
@@ -389,4 +518,4 @@ class KafkaCluster(_Kafka):
                 if set(one.isr) != running.intersection(one.replicas)
             ]
 
-        self._wait_on_each(behind, timeout)
+        self._wait_on_each(behind, arguments.seconds("timeout", timeout))

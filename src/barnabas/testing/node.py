@@ -17,12 +17,15 @@ from barnabas.testing.node_settings import HOST, config_texts
 from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, wait_while
 
 
-def _reserve_port(cleanup: ExitStack) -> int:
+def _reserve_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
     """On Linux a bound socket that does not listen keeps the port ours while the broker is down."""
     holder = cleanup.enter_context(socket.socket())
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind((HOST, 0))
-    port: int = holder.getsockname()[1]
+    try:
+        holder.bind((host, port))
+    except OSError as error:
+        raise StartupError(f"cannot listen on port {port}: {error.strerror}") from None
+    port = int(holder.getsockname()[1])
     if not IS_LINUX:
         holder.close()
     return port
@@ -44,10 +47,10 @@ class Node:
     """
 
     def __init__(
-        self, node_id: int, root: Path, cleanup: ExitStack, on_change: Callable[[Node], None]
+        self, node_id: int, root: Path, cleanup: ExitStack, on_change: Callable[[Node], None], port: int = 0
     ) -> None:
         self.node_id = node_id
-        self.port, self._internal_port = _reserve_port(cleanup), _reserve_port(cleanup)
+        self.port, self._internal_port = _reserve_port(cleanup, port), _reserve_port(cleanup)
         self.data_dir = root / str(node_id)
         self.faults = Faults(lambda: [self])
         self._config: Mapping[str, object] = {}
@@ -56,6 +59,7 @@ class Node:
         self._process: NodeProcess | None = None
         self._is_paused = False
         self._console_port = 0
+        self._container: tuple[str, int] | None = None
         self._clock_shift_ms = 0
         self._rules: dict[int, dict[str, Any]] = {}
         cleanup.callback(self._end)
@@ -125,11 +129,13 @@ class Node:
         self._log_path.touch()
         self._process = NodeProcess(
             {
-                "config": config_texts({"node.id": self.node_id, **self._config}),
+                "config": config_texts({**self._config, "node.id": self.node_id}),
                 "data_dir": str(self.data_dir),
                 "log": str(self._log_path),
                 "console_port": self._console_port,
+                "container": self._container,
                 "cwd": os.getcwd(),
+                "environ": dict(os.environ),
                 "clock_shift_ms": self._clock_shift_ms,
             }
         )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,10 +31,18 @@ DEFAULTS: Final = {
 }
 RESERVED: Final = frozenset((
     "listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name",
-    "node.id", "broker.id", "process.roles", "log.dir", "log.dirs", "metadata.log.dir", "metrics.listener",
-    "console.listener",
+    "process.roles", "log.dir", "log.dirs", "metadata.log.dir", "metrics.listener", "console.listener",
     "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
 ))  # fmt: skip
+
+
+def _login_module(mechanism: str) -> str:
+    name = "plain.Plain" if mechanism == "PLAIN" else "scram.Scram"
+    return f"org.apache.kafka.common.security.{name}LoginModule required"
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)  # JAAS has the same escapes
 
 
 def config_texts(config: Mapping[str, object]) -> dict[str, str]:
@@ -65,8 +74,8 @@ class Security:
         elif self.mechanism:
             raise ValueError("sasl_mechanism needs security='SASL_PLAINTEXT' or 'SASL_SSL'")
 
-    def prepare(self, directory: Path) -> dict[str, object]:
-        """Write certificates, if needed, and return the broker's settings."""
+    def prepare(self, directory: Path, passwords: Mapping[str, str], *hosts: str) -> dict[str, object]:
+        """Write certificates, if needed, also valid for `hosts`, and return the broker's settings."""
         config: dict[str, object] = {}
         if self.protocol.endswith("SSL"):
             try:
@@ -76,25 +85,68 @@ class Security:
             authority, keystore = trustme.CA(), str(directory / "broker.pem")
             self.ca_file = str(directory / "ca.pem")
             authority.cert_pem.write_to_path(self.ca_file)
-            authority.issue_cert(HOST, "localhost").private_key_and_cert_chain_pem.write_to_path(keystore)
+            certificate = authority.issue_cert(HOST, "localhost", *hosts)
+            certificate.private_key_and_cert_chain_pem.write_to_path(keystore)
             config |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": keystore}
             config |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.ca_file}
         if self.mechanism:
             config["sasl.enabled.mechanisms"] = self.mechanism
         if self.mechanism == "PLAIN":
-            module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+            users = (f"user_{name}={_quoted(password)}" for name, password in passwords.items())
             key = f"listener.name.{self.protocol.lower()}.plain.sasl.jaas.config"
-            config[key] = f'{module} required user_{USERNAME}="{PASSWORD}";'
+            config[key] = f"{_login_module('PLAIN')} {' '.join(users)};"
         return config
 
-    def client_config(self, servers: str, *, librdkafka: bool) -> dict[str, Any]:
-        """Return a client's settings, by the names of librdkafka or of kafka-python."""
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    """The address and credentials of one user, in each client's terms."""
+
+    bootstrap_servers: str
+    security: Security
+    username: str
+    password: str
+
+    def _config(self, *, librdkafka: bool) -> dict[str, Any]:
+        mechanism = self.security.mechanism
         rows = (
-            ("bootstrap.servers", "bootstrap_servers", servers),
-            ("security.protocol", "security_protocol", self.protocol),
-            ("ssl.ca.location", "ssl_cafile", self.ca_file),
-            ("sasl.mechanism", "sasl_mechanism", self.mechanism),
-            ("sasl.username", "sasl_plain_username", self.mechanism and USERNAME),
-            ("sasl.password", "sasl_plain_password", self.mechanism and PASSWORD),
+            ("bootstrap.servers", "bootstrap_servers", self.bootstrap_servers),
+            ("security.protocol", "security_protocol", self.security.protocol),
+            ("ssl.ca.location", "ssl_cafile", self.security.ca_file),
+            ("sasl.mechanism", "sasl_mechanism", mechanism),
+            ("sasl.username", "sasl_plain_username", mechanism and self.username),
+            ("sasl.password", "sasl_plain_password", mechanism and self.password),
         )
         return {dotted if librdkafka else keyword: value for dotted, keyword, value in rows if value}
+
+    @property
+    def confluent_config(self) -> dict[str, Any]:
+        """For confluent-kafka and other librdkafka clients."""
+        return self._config(librdkafka=True)
+
+    @property
+    def kafka_python_config(self) -> dict[str, Any]:
+        """Keyword arguments for kafka-python."""
+        return self._config(librdkafka=False)
+
+    @property
+    def aiokafka_config(self) -> dict[str, Any]:
+        """Keyword arguments for aiokafka."""
+        import ssl  # noqa: PLC0415 - slow to import
+
+        config = self.kafka_python_config
+        if "ssl_cafile" in config:
+            config["ssl_context"] = ssl.create_default_context(cafile=config.pop("ssl_cafile"))
+        return config
+
+    @property
+    def java_properties(self) -> str:
+        """The security settings as a file for --command-config and Java clients."""
+        config = {"security.protocol": self.security.protocol}
+        if self.security.ca_file:
+            config |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.security.ca_file}
+        if mechanism := self.security.mechanism:
+            credentials = f"username={_quoted(self.username)} password={_quoted(self.password)}"
+            config["sasl.mechanism"] = mechanism
+            config["sasl.jaas.config"] = f"{_login_module(mechanism)} {credentials};"
+        return "".join(f"{key}={json.dumps(text)[1:-1]}\n" for key, text in config.items())

@@ -13,7 +13,7 @@ from barnabas import testing
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "barnabas(topics, config, security, sasl_mechanism, brokers): settings of the kafka_broker and "
+        "barnabas(**arguments): the arguments of KafkaBroker or KafkaCluster, for the kafka_broker and "
         "kafka_cluster fixtures",
     )
 
@@ -57,7 +57,7 @@ def kafka_cluster(request: pytest.FixtureRequest) -> Iterator[testing.KafkaClust
 
 @pytest.fixture(scope="session")
 def kafka_session_options() -> dict[str, Any]:
-    """The arguments of `kafka_session_broker`. Override this fixture to set them."""
+    """The arguments of `kafka_session_broker`, and `reset_after_test`. Override this fixture to set them."""
     return {}
 
 
@@ -65,8 +65,10 @@ def kafka_session_options() -> dict[str, Any]:
 def kafka_session_broker(
     request: pytest.FixtureRequest, kafka_session_options: dict[str, Any]
 ) -> Iterator[testing.KafkaBroker]:
-    """One Kafka broker for all tests of this process. Data stays; faults end with each test."""
-    yield from _provide(request, testing.KafkaBroker(**kafka_session_options))
+    """One Kafka broker for all tests of this process. Faults end with each test, data only if asked."""
+    options = dict(kafka_session_options)
+    vars(request.config)["_barnabas_resets"] = options.pop("reset_after_test", False)
+    yield from _provide(request, testing.KafkaBroker(**options))
 
 
 def _used_by(item: pytest.Item) -> dict[str, Any]:
@@ -79,13 +81,14 @@ def pytest_runtest_call(item: pytest.Item) -> None:
         pytest.fail("a marker cannot change kafka_session_broker; override kafka_session_options", False)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_teardown(item: pytest.Item) -> None:
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+    """The test's own fixtures need a working broker to close their clients, and must not outlive a reset."""
     if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
-        shared.resume()
-        shared.faults.clear()
-        if not shared.brokers[0].is_running:
-            shared.restart()
+        shared._recover()
+    yield
+    if shared and shared._nodes and vars(item.config)["_barnabas_resets"]:
+        shared.reset()
 
 
 @pytest.hookimpl(hookwrapper=True)

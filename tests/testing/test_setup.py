@@ -1,0 +1,258 @@
+"""What a container setup does: ports, ids, listeners, seeds and resets."""
+
+import socket
+import subprocess
+import sys
+from datetime import timedelta
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from barnabas.client import configs, groups, security, transactions
+from barnabas.client.share_consumer import Acknowledge, ShareConsumer
+from barnabas.metadata.image import ConfigResourceType
+from barnabas.protocol import messages as m
+from barnabas.testing import ClientError, KafkaBroker, KafkaCluster, StartupError
+from barnabas.testing.seed import command_topics, load_seed
+from harness.kafka import free_ports
+from harness.namespaces import Namespaces
+
+AWKWARD = 'a"b\\c é;${x}'
+USERS = {
+    "alice": {"password": AWKWARD, "acls": [{"topic": "or", "prefixed": True, "operations": ["write"]}]},
+    "bob.b-1": "secret",
+}
+
+
+def contents(kafka, topic):
+    return [(one.partition, one.offset, one.key, one.value) for one in kafka.records(topic)]
+
+
+def alter(client, kind, name, key, value):
+    change = configs.Alteration(operation=configs.Operation.SET, name=key, value=value)
+    configs.alter(client, configs.Resource(kind=kind, name=name), [change])
+
+
+def test_port_and_node_id():
+    (port,) = free_ports(1)
+    with KafkaBroker(port=port, config={"node.id": 0}) as kafka:
+        kafka.restart()
+        assert Producer(kafka.confluent_config).list_topics(timeout=60).brokers[0].port == port
+        with pytest.raises(StartupError, match=f"cannot listen on port {port}"):
+            KafkaBroker(port=port).start()
+    with KafkaCluster(2, topics={"a": 2}, config={"broker.id": "999"}) as cluster:
+        assert {cluster.leader("a", number).node_id for number in (0, 1)} == {999, 1000}
+
+
+@pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256"])
+def test_users_have_their_acls(mechanism):
+    def error(*user):
+        return Producer(kafka.login(*user).confluent_config).list_topics("orders", 60).topics["orders"].error
+
+    with KafkaBroker(topics="orders", users=USERS, sasl_mechanism=mechanism) as kafka:
+        kafka.reset()
+        assert (error(), error("alice"), error("bob.b-1").name()) == (
+            None,
+            None,
+            "TOPIC_AUTHORIZATION_FAILED",
+        )
+
+
+def test_the_container_listener_from_another_network_namespace():
+    try:
+        network = Namespaces()
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip("needs root and iproute2")
+    with network:
+        host = network.add(1).rpartition(".")[0] + ".254"
+        kafka = KafkaBroker(topics="a", security="SASL_SSL", container_listener=host)
+        with pytest.warns(UserWarning, match="open to the network"):
+            kafka.start()
+        network.callback(kafka.close)
+        config = kafka.confluent_config | {"bootstrap.servers": kafka.container_bootstrap_servers}
+        script = f"import confluent_kafka as c; p = c.Producer({config}); p.produce('a', 'x'); p.flush(60)"
+        subprocess.run([*network.prefix(1), sys.executable, "-c", script], check=True)
+        assert contents(kafka, "a") == [(0, 0, None, b"x")]
+        for port in (kafka.brokers[0].port, kafka.brokers[0]._internal_port):
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection((host, port))
+
+
+@pytest.mark.parametrize("kind", [KafkaBroker, KafkaCluster])
+def test_reset_removes_what_tests_leave_behind(kind):
+    declared = {
+        "a": {"partitions": 2, "config": {"retention.ms": 10**9}, "records": [{"value": "s", "partition": 1}]}
+    }
+    with kind(topics=declared) as kafka, kafka._client() as client:
+        shared = Producer(kafka.confluent_config | {"enable.idempotence": True})
+        shared.produce("a", "old", partition=0)
+        shared.flush()
+        kafka.produce("extra", "x")
+        with Consumer(kafka.confluent_config | {"group.id": "done"}) as consumer:
+            consumer.commit(offsets=[TopicPartition("a", 0, 1)], asynchronous=False)
+        abandoned = Producer(kafka.confluent_config | {"transactional.id": "open"})
+        abandoned.init_transactions()
+        abandoned.begin_transaction()
+        abandoned.produce("a", "uncommitted", partition=1)
+        abandoned.flush()
+        protocol = m.JoinGroupRequestJoinGroupRequestProtocol(name="range", metadata=b"")
+        member = {"member_id": "gone", "subscribed_topic_names": ["a"]}
+        timeouts = {"rebalance_timeout_ms": 300_000}
+        for request in (
+            m.JoinGroupRequest(
+                group_id="classic", group_instance_id="i", protocol_type="x", protocols=[protocol],
+                session_timeout_ms=300_000, **timeouts,
+            ),
+            m.ConsumerGroupHeartbeatRequest(group_id="new", topic_partitions=[], **member, **timeouts),
+            m.ShareGroupHeartbeatRequest(group_id="share", **member),
+        ):  # fmt: skip
+            coordinator = groups.ask_coordinator(client, request.group_id, lambda broker: broker)
+            assert client.request_broker(coordinator, request.api_key, request).error_code == 0
+        alter(client, ConfigResourceType.BROKER, "", "message.max.bytes", "1")
+        alter(client, ConfigResourceType.GROUP, "share", "share.auto.offset.reset", "earliest")
+        security.alter_quotas(client, (("client-id", "x"),), {"producer_byte_rate": 1})
+        security.set_password(client, "eve", "SCRAM-SHA-256", "x")
+        kafka.faults.drop_request("Produce")
+        kafka.brokers[-1].kill()
+
+        kafka.reset()
+
+        shared.produce("a", "new", partition=0)
+        assert shared.flush(60) == 0
+        assert contents(kafka, "a") == [(0, 0, None, b"new"), (1, 0, None, b"s")]
+        with kafka._client() as after:
+            assert [one.name for one in after.topics() if not one.internal] == ["a"]
+            assert not any(
+                [groups.list_groups(after), security.list_quotas(after), security.list_users(after)]
+            )
+            assert not transactions.list_transactions(after, ["Ongoing"])
+            assert not configs.list_resources(after, [ConfigResourceType.GROUP])
+            topic = configs.describe(after, configs.Resource(kind=ConfigResourceType.TOPIC, name="a"))
+            assert {one.name: one.value for one in topic}["retention.ms"] == str(10**9)
+
+
+def test_helpers_take_what_their_neighbours_return(broker):
+    broker.produce("a", bytearray(b"v"), key="k", headers=[("h", "1"), ("h", None)], timestamp_ms=7)
+    (one,) = broker.records("a")
+    broker.produce(
+        "b",
+        one.value,
+        key=one.key,
+        headers=one.headers,
+        partition=one.partition,
+        timestamp_ms=one.timestamp_ms,
+    )
+    assert broker.records("b") == [one._replace(topic="b", headers=(("h", b"1"), ("h", None)))]
+    broker.delete_topic(one.topic)
+    assert broker.records("a", missing_ok=True) == []
+    for call in (broker.records, broker.delete_topic):
+        with pytest.raises(ClientError, match="UNKNOWN_TOPIC"):
+            call("a")
+
+
+def test_a_mistake_names_the_argument():
+    with KafkaCluster(1, topics="a", config={"auto.create.topics.enable": False}) as k:
+        for call, message in (
+            (lambda: k.create_topic("t", "3"), "partitions must be an integer, not str '3'"),
+            (lambda: k.create_topic("t", {"cleanup.policy": "compact"}), "partitions must"),
+            (lambda: k.create_topic(["t"]), "name must be a string"),
+            (lambda: k.create_topic("t", replication_factor=2**20), "replication_factor must be from"),
+            (lambda: k.create_topic("t", config="a=b"), "config must be a dict"),
+            (lambda: k.create_topic("t", config={"retention.ms": None}), r"config\['retention.ms'\]"),
+            (lambda: k.delete_topic(None), "name must"),
+            (lambda: k.produce(b"a", "x"), "topic must"),
+            (lambda: k.produce("a", ["x", "y"]), "each of values must be bytes, str or None, not list"),
+            (lambda: k.produce("a", "x", key=1), "key must"),
+            (lambda: k.produce("a", "x", headers=["h"]), "headers must be a dict"),
+            (lambda: k.produce("a", "x", headers={b"h": "v"}), "each key of headers"),
+            (lambda: k.produce("a", "x", partition="0"), "partition must"),
+            (lambda: k.produce("a", "x", partition=1), "there is no 1"),
+            (lambda: k.produce("a", "x", timestamp_ms=1.5), "timestamp_ms must"),
+            (lambda: k.produce("missing", "x"), "topic missing: UNKNOWN_TOPIC"),
+            (lambda: k.records("a", read_committed="no"), "read_committed must"),
+            (lambda: k.wait_for_records("a b"), "topic 'a b'"),
+            (lambda: k.wait_for_records("a", "1"), "count must"),
+            (lambda: k.wait_for_records("a", timeout=None), "timeout must"),
+            (lambda: k.wait_until_consumed(None), "group must"),
+            (lambda: k.wait_until_consumed("g", ["a"]), "each of topics"),
+            (lambda: k.wait_until_in_sync(timeout=float("nan")), "timeout must"),
+            (lambda: k.leader("a", "0"), "partition must"),
+            (lambda: k.login("nobody"), "user must be one of test"),
+            (lambda: k.faults.advance_clock(timedelta(days=1)), "seconds must"),
+            (lambda: k.faults.delay("Produce", timedelta(days=1)), "seconds must"),
+            (lambda: k.faults.disk_full(topic=b"a"), "topic must"),
+            (lambda: KafkaCluster("3"), "brokers must"),
+            (lambda: KafkaBroker(port="9092"), "port must"),
+            (lambda: KafkaBroker(config={"node.id": "x"}), "node.id must"),
+            (lambda: KafkaBroker(topics={"t": "3"}), "topics.t.partitions must"),
+            (lambda: KafkaBroker(topics={"t": {"partition": 3}}), "topics.t has the unknown key 'partition'"),
+            (lambda: KafkaBroker(container_listener=True), "container_listener"),
+            (lambda: KafkaBroker(container_listener="29092"), "container_listener"),
+            (lambda: KafkaBroker(users={"a": "b"}, security="SSL"), "users need security"),
+            (lambda: KafkaBroker(users={"a@b": "c"}), "use a SCRAM"),
+        ):
+            with pytest.raises((ClientError, ValueError), match=message):
+                call()
+        assert k.records("a") == []
+
+
+def test_wait_until_consumed_sees_share_groups(broker):
+    broker.produce("a", "1", "2")
+    with broker._client() as client:
+        alter(client, ConfigResourceType.GROUP, "g", "share.auto.offset.reset", "earliest")
+        consumer, received = ShareConsumer(client, "g", "a"), []
+        while len(received) < 2:
+            consumer.poll(lambda records: received.extend(records) or Acknowledge.ACCEPT)
+    broker.wait_until_consumed("g")
+    broker.produce("a", "3")
+    with pytest.raises(TimeoutError, match="has not consumed offset"):
+        broker.wait_until_consumed("g", "a", timeout=0)
+    assert "'g': " in broker.report()
+
+
+def test_each_broker_gets_the_current_environment(broker, monkeypatch):
+    monkeypatch.setenv("PARTITIONS", "3")
+    providers = {
+        "config.providers": "env",
+        "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+    }
+    with KafkaBroker(topics="a", config=providers | {"num.partitions": "${env:PARTITIONS}"}) as later:
+        later.produce("a", "x", partition=2)
+        assert contents(later, "a") == [(2, 0, None, b"x")]
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (b"topics:\n  - a", "not valid TOML"),
+        (b"[topic.a]", "unknown key 'topic'"),
+        (b"[topics.a.b]", "topics.a has the unknown key 'b'"),
+        (b"[[topics]]\nname = 'a'", "each name in topics"),
+        (b"topics.a.records = ['caf\xe9']", "not UTF-8"),
+        (b"topics.a.records = 'x'", "topics.a.records must be a list"),
+        (b"topics.a.records = ['x', {value = 1}]", r"topics.a.records\[1\].value must"),
+        (b"users.a.password = 1234", "users.a needs a name and a password"),
+        (b"users.a = {password = 'x', acls = [{topic = 't'}]}", "needs operations"),
+        (b"users.a = {password = 'x', acls = [{topic = 't', operations = ['red']}]}", "unknown 'red'"),
+        (
+            b"users.a = {password = 'x', acls = [{topic = 't', operations = ['all'], deny = 'no'}]}",
+            "deny must",
+        ),
+    ],
+)
+def test_a_bad_seed_file(tmp_path, content, message):
+    (path := tmp_path / "seed.toml").write_bytes(content)
+    with pytest.raises(ValueError, match=message):
+        load_seed(path)
+
+
+def test_sources_of_topics_override_each_other(tmp_path):
+    (path := tmp_path / "seed.toml").write_text("[topics.a]\npartitions = 9\nconfig.segment.ms = 5", "utf-16")
+    environ, warned = {"KAFKA_CREATE_TOPICS": "a:2:3, b:4:1:compact,delete,c,no good:1,"}, []
+    topics = load_seed(path, command_topics({"a": -1, "b": 5}, environ, 1, warned.append)).topics
+    assert {name: (one.partitions, one.replication_factor, one.config) for name, one in topics.items()} == {
+        "a": (2, 1, {"segment.ms": "5"}),
+        "b": (5, 1, {"cleanup.policy": "compact,delete"}),
+        "c": (-1, -1, {}),
+    }
+    assert ["a gets 1 replica" in warned[0], "'no good:1' is ignored" in warned[1]] == [True, True]
