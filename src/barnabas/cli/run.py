@@ -52,6 +52,9 @@ from barnabas.testing.seed import command_topics
     metavar="NAME",
     help=f"{', '.join(MECHANISMS)}.  [default: PLAIN]",
 )
+@click.option(
+    "--strict", is_flag=True, help="Use Kafka's defaults, waits and errors where tests get lenient ones."
+)
 @click.option("--console", is_flag=True, help="Serve the web console, and print its address.")
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)

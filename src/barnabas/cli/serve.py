@@ -219,6 +219,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
     metrics = [] if options.metrics is None else [f"metrics.listener={options.metrics}"]
     console = [] if options.console is None else [f"console.listener={options.console}"]
     unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
+    strict = ["compatibility.strict=true"] if options.strict else []
     try:
         container = (
             None
@@ -231,7 +232,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         return load_settings(
             files=[] if options.config is None else [options.config],
             environ=os.environ,
-            overrides=[*metrics, *console, *unsafe, *options.overrides],
+            overrides=[*metrics, *console, *unsafe, *strict, *options.overrides],
             listen=None
             if options.listen is None
             else address_text(*bind_address("--listen", options.listen)),

@@ -26,6 +26,7 @@ class ServeOptions:
         topics: NAME[:PARTITIONS] to create at startup.
         seed: path of a TOML file with topics, records and users to create at startup.
         container_listener: HOST[:PORT] to advertise for an additional listener on all interfaces.
+        strict: sets `compatibility.strict`.
         accept_data_loss: sets `unsafe.accept.data.loss`.
     """
 
@@ -40,6 +41,7 @@ class ServeOptions:
     topics: tuple[str, ...] = ()
     accept_data_loss: bool = False
     seed: str | None = None
+    strict: bool = False
     container_listener: str | None = None
 
 
@@ -109,6 +111,12 @@ SERVE_OPTIONS = (
         field="testing",
         metavar=None,
         help="Allow `barnabas faults` and process.roles=controller. Not for production.",
+    ),
+    OptionSpec(
+        flag="--strict",
+        field="strict",
+        metavar=None,
+        help="Give clients Kafka's waits and errors where Barnabas is more lenient (compatibility.strict).",
     ),
     OptionSpec(
         flag="--topic",

@@ -758,6 +758,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Read-ahead for a consumer that reads uncached records sequentially; 0 disables it."),
     ("cold.read.threads", INT, "4", LOW, "0..64", "own", APPLIED,
      "Worker threads for reads that miss the page cache; with 0 they block the event loop."),
+    ("compatibility.strict", BOOLEAN, "false", LOW, "", "own", APPLIED,
+     "Whether clients get Kafka's waits and errors where Barnabas is more lenient. Set by `--strict`."),
     ("connections.parked.fetch", STRING, "complete", LOW, "in complete,mute", "own", APPLIED,
      "When a request follows a delayed fetch: `complete` responds to the fetch now; `mute` waits, as Kafka."
      " With `mute`, a connection's Produce requests also wait for replication or a sync one at a time."),

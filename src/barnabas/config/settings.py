@@ -208,6 +208,11 @@ class Settings:
         return self.strings("process.roles") == ["broker"]
 
     @property
+    def is_strict(self) -> bool:
+        """`compatibility.strict`."""
+        return self.boolean("compatibility.strict")
+
+    @property
     def log_dirs(self) -> list[str]:
         """`log.dirs`, else `log.dir`, each once."""
         if self._data_dir is not None:
@@ -350,6 +355,10 @@ def load_settings(
 
 
 def _adjust_defaults(values: Values, draft: Settings) -> None:
+    if draft.is_strict:
+        values.setdefault("connections.parked.fetch", ("mute", BUILT_IN))
+        if values["group.initial.rebalance.delay.ms"][1] == BUILT_IN:
+            del values["group.initial.rebalance.delay.ms"]
     if draft.is_clustered:
         for name in SHIPPED:
             if name.endswith(("replication.factor", "min.isr")) and values[name][1] == BUILT_IN:

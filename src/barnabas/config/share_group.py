@@ -25,6 +25,8 @@ class ShareGroupConfig:
     record_lock_duration_ms: int = 30_000
     renew_acknowledge_enable: bool = True
     session_timeout_ms: int = 45_000
+    is_strict: bool = False
+    """`compatibility.strict`."""
 
     def reset_timestamp(self, now_ms: int) -> int:
         """Return the time that an `auto_offset_reset` of by_duration stands for."""
@@ -46,4 +48,4 @@ def share_group_config(settings: Settings, overrides: Mapping[str, str]) -> Shar
             values[field.name] = value
         elif f"group.share.{key}" in BROKER:
             values[field.name] = settings.value(f"group.share.{key}")
-    return ShareGroupConfig(**values)
+    return ShareGroupConfig(**values, is_strict=settings.is_strict)

@@ -19,7 +19,9 @@ def _is_standalone(context: RequestContext) -> bool:
 
 def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
     """Return the partitions of a topic that must be reported without a leader."""
-    return context.services.replicas.partitions.waiting(topic_id) if _is_standalone(context) else ()
+    if not _is_standalone(context) or context.services.settings.compatibility_strict:
+        return ()
+    return context.services.replicas.partitions.waiting(topic_id)
 
 
 def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -> Steps[None]:

@@ -44,6 +44,7 @@ class HandlerSettings:
     """Whether group.coordinator.rebalance.protocols names the consumer protocol."""
     transaction_partition_verification_enable: bool = True
     transaction_max_timeout_ms: int = 900_000
+    compatibility_strict: bool = False
 
 
 @dataclass(slots=True, kw_only=True)

@@ -123,6 +123,10 @@ class Broker:
             self._clock.monotonic_us, self._reactor.call_at_turn_end, self._threads.run_computation
         )
         self._routes = dict(ROUTES)
+        if settings.is_strict:
+            from barnabas.handlers.strict import strict_routes  # noqa: PLC0415 - it imports five handlers
+
+            self._routes |= strict_routes()
         self._dispatcher = dispatcher_type(
             routes=self._routes,
             steps=self._steps,

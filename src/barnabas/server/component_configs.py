@@ -144,6 +144,7 @@ def handler_settings(settings: Settings) -> HandlerSettings:
             "transaction.partition.verification.enable"
         ),
         transaction_max_timeout_ms=settings.integer("transaction.max.timeout.ms"),
+        compatibility_strict=settings.is_strict,
     )
 
 

@@ -91,4 +91,7 @@ def transaction_config(settings: Settings) -> TransactionConfig:
         remove_expired_interval_ms=settings.integer(
             "transaction.remove.expired.transaction.cleanup.interval.ms"
         ),
+        # Apache Kafka sends markers from another thread, and looks for timeouts every ten seconds.
+        marker_delay_ms=25 if settings.is_strict else 0,
+        timeout_check_ms=10_000 if settings.is_strict else 1,
     )

@@ -36,7 +36,6 @@ from barnabas.testing.node_settings import (
     USERNAME,
     Login,
     Security,
-    config_texts,
 )
 from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, now_s, wait_while
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
@@ -60,6 +59,7 @@ class Options(TypedDict, total=False):
             interfaces, which is open to the network.
         security: the protocol of the client listener; PLAINTEXT, or SASL_PLAINTEXT if there are users.
         sasl_mechanism: PLAIN by default.
+        strict: use Apache Kafka's defaults, waits and errors where test brokers are more lenient.
         console: serve the web console at `console_url`; needs the `web` extra.
     """
 
@@ -71,6 +71,7 @@ class Options(TypedDict, total=False):
     container_listener: str
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
+    strict: bool
     console: bool
 
 
@@ -86,6 +87,9 @@ class _Kafka:
         self._config = arguments.configs("config", options.get("config"))
         if reserved := RESERVED.intersection(self._config):
             raise ValueError(f"{min(reserved)} cannot be set on a test broker")
+        if arguments.flag("strict", options.get("strict")):
+            self._config.setdefault("compatibility.strict", True)
+        self._defaults = {} if self._is_set("compatibility.strict", "true") else DEFAULTS
         self._first_id = self._take_node_id()
         self._port = arguments.integer("port", options.get("port") or 0, 0, PORT_MAX + 1 - self._size)
         self._container = None
@@ -103,6 +107,9 @@ class _Kafka:
         self._lock = threading.Lock()
         self._nodes: list[Node] = []
         self.faults = Faults(lambda: self.brokers)
+
+    def _is_set(self, key: str, text: str) -> bool:
+        return str(self._config.get(key)).strip().lower() == text
 
     def _take_node_id(self) -> int:
         given = str(self._config.pop("node.id", self._config.pop("broker.id", 1)))
@@ -195,7 +202,7 @@ class _Kafka:
         on_change: Callable[[Node], None],
     ) -> dict[str, str]:
         secured = self._security.prepare(root, self._passwords, *(self._container or ())[:1])
-        shared = {**DEFAULTS, **defaults, **secured, **self._config}
+        shared = {**self._defaults, **defaults, **secured, **self._config}
         shared["listener.security.protocol.map"] = f"{INTERNAL_LISTENER}:PLAINTEXT"
         for number in range(self._size):
             node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
@@ -352,7 +359,7 @@ class _Kafka:
 
     def _write(self, topic: str, records: list[Record]) -> None:
         now_ms = self._running()[0]._ask("faults")["now_ms"]
-        may_create = config_texts(self._config).get("auto.create.topics.enable", "").lower() != "false"
+        may_create = not self._is_set("auto.create.topics.enable", "false")
         with self._client() as client:
             known = client.topic(topic, create=may_create)
             self._wait_on_each(partial(inspection.missing_topic, topic))
@@ -463,19 +470,18 @@ class KafkaCluster(_Kafka):
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
         topics = ("default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
         shared: dict[str, object] = {f"{name}.replication.factor": min(3, self._size) for name in topics}
-        shared |= {f"{name}.min.isr": 1 for name in topics[2:]}
+        shared |= {f"{name}.min.isr": 1 if self._defaults else min(2, self._size) for name in topics[2:]}
         controller_id = max(_CONTROLLER_ID, self._first_id + self._size)
         controller = self._controller = Node(controller_id, root, cleanup, lambda _: None)
         address = f"{HOST}:{controller.port}"
         role = {"process.roles": "controller", "listeners": f"CONTROLLER://{address}"}
-        controller._config = {**DEFAULTS, **shared, **self._config, **role}
+        controller._config = {**self._defaults, **shared, **self._config, **role}
         controller._launch()
         not_applied = controller._wait_until_started()
         shared |= {
             "process.roles": "broker",
             "controller.quorum.bootstrap.servers": address,
             "inter.broker.listener.name": INTERNAL_LISTENER,
-            "group.initial.rebalance.delay.ms": 0,
             "broker.heartbeat.interval.ms": 100,
             "replica.fetch.backoff.ms": 50,
         }

@@ -115,7 +115,7 @@ class ShareMembership:
             entries = records.entries(assigned, messages.ShareGroupHeartbeatResponseTopicPartitions)
             response.assignment = messages.ShareGroupHeartbeatResponseAssignment(topic_partitions=entries)
         response.member_epoch, response.heartbeat_interval_ms = target_epoch, config.heartbeat_interval_ms
-        if not assigned and (group.lacks_state or epoch > target_epoch):
+        if not (assigned or config.is_strict) and (group.lacks_state or epoch > target_epoch):
             response.heartbeat_interval_ms = min(config.heartbeat_interval_ms, _PENDING_INTERVAL_MS)
         self._start_session(group_id, member_id)
 

@@ -22,6 +22,8 @@ class TransactionConfig:
             is forgotten.
         remove_expired_interval_ms: `transaction.remove.expired.transaction.cleanup.interval.ms`, how often
             ids are looked at for that.
+        marker_delay_ms: how long markers wait after the decision.
+        timeout_check_ms: deadlines of transactions are rounded up to a multiple of this.
     """
 
     transaction_max_timeout_ms: int = 900_000
@@ -29,6 +31,8 @@ class TransactionConfig:
     remove_expired_interval_ms: int = 3_600_000
     add_retry_backoff_ms: int = 20
     add_retry_max_ms: int = 100
+    marker_delay_ms: int = 0
+    timeout_check_ms: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

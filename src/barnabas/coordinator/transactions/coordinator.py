@@ -244,7 +244,8 @@ class TransactionCoordinator:
         def told(codes: Codes) -> None:
             # EndTxn is answered before its markers are replicated, so the next transaction often comes early.
             now_ms = self._clock.monotonic_ms()
-            if self._send and now_ms < retry_until_ms and ErrorCode.CONCURRENT_TRANSACTIONS in codes.values():
+            may_retry = (self._send or self._config.marker_delay_ms) and now_ms < retry_until_ms
+            if may_retry and ErrorCode.CONCURRENT_TRANSACTIONS in codes.values():
                 self._wheel.add(now_ms + self._config.add_retry_backoff_ms, ask)
             else:
                 done(codes)
@@ -404,7 +405,14 @@ class TransactionCoordinator:
             coordinator_epoch=0 if leader is None else leader.leader_epoch,
             committed=decided.state is TransactionState.PREPARE_COMMIT,
         )
-        self._markers.write_until_none_is_left(end, decided.partitions, done, decided.client_version)
+
+        def write() -> None:
+            self._markers.write_until_none_is_left(end, decided.partitions, done, decided.client_version)
+
+        if delay_ms := self._config.marker_delay_ms:
+            self._wheel.add(self._clock.monotonic_ms() + delay_ms, write)
+        else:
+            write()
 
     # After a power failure
 

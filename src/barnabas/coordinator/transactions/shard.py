@@ -297,6 +297,7 @@ class TransactionShard:
         elif not timers.is_scheduled(key):
             # A clock that was set back gives nobody more than the whole time.
             left_ms = max(0, min(metadata.start_ms + metadata.timeout_ms - now_ms, metadata.timeout_ms))
+            left_ms += -(now_ms + left_ms) % self._context.config.timeout_check_ms
             timers.schedule(key, left_ms, lambda now_ms: self._timed_out(metadata.transactional_id, now_ms))
 
     def _timed_out(self, transactional_id: str, now_ms: int) -> Outcome[None]:

@@ -1,0 +1,96 @@
+"""The routes of `compatibility.strict`: requests that fail on Apache Kafka fail here too.
+
+Each function wraps the ordinary handler, which therefore costs nothing extra by default. The other effects of
+the setting are marked in docs/reference/kafka-compatibility.md.
+"""
+
+from collections.abc import Callable, Iterable
+from copy import copy
+from functools import partial
+from typing import Any, Final
+
+from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.fetch.response import failed_partition
+from barnabas.handlers.request import RequestContext
+from barnabas.handlers.routes import ROUTES, Handle, Route
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
+
+_SESSIONLESS_EPOCH: Final = -1
+_INSTANCE_ID_BYTES_MAX: Final = 2**15 - 1 - 37  # the member id appends a dash and a UUID
+
+
+def _keep_last(topics: Iterable[Any], partitions: str, index: str) -> None:
+    for topic in topics:
+        setattr(
+            topic, partitions, list({getattr(one, index): one for one in getattr(topic, partitions)}.values())
+        )
+
+
+def _produce(handle: Handle, context: RequestContext, request: m.ProduceRequest) -> m.Message | None:
+    _keep_last(request.topic_data, "partition_data", "index")
+    return handle(context, request)
+
+
+def _delete_records(
+    handle: Handle, context: RequestContext, request: m.DeleteRecordsRequest
+) -> m.Message | None:
+    _keep_last(request.topics, "partitions", "partition_index")
+    return handle(context, request)
+
+
+def _fetch(handle: Handle, context: RequestContext, request: m.FetchRequest) -> m.Message | None:
+    limits = (one.partition_max_bytes for topic in request.topics for one in topic.partitions)
+    if request.session_epoch != _SESSIONLESS_EPOCH or min(request.max_bytes, 0, *limits) == 0:
+        return handle(context, request)
+    return m.FetchResponse(
+        responses=[
+            m.FetchResponseFetchableTopicResponse(
+                topic=topic.topic,
+                topic_id=topic.topic_id,
+                partitions=[
+                    failed_partition(one.partition, ErrorCode.UNKNOWN_SERVER_ERROR)
+                    for one in topic.partitions
+                ],
+            )
+            for topic in request.topics
+        ]
+    )
+
+
+def _find_coordinator(
+    handle: Handle, context: RequestContext, request: m.FindCoordinatorRequest
+) -> m.Message | None:
+    topic = {0: OFFSETS_TOPIC, 1: TRANSACTION_TOPIC}.get(request.key_type)
+    creates = topic is not None and topic not in context.services.image.topics
+    response = handle(context, request)
+    if creates:
+        raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{topic} is being created")
+    return response
+
+
+def _join_group(handle: Handle, context: RequestContext, request: m.JoinGroupRequest) -> m.Message | None:
+    if len({one.name for one in request.protocols}) < len(request.protocols):
+        context.hang_up("Apache Kafka never responds to a JoinGroup that names a protocol twice")
+        return None
+    if len((request.group_instance_id or "").encode()) > _INSTANCE_ID_BYTES_MAX:
+        raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "the instance id is too long")
+    return handle(context, request)
+
+
+_WRAPPERS: Final[dict[int, Callable[[Handle, RequestContext, Any], m.Message | None]]] = {
+    ApiKey.PRODUCE: _produce,
+    ApiKey.FETCH: _fetch,
+    ApiKey.DELETE_RECORDS: _delete_records,
+    ApiKey.FIND_COORDINATOR: _find_coordinator,
+    ApiKey.JOIN_GROUP: _join_group,
+}
+
+
+def strict_routes() -> dict[int, Route]:
+    """Return the routes that replace ordinary ones."""
+    routes = {key: copy(ROUTES[key]) for key in _WRAPPERS}
+    for key, route in routes.items():
+        route.handle = partial(_WRAPPERS[key], route.handle)
+    return routes
