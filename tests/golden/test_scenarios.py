@@ -57,6 +57,17 @@ def test_every_allowed_difference_is_needed(suite, played):
         assert any(suite.unexplained(pairs, [other for other in suite.allowed if other is not rule])), rule
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@every_suite
+def test_strict_mode_has_fewer_differences(suite, tmp_path):
+    played = suite.strict.run(tmp_path).items()
+    pairs = (
+        pair for name, ours in played for pair in suite.pairs(name, suite.recording[name], ours.result())
+    )
+    assert list(suite.unexplained(pairs, suite.strict.allowed)) == []
+
+
 @every_suite
 def test_exactly_the_scenarios_are_recorded(suite):
     assert sorted(suite.recording) == sorted(suite.scenarios)

@@ -57,6 +57,7 @@ class Allowed:
         theirs: what Apache Kafka has there; ANYTHING covers all.
         same_presence: the values may differ, but either both say something (not null, 0, -1, empty) or
             none does.
+        in_strict_mode: it remains under compatibility.strict.
     """
 
     reason: str
@@ -65,6 +66,7 @@ class Allowed:
     scenario: str = "*"
     theirs: object = ANYTHING
     same_presence: bool = True
+    in_strict_mode: bool = True
 
     def covers(self, api: str, scenario: str, difference: Difference) -> bool:
         """Whether this rule allows a difference."""

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -63,6 +63,17 @@ class Suite:
     overrides: Mapping[str, str] = field(default_factory=dict)
     data_dir: Callable[[Path], Path] = lambda directory: directory / "data"
     prepare: Callable[[Asker], None] = lambda _: None
+
+    @cached_property
+    def strict(self) -> "Suite":
+        """The same scenarios under compatibility.strict: played as on Kafka, with fewer differences."""
+        settings = {"compatibility.strict": "true", "group.initial.rebalance.delay.ms": "0"}  # as recorded
+        return replace(
+            self,
+            overrides=settings | dict(self.overrides),
+            play=self.play_kafka or self.play,
+            allowed=[rule for rule in self.allowed if rule.in_strict_mode],
+        )
 
     @contextmanager
     def running(self, directory: Path, *, on_kafka: bool = False) -> Iterator[Any]:

@@ -210,6 +210,23 @@ def test_wait_until_consumed_sees_share_groups(broker):
     assert "'g': " in broker.report()
 
 
+def test_wait_for_cleanup():
+    records = [{"key": "k", "value": value} for value in "123"]
+    day_ms = 86_400_000
+    configs = {
+        "expiring": {"retention.ms": day_ms},
+        "compacted": {"cleanup.policy": "compact", "segment.ms": day_ms},
+        "kept": {"retention.ms": 3 * day_ms},
+    }
+    never = {"log.retention.check.interval.ms": 9 * day_ms, "log.cleaner.backoff.ms": 9 * day_ms}
+    topics = {name: {"config": config, "records": records} for name, config in configs.items()}
+    with KafkaBroker(topics=topics, config=never) as kafka:
+        for seconds, expected in ((3600, [b"123", b"123", b"123"]), (86_400, [b"", b"3", b"123"])):
+            kafka.faults.advance_clock(seconds)
+            kafka.wait_for_cleanup(timeout=100)
+            assert [b"".join(one.value for one in kafka.records(name)) for name in configs] == expected
+
+
 def test_each_broker_gets_the_current_environment(broker, monkeypatch):
     monkeypatch.setenv("PARTITIONS", "3")
     providers = {

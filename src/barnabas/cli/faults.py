@@ -31,6 +31,7 @@ _RULES: dict[str, tuple[click.Parameter, ...]] = {
     "drop_request": (_API, *_MATCH),
     "drop_response": (_API, *_MATCH),
     "error": (_API, click.Argument(["error"]), *_MATCH),
+    "restart": (_API, *_MATCH),
     "throttle": (_API, _SECONDS, *_MATCH),
     "disk_full": _MATCH,
     "rebalance": (click.Argument(["group"]), click.Option(["--times"], default=1, help="How many.")),

@@ -78,6 +78,13 @@ class LogCleaning:
             self._controller.subscribe(self._metadata_changed)
             self._look_later(min(FIRST_LOOK_MS, settings.integer("log.cleaner.backoff.ms")))
 
+    def look_now(self) -> None:
+        """Look for logs to compact without waiting for `log.cleaner.backoff.ms`."""
+        if self._cleaner is not None:
+            self._cleaner.start()
+        elif self._current_settings().boolean("log.cleaner.enable"):
+            self._look_later(0)
+
     def stop(self) -> None:
         """End all cleanings; on the loop, when the broker begins to stop."""
         self._is_stopped = True

@@ -86,6 +86,10 @@ class Faults:
         """Handle the request, then close the connection instead of responding."""
         return self._add("drop_response", api=api, **match)
 
+    def restart(self, api: str, **match: Unpack[Match]) -> Rule:
+        """Handle the request, then restart the broker instead of responding. In a cluster, leaders move."""
+        return self._add("restart", api=api, **match)
+
     def error(self, api: str, error: str | int, **match: Unpack[Match]) -> Rule:
         """Return an error, such as NOT_ENOUGH_REPLICAS, without handling the request."""
         return self._add("error", api=api, error=error, **match)
@@ -98,7 +102,7 @@ class Faults:
         """Fail produce requests and offset commits with the errors of a failed write."""
         return self._add("disk_full", **match)
 
-    def rebalance(self, group: str, *, times: int = 1) -> Rule:
+    def rebalance(self, group: str | None = None, *, times: int = 1) -> Rule:
         """Rebalance a group at its next heartbeat. A KIP-848 member loses its partitions and rejoins."""
         return self._add("rebalance", group=group, times=times)
 

@@ -19,7 +19,7 @@ import sys
 import tempfile
 import threading
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
@@ -32,9 +32,9 @@ from barnabas.protocol import messages
 from barnabas.server.broker import StartError
 from barnabas.server.controller_node import ControllerServer
 from barnabas.system import disk, file_calls
-from barnabas.testing.injection import broker_with_faults
+from barnabas.testing.injection import FaultBroker, ShiftedClock
 from barnabas.testing.node_settings import HOST
-from barnabas.web.metrics_process import MetricsError
+from barnabas.web.metrics_process import MetricsError, MetricsProcess
 from barnabas.web.startup import start_web
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
@@ -57,13 +57,15 @@ def _preload() -> Iterator[object]:
                 yield message.decoder(version), message._encoders[version]
 
 
-def _obey(channel: IO[str], server: Any) -> None:
+def _obey(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
     """Carry out "stop", or fence the broker with the given id. Exit when the test drops this node."""
     with suppress(OSError):
         for message in map(json.loads, channel):
             if message == "stop":
-                server.stop()
+                stopping.set()
+                current().stop()
             else:
+                server = current()
                 server.reactor.call_soon_threadsafe(
                     partial(server.node.services.members.end_session, message)
                 )
@@ -85,6 +87,14 @@ def _run_node(channel: socket.socket) -> None:
     with open(order["log"], "ab") as log:
         os.dup2(log.fileno(), 2)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+
+    def start() -> MetricsProcess | None:
+        server.start()
+        if not order["console_port"] or isinstance(server, ControllerServer):
+            return None
+        return start_web(settings, server, metrics=None, console=(HOST, order["console_port"]))
+
+    stopping = threading.Event()
     try:
         overrides = [f"{key}={value}" for key, value in order["config"].items()]
         settings = load_settings(
@@ -96,17 +106,23 @@ def _run_node(channel: socket.socket) -> None:
         server = (
             ControllerServer(settings)
             if settings.is_controller_only
-            else broker_with_faults(settings, order["clock_shift_ms"])
+            else FaultBroker(settings, ShiftedClock(order["clock_shift_ms"]), may_restart=True)
         )
-        threading.Thread(target=_obey, args=(reader, server), daemon=True).start()
-        server.start()
-        if order["console_port"] and not isinstance(server, ControllerServer):
-            start_web(settings, server, metrics=None, console=(HOST, order["console_port"]))
+        threading.Thread(target=_obey, args=(reader, lambda: server, stopping), daemon=True).start()
+        web = start()
     except (SettingsError, StartError, MetricsError) as error:
         send(error=str(error))
         return
     send(ignored={key: status.reason for key, status in settings.statuses().items() if status != APPLIED})
     server.run()
+    while isinstance(server, FaultBroker) and (successor := server.successor()):
+        server = successor
+        if web is not None:
+            web.stop()
+        if stopping.is_set():
+            return
+        web = start()
+        server.run()
 
 
 def _become_node(fd: int) -> NoReturn:

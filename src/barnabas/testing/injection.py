@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import asdict
@@ -21,6 +22,7 @@ from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import Broker
 from barnabas.system.region import FileSlice
+from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER
 from barnabas.testing.rules import FaultRule, check_number
 from barnabas.testing.traffic import RecentTraffic, structs, topics_in
@@ -51,9 +53,40 @@ class ShiftedClock(SystemClock):
         return super().monotonic_us() + self.shift_ms * 1000
 
 
+class FaultBroker(Broker):
+    """A broker that accepts the `faults` command.
+
+    Args:
+        may_restart: the caller starts the `successor`, so `restart` rules are allowed.
+    """
+
+    _dispatcher: FaultDispatcher
+
+    def __init__(self, settings: Settings, clock: ShiftedClock, *, may_restart: bool = False) -> None:
+        super().__init__(settings, clock=clock, dispatcher_type=FaultDispatcher)
+        self._is_restarting = False
+        self._dispatcher.reactor = self._reactor
+        self._dispatcher.compact = lambda: self._cleaning.look_now()  # noqa: PLW0108 - made at startup
+        self._dispatcher.restart = self._restart if may_restart else None
+
+    def _restart(self) -> None:
+        if not self._is_restarting:
+            self._is_restarting = True
+            self.stop()
+
+    def successor(self) -> FaultBroker | None:
+        """After `run`, return a broker with the same rules and clock if a rule asked for a restart."""
+        if not self._is_restarting:
+            return None
+        assert isinstance(self._clock, ShiftedClock)
+        broker = FaultBroker(self._settings, self._clock, may_restart=True)
+        broker._dispatcher.inherit(self._dispatcher)
+        return broker
+
+
 def broker_with_faults(settings: Settings, clock_shift_ms: int = 0) -> Broker:
     """Return a broker that accepts the `faults` command."""
-    return Broker(settings, clock=ShiftedClock(clock_shift_ms), dispatcher_type=FaultDispatcher)
+    return FaultBroker(settings, ShiftedClock(clock_shift_ms))
 
 
 def _take_bytes(parts: Sequence[Part]) -> bytes:
@@ -115,6 +148,9 @@ class _FaultContext(RequestContext):
         connection = self.connection
         if self._action == "drop_response":
             self.hang_up(_DROPPED)
+        elif self._action == "restart" and self._owner.restart is not None:
+            self.hang_up(_DROPPED)
+            self._owner.restart()
         elif self._action == "delay":
             self._owner.reactor.call_later(self._duration_ms, lambda: send() if connection.is_open else None)
         else:
@@ -131,10 +167,12 @@ class FaultDispatcher(Dispatcher):
     """Applies the first rule that fires. The internal listener is exempt.
 
     Attributes:
-        reactor: known from the first command on; there is no rule before.
+        reactor, compact, restart: set by `FaultBroker`.
     """
 
     reactor: Reactor
+    compact: Callable[[], None]
+    restart: Callable[[], None] | None = None
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -142,9 +180,15 @@ class FaultDispatcher(Dispatcher):
         self.muted_until: dict[Connection, int] = {}
         self._rules: dict[int, FaultRule] = {}
         self._last_id = 0
+        self._requests: Counter[int] = Counter()
+
+    def inherit(self, previous: FaultDispatcher) -> None:
+        """Continue with the rules and counts from before a restart."""
+        self.recent, self._requests = previous.recent, previous._requests
+        self._rules, self._last_id = previous._rules, previous._last_id
 
     def faults_command(self, reactor: Reactor, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Carry out `add`, `remove`, `clear` or `advance_clock`, if given, and return the state.
+        """Carry out the one command in `arguments`, if any, and return the state.
 
         Rules that this command removes are listed one last time, with their final hits.
         """
@@ -156,6 +200,8 @@ class FaultDispatcher(Dispatcher):
                     rule = FaultRule(**fields)
                 except TypeError as error:
                     raise ValueError(str(error).partition("() ")[2]) from None
+                if rule.action == "restart" and self.restart is None:
+                    raise ValueError("restart needs a broker of `barnabas run` or barnabas.testing")
                 self._last_id += 1
                 listed[self._last_id] = self._rules[self._last_id] = rule
             case [("remove", int(rule_id))]:
@@ -166,11 +212,18 @@ class FaultDispatcher(Dispatcher):
             case [("advance_clock", seconds)]:
                 check_number("seconds", seconds, 0)
                 clock.shift_ms += round(seconds * 1000)
+            case [("reset_counts", True)]:
+                self._requests.clear()
+            case [("clean_logs", True)]:
+                pending = list(pending_cleanup(self.services))
+                self.compact()
+                return {"pending": pending}
             case [_, *_]:
                 raise ValueError("faults takes one of add, remove, clear and advance_clock")
         return {
             "rules": [{"id": key, **asdict(rule), "hits": rule.hits} for key, rule in listed.items()],
             "now_ms": clock.wall_ms(),
+            "requests": {messages.BY_KEY[key].name: count for key, count in self._requests.items()},
             "errors": self.recent.errors,
             "fetches": list(self.recent.fetches.values()),
         }
@@ -218,6 +271,7 @@ class FaultDispatcher(Dispatcher):
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
         decode = self._served_version(key, header.api_version).decode
+        self._requests[key] += 1
         if decode is None or not (rules or key == ApiKey.FETCH):
             return None, None
         try:

@@ -418,6 +418,15 @@ class _Kafka:
 
         wait_while(unconsumed, arguments.seconds("timeout", timeout))
 
+    def wait_for_cleanup(self, *, timeout: float = TIMEOUT_S) -> None:
+        """Run the retention and compaction that are due, as after `advance_clock`, or raise TimeoutError."""
+        wait_while(
+            lambda: [
+                line for node in self._running() for line in node._ask("faults", clean_logs=True)["pending"]
+            ],
+            arguments.seconds("timeout", timeout),
+        )
+
     async def wait_for_records_async(
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:

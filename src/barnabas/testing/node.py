@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import time
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
@@ -14,7 +15,7 @@ from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_p
 from barnabas.system.features import IS_LINUX
 from barnabas.testing.faults import Faults
 from barnabas.testing.node_settings import HOST, config_texts
-from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, wait_while
+from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, now_s, wait_while
 
 
 def _reserve_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
@@ -62,6 +63,7 @@ class Node:
         self._container: tuple[str, int] | None = None
         self._clock_shift_ms = 0
         self._rules: dict[int, dict[str, Any]] = {}
+        self._requests: dict[str, int] | None = None
         cleanup.callback(self._end)
 
     def __repr__(self) -> str:
@@ -152,22 +154,36 @@ class Node:
             self._sync_rules()
         if self._process is not None:
             self._process.end(cleanly=cleanly)
-        self._process, self._is_paused, self._rules = None, False, {}
+        self._process, self._is_paused, self._rules, self._requests = None, False, {}, None
 
     def _ask(self, command: str, **arguments: object) -> Any:
         if not self.is_running:
             raise RuntimeError(f"broker {self.node_id} is not running")
-        try:
-            return ask(socket_path(str(self.data_dir)), command, arguments, timeout_s=TIMEOUT_S)
-        except CommandError as error:
-            raise ValueError(str(error)) from None
+        path, deadline_s = socket_path(str(self.data_dir)), now_s() + TIMEOUT_S
+        while True:
+            try:
+                return ask(path, command, arguments, timeout_s=TIMEOUT_S)
+            except CommandError as error:
+                raise ValueError(str(error)) from None
+            except NoBrokerError:  # a restart rule closes the admin socket for a moment
+                if not self.is_running or now_s() >= deadline_s:
+                    raise
+                time.sleep(0.01)
+
+    def _count_requests(self) -> dict[str, int]:
+        """Return the requests by API from now until the process ends. `_sync_rules` updates the result."""
+        self._ask("faults", reset_counts=True)
+        self._requests = {}
+        return self._requests
 
     def _add_rule(self, fields: Mapping[str, object]) -> dict[str, Any]:
         state = self._ask("faults", add=fields)["rules"][-1]
         return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Carry out pending removals and copy the hits, which must outlive the process."""
+        """Carry out pending removals and copy the counts, which must outlive the process."""
+        if self._requests is not None and self.is_running:
+            self._requests.update(self._ask("faults")["requests"])
         if not self._rules or not self.is_running:
             return
         known = dict(self._rules)

@@ -10,12 +10,37 @@ import pytest
 from barnabas import testing
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    add = parser.getgroup("barnabas").addoption
+    add(
+        "--kafka-explore",
+        action="store_true",
+        help="rerun each passing test that uses a broker fixture, once for each fault that it must survive",
+    )
+    add("--kafka-explore-budget", type=int, default=50, metavar="N", help="faults per test (default: 50)")
+    add(
+        "--kafka-explore-timeout",
+        type=float,
+        default=60.0,
+        metavar="SECONDS",
+        help="a rerun fails after this long plus twice the time of the first run (default: 60)",
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "no_kafka_explore: exempt this test from --kafka-explore")
     config.addinivalue_line(
         "markers",
         "barnabas(**arguments): the arguments of KafkaBroker or KafkaCluster, for the kafka_broker and "
         "kafka_cluster fixtures",
     )
+    if config.getoption("kafka_explore", False):
+        from barnabas.testing.exploration import Explorer  # noqa: PLC0415
+
+        budget, timeout_s = config.option.kafka_explore_budget, config.option.kafka_explore_timeout
+        if budget < 1 or not 0 < timeout_s <= 86_400:
+            raise pytest.UsageError("--kafka-explore-budget must be positive, and the timeout within a day")
+        config.pluginmanager.register(Explorer(_used_by, budget, timeout_s), "barnabas-explore")
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:

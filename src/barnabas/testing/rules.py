@@ -27,7 +27,7 @@ _IMPLIED_ERRORS: Final[dict[str, dict[int, ErrorCode]]] = {
         ApiKey.CONSUMER_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
     },
 }
-_ACTIONS: Final = ("delay", "drop_request", "drop_response", "error", "throttle", *_IMPLIED_ERRORS)
+_ACTIONS: Final = ("delay", "drop_request", "drop_response", "error", "restart", "throttle", *_IMPLIED_ERRORS)
 _SECONDS_MAX: Final = 86_400
 
 

@@ -15,6 +15,7 @@ Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
 _ROUTINE: Final = (ErrorCode.NONE, ErrorCode.MEMBER_ID_REQUIRED)
+_ERROR_FIELDS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 _TOPIC_FIELDS: Final = ("topic", "topic_name", "topic_names", "subscribed_topic_names")
 
 
@@ -74,7 +75,8 @@ class RecentTraffic:
 
     def note_response(self, client_id: str, api: str, response: Struct, image: MetadataImage) -> None:
         """Count the errors in a response."""
-        for code in {getattr(one, "error_code", 0) for one in structs(response)}.difference(_ROUTINE):
+        codes = {getattr(one, name, 0) for one in structs(response) for name in _ERROR_FIELDS}
+        for code in codes.difference(_ROUTINE):
             topics = ", ".join(sorted(topics_in(response, image))[:5])
             line = f"{api} {topics}".strip() + f" from {client_id!r}: {ErrorCode(code).name}"
             _keep(self.errors, line, self.errors.get(line, 0) + 1)

@@ -34,6 +34,7 @@ ALLOWED = (
     ),
     _MayDiffer(
         reason="Both are appended and answered; Apache Kafka silently drops the first.",
+        in_strict_mode=False,
         api="Produce",
         scenario="v* partition twice",
     ),
@@ -61,6 +62,7 @@ ALLOWED = (
     ),
     _MayDiffer(
         reason="Both are carried out and answered in order; Apache Kafka drops the first.",
+        in_strict_mode=False,
         api="DeleteRecords",
         scenario="v* [[](0, 5), (0, 6)]",
     ),

@@ -41,6 +41,7 @@ ALLOWED = (
     ),
     Allowed(
         reason="A member that waits for its first partitions is called back sooner.",
+        in_strict_mode=False,
         path="heartbeat_interval_ms",
         theirs=5000,
     ),

@@ -1,0 +1,78 @@
+"""The faults that a correct application must survive, at the requests which a test was seen to send."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from barnabas.testing.faults import Rule
+
+_LOST: Final = ("drop_request", "drop_response")
+_ALL: Final = (*_LOST, "error", "restart")
+
+# API -> its retriable error and its faults. A lost JoinGroup response or LeaveGroup request is left out:
+# on Kafka too, it stalls the group for a session timeout, which is longer than tests wait.
+_FAULTS: Final = {
+    "Produce": ("NOT_LEADER_OR_FOLLOWER", _ALL),
+    "OffsetCommit": ("COORDINATOR_LOAD_IN_PROGRESS", _ALL),
+    "EndTxn": ("COORDINATOR_LOAD_IN_PROGRESS", _ALL),
+    "TxnOffsetCommit": ("COORDINATOR_LOAD_IN_PROGRESS", (*_LOST, "error")),
+    "ShareAcknowledge": ("NOT_LEADER_OR_FOLLOWER", (*_LOST, "error")),
+    "Fetch": ("NOT_LEADER_OR_FOLLOWER", _ALL),
+    "ShareFetch": ("", _LOST),
+    "Heartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
+    "ConsumerGroupHeartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
+    "AddPartitionsToTxn": ("CONCURRENT_TRANSACTIONS", (*_LOST, "error")),
+    "AddOffsetsToTxn": ("CONCURRENT_TRANSACTIONS", (*_LOST, "error")),
+    "InitProducerId": ("COORDINATOR_LOAD_IN_PROGRESS", (*_LOST, "error")),
+    "JoinGroup": ("COORDINATOR_LOAD_IN_PROGRESS", ("drop_request", "error")),
+    "SyncGroup": ("REBALANCE_IN_PROGRESS", (*_LOST, "error")),
+    "OffsetFetch": ("COORDINATOR_LOAD_IN_PROGRESS", ("drop_request", "error")),
+    "ListOffsets": ("NOT_LEADER_OR_FOLLOWER", ("drop_request", "error")),
+    "FindCoordinator": ("COORDINATOR_NOT_AVAILABLE", ("drop_request", "error")),
+}
+_POLLING: Final = ("Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat", "FindCoordinator")
+"""How many of these a test sends depends on timing, so only the first gets faults."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """One call of a `Faults` method, on a fixture or on one broker of it."""
+
+    fixture: str
+    broker: int | None
+    method: str
+    arguments: tuple[str, ...]
+    after: int
+
+    def __str__(self) -> str:
+        """The line that installs it."""
+        target = self.fixture if self.broker is None else f"{self.fixture}.brokers[{self.broker}]"
+        texts = [*(f'"{one}"' for one in self.arguments), *(f"{k}={v}" for k, v in self._match.items())]
+        return f"{target}.faults.{self.method}({', '.join(texts)})"
+
+    @property
+    def _match(self) -> dict[str, int]:
+        return ({"after": self.after} if self.after else {}) | {"times": 1}
+
+    def install(self, kafka: Any) -> Rule:
+        target = kafka if self.broker is None else kafka.brokers[self.broker]
+        rule: Rule = getattr(target.faults, self.method)(*self.arguments, **self._match)
+        return rule
+
+
+def plan(seen: Mapping[tuple[str, int | None], Mapping[str, int]]) -> list[Fault]:
+    """Return the faults at each API's first request, then at its second, and so on.
+
+    Args:
+        seen: (fixture, position in a cluster's brokers) -> API -> the number of requests.
+    """
+    faults = [
+        Fault(*target, method, {"rebalance": (), "error": (api, error)}.get(method, (api,)), after)
+        for api, (error, methods) in _FAULTS.items()
+        for method in methods
+        for target, counts in sorted(seen.items())
+        for after in range(min(counts.get(api, 0), 1) if api in _POLLING else counts.get(api, 0))
+    ]
+    return sorted(dict.fromkeys(faults), key=lambda fault: fault.after)

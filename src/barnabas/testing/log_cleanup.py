@@ -1,0 +1,41 @@
+"""Runs retention and compaction now, for a test that has advanced the clock and waits for their results."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from barnabas.handlers.services import Services
+from barnabas.handlers.topics import is_internal
+from barnabas.storage.log import Log
+from barnabas.storage.log_cleaner.selection import measure
+from barnabas.storage.retention import RetentionRules, expired_by_size, expired_by_time
+
+
+def pending_cleanup(services: Services) -> Iterator[str]:
+    """Start the retention that is due, and yield what retention and compaction have yet to do."""
+    logs, now_ms = services.logs, services.clock.wall_ms()
+    rules = RetentionRules(now_ms=now_ms, trusts_future=logs.registry.config.trusts_future_timestamps)
+    for key, log in list(logs.registry.logs.items()):
+        high_watermark = logs.registry.retention_high_watermark(key)
+        if high_watermark is None or is_internal(key[0]):
+            continue
+        if log.cleaning is not None:
+            yield f"{log.name} is being compacted"
+        elif log.config.delete and any(
+            find(log, high_watermark, rules) for find in (expired_by_time, expired_by_size)
+        ):
+            logs.retention.look_at_soon(key)
+            logs.retention.take_turn()
+            yield f"{log.name} has expired segments"
+        elif log.config.compact:
+            _roll_if_old(log, now_ms)
+            found = measure(log, logs.registry.checkpoints.cleaner_offsets.get(key), high_watermark, now_ms)
+            if found.is_due(log.config.min_cleanable_dirty_ratio):
+                yield f"{log.name} is not compacted yet"
+
+
+def _roll_if_old(log: Log, now_ms: int) -> None:
+    """Compaction skips the active segment, and a test has no next append that would roll it."""
+    active = log.segments.active
+    if active.size and now_ms - active.read_first_timestamp() > log.config.roll_ms:
+        log.roll()

@@ -1,0 +1,120 @@
+"""Strict mode: where Apache Kafka waits or fails, so do we. tests/golden compares the recorded scenarios."""
+
+import pytest
+from click.testing import CliRunner
+from confluent_kafka import Producer
+
+from barnabas.base.errors import ErrorCode
+from barnabas.cli.root import root
+from barnabas.client import configs, transactions
+from barnabas.metadata.image import ConfigResourceType
+from barnabas.protocol import messages as m
+from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.testing.processes import wait_while
+from harness.batches import build_batch
+from harness.wire import Wire, fetch_request, produce_request
+
+FEW_PARTITIONS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+
+
+@pytest.fixture
+def kafka():
+    with KafkaBroker(topics="a", strict=True, config=FEW_PARTITIONS) as started:
+        started.records("a")  # waits until the log is open
+        yield started
+        assert "Traceback" not in started.brokers[0].log
+
+
+@pytest.fixture
+def wire(kafka):
+    with Wire(kafka.brokers[0].port) as connected:
+        yield connected
+
+
+def test_the_defaults_are_kafkas():
+    with KafkaCluster(2, strict=True) as cluster, cluster._client() as client:
+        described = configs.describe(client, configs.Resource(kind=ConfigResourceType.BROKER, name="1"))
+    expected = {
+        "offsets.topic.num.partitions": "50",
+        "transaction.state.log.min.isr": "2",
+        "group.consumer.heartbeat.interval.ms": "5000",
+        "group.min.session.timeout.ms": "6000",
+        "group.initial.rebalance.delay.ms": "3000",
+        "log.retention.hours": "168",
+    }
+    assert {one.name: one.value for one in described if one.name in expected} == expected
+
+
+def test_serve_takes_the_option():
+    printed = CliRunner().invoke(root, ["serve", "--strict", "--print-config"]).stdout
+    assert ["connections.parked.fetch", "mute"] in [line.split()[:2] for line in printed.splitlines()]
+
+
+def test_a_request_waits_behind_a_parked_fetch(kafka, wire):
+    request = fetch_request("a", 0)
+    request.max_wait_ms = 600_000
+    wire.send(request, 12)
+    wire.send(m.ApiVersionsRequest(), 0)
+    assert not wire.is_readable(0.2)
+    kafka.produce("a", "x")
+    assert wire.receive().responses[0].partitions[0].high_watermark == 1
+
+
+def test_the_request_that_creates_a_topic_must_be_retried(wire):
+    metadata = m.MetadataRequest(topics=[m.MetadataRequestMetadataRequestTopic(name="new")])
+    assert [wire.ask(metadata, 9).topics[0].error_code for _ in "12"] == [
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+        0,
+    ]
+    for key_type in (0, 1):
+        find = m.FindCoordinatorRequest(key="g", key_type=key_type)
+        assert [wire.ask(find, 3).error_code for _ in "12"] == [ErrorCode.COORDINATOR_NOT_AVAILABLE, 0]
+
+
+def test_malformed_requests_do_not_succeed(kafka, wire):
+    twice = produce_request("a", build_batch([b"first"]))
+    twice.topic_data[0].partition_data += (
+        produce_request("a", build_batch([b"last"])).topic_data[0].partition_data
+    )
+    wire.ask(twice, 9)
+    assert [one.value for one in kafka.records("a")] == [b"last"]
+    assert wire.fetch("a", 0, max_bytes=-1).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
+    protocol = m.JoinGroupRequestJoinGroupRequestProtocol(name="range", metadata=b"")
+    join = m.JoinGroupRequest(group_id="g", group_instance_id="i" * 32_767, protocols=[protocol])
+    assert wire.ask(join, 5).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
+    wire.send(m.JoinGroupRequest(group_id="g", protocols=[protocol, protocol]), 5)
+    assert wire.receive_or_none() is None
+
+
+def test_a_transaction_meets_the_end_of_the_previous_one(kafka):
+    producer = Producer(kafka.confluent_config | {"transactional.id": "t", "linger.ms": 0})
+    producer.init_transactions()
+
+    def unseen():
+        for _ in range(3):
+            producer.begin_transaction()
+            producer.produce("a", "x")
+            producer.commit_transaction()
+        return "CONCURRENT_TRANSACTIONS" not in kafka.report()
+
+    wait_while(unseen, 60)
+
+
+def test_a_transaction_times_out_at_the_next_ten_second_check(kafka):
+    producer = Producer(kafka.confluent_config | {"transactional.id": "t", "transaction.timeout.ms": 600_000})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("a", "x")
+    producer.flush()
+    with kafka._client() as client:
+        deadline_ms = transactions.describe_transaction(client, "t").start_ms + 600_000
+        check_ms = deadline_ms + -deadline_ms % 10_000
+        kafka.faults.advance_clock((deadline_ms - now_ms(kafka)) / 1000)
+        state = transactions.describe_transaction(client, "t").state
+        assert state == "Ongoing" or now_ms(kafka) >= check_ms - 100
+        kafka.faults.advance_clock(10)
+        wait_while(lambda: transactions.describe_transaction(client, "t").state != "CompleteAbort")
+
+
+def now_ms(kafka):
+    return kafka.brokers[0]._ask("faults")["now_ms"]
