@@ -121,7 +121,20 @@ def test_the_manual(tmp_path):
         blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
         (tmp_path / f"test_{page.stem}.py").write_text("\n".join(blocks))
     done = run_pytest(tmp_path)
-    assert (done.returncode, "4 passed" in done.stdout) == (0, True), done.stdout
+    assert (done.returncode, "5 passed" in done.stdout) == (0, True), done.stdout
+
+
+def test_the_manual_replaces_a_compose_file(tmp_path):
+    page = (ROOT / "docs/guides/testing.md").read_text()
+    script = re.search(r"compose file\n.*?```sh\n(.*?)```", page, re.DOTALL)[1]
+    (tmp_path / "seed.toml").write_text(re.search(r"```toml\n(.*?)```", page, re.DOTALL)[1])
+    tests = "barnabas consume orders -b localhost:9092 --from-beginning --exit-at-end"
+    ports = dict(zip(("9092", "29092"), map(str, free_ports(2)), strict=True))
+    script = re.sub("2?9092", lambda port: ports[port[0]], script.replace("./integration-tests", tests))
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    done = run("sh", "-ec", script, cwd=tmp_path, PATH=path)
+    for text in ('{"total": 12}', f"listening on 0.0.0.0:{ports['29092']}", "open to the network"):
+        assert (done.returncode, text in done.stdout) == (0, True), done.stdout
 
 
 @pytest.mark.interop

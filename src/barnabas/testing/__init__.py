@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from barnabas.testing.faults import Faults, Rule
     from barnabas.testing.kafka import KafkaBroker, KafkaCluster
     from barnabas.testing.node import Node
+    from barnabas.testing.node_settings import Login
     from barnabas.testing.processes import StartupError, shutdown
 
 __all__ = [
@@ -20,6 +21,7 @@ __all__ = [
     "Faults",
     "KafkaBroker",
     "KafkaCluster",
+    "Login",
     "Node",
     "Rule",
     "StartupError",
