@@ -140,11 +140,11 @@ def move_listener(values: Values, address: str) -> None:
 
 
 def add_container_listener(values: Values, host: str, port: int) -> None:
-    """Apply --container-listener: copy the first client listener to all interfaces, advertising `host`."""
+    """Apply --container-listener: copy a client listener, a secured one if any, to all interfaces."""
     protocols = client_protocols(texts_of(values))
     if not protocols or _CONTAINER in protocols:
         raise SettingsError(f"--container-listener needs a client listener, and none named {_CONTAINER}")
-    name, protocol = next(iter(protocols.items()))
+    name, protocol = min(protocols.items(), key=lambda one: one[1] is SecurityProtocol.PLAINTEXT)
     if protocol is None:
         return  # reported when the listeners are checked
     source, prefix = SettingSource("--container-listener"), f"{LISTENER_PREFIX}{name.lower()}."

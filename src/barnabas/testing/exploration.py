@@ -83,7 +83,7 @@ class Explorer:
             if node.is_running
         }
         self._seen = {target: node._count_requests() for target, node in nodes.items()}
-        if self._fault is not None and (self._fault.fixture, self._fault.broker) in nodes:
+        if self._fault is not None and self._fault.fixture in fixtures:
             self._rule = self._fault.install(fixtures[self._fault.fixture])
         yield
         for node in nodes.values():

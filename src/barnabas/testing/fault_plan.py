@@ -35,6 +35,8 @@ _FAULTS: Final = {
 _POLLING: Final = ("Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat", "FindCoordinator")
 """How many of these a test sends depends on timing, so only the first gets faults."""
 
+_TO_ANY_BROKER: Final = ("InitProducerId", "FindCoordinator")
+
 
 @dataclass(frozen=True, slots=True)
 class Fault:
@@ -69,10 +71,16 @@ def plan(seen: Mapping[tuple[str, int | None], Mapping[str, int]]) -> list[Fault
         seen: (fixture, position in a cluster's brokers) -> API -> the number of requests.
     """
     faults = [
-        Fault(*target, method, {"rebalance": (), "error": (api, error)}.get(method, (api,)), after)
+        Fault(
+            fixture,
+            None if api in _TO_ANY_BROKER else broker,
+            method,
+            {"rebalance": (), "error": (api, error)}.get(method, (api,)),
+            after,
+        )
         for api, (error, methods) in _FAULTS.items()
         for method in methods
-        for target, counts in sorted(seen.items())
+        for (fixture, broker), counts in sorted(seen.items())
         for after in range(min(counts.get(api, 0), 1) if api in _POLLING else counts.get(api, 0))
     ]
     return sorted(dict.fromkeys(faults), key=lambda fault: fault.after)

@@ -74,7 +74,9 @@ class Security:
         elif self.mechanism:
             raise ValueError("sasl_mechanism needs security='SASL_PLAINTEXT' or 'SASL_SSL'")
 
-    def prepare(self, directory: Path, passwords: Mapping[str, str], *hosts: str) -> dict[str, object]:
+    def prepare(
+        self, directory: Path, passwords: Mapping[str, str] | None = None, *hosts: str
+    ) -> dict[str, object]:
         """Write certificates, if needed, also valid for `hosts`, and return the broker's settings."""
         config: dict[str, object] = {}
         if self.protocol.endswith("SSL"):
@@ -92,10 +94,25 @@ class Security:
         if self.mechanism:
             config["sasl.enabled.mechanisms"] = self.mechanism
         if self.mechanism == "PLAIN":
+            passwords = passwords or {USERNAME: PASSWORD}
             users = (f"user_{name}={_quoted(password)}" for name, password in passwords.items())
             key = f"listener.name.{self.protocol.lower()}.plain.sasl.jaas.config"
             config[key] = f"{_login_module('PLAIN')} {' '.join(users)};"
         return config
+
+    def client_config(
+        self, servers: str, *, librdkafka: bool, username: str = USERNAME, password: str = PASSWORD
+    ) -> dict[str, Any]:
+        """Return a client's settings, by the names of librdkafka or of kafka-python."""
+        rows = (
+            ("bootstrap.servers", "bootstrap_servers", servers),
+            ("security.protocol", "security_protocol", self.protocol),
+            ("ssl.ca.location", "ssl_cafile", self.ca_file),
+            ("sasl.mechanism", "sasl_mechanism", self.mechanism),
+            ("sasl.username", "sasl_plain_username", self.mechanism and username),
+            ("sasl.password", "sasl_plain_password", self.mechanism and password),
+        )
+        return {dotted if librdkafka else keyword: value for dotted, keyword, value in rows if value}
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,16 +125,9 @@ class Login:
     password: str
 
     def _config(self, *, librdkafka: bool) -> dict[str, Any]:
-        mechanism = self.security.mechanism
-        rows = (
-            ("bootstrap.servers", "bootstrap_servers", self.bootstrap_servers),
-            ("security.protocol", "security_protocol", self.security.protocol),
-            ("ssl.ca.location", "ssl_cafile", self.security.ca_file),
-            ("sasl.mechanism", "sasl_mechanism", mechanism),
-            ("sasl.username", "sasl_plain_username", mechanism and self.username),
-            ("sasl.password", "sasl_plain_password", mechanism and self.password),
+        return self.security.client_config(
+            self.bootstrap_servers, librdkafka=librdkafka, username=self.username, password=self.password
         )
-        return {dotted if librdkafka else keyword: value for dotted, keyword, value in rows if value}
 
     @property
     def confluent_config(self) -> dict[str, Any]:
