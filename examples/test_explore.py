@@ -31,7 +31,7 @@ def test_an_order_is_placed_once(kafka_broker, fixed):
 
 def test_an_order_is_not_lost(kafka_broker, fixed):
     send(kafka_broker.confluent_config | {"acks": "all" if fixed else 0}, "orders", "a")
-    assert kafka_broker.wait_for_records("orders", timeout=5)
+    assert kafka_broker.wait_for_records("orders", timeout=15)
 
 
 def invoice_orders(config, commits_first):

@@ -14,7 +14,7 @@ from tests.testing.test_entry_points import ROOT, run_pytest
 EXAMPLE = ROOT / "examples/test_explore.py"
 
 AWKWARD_TESTS = """
-import time, pytest
+import signal, time, pytest
 from barnabas.client.cluster import Cluster
 from barnabas.client.producer import Producer
 
@@ -31,6 +31,8 @@ def once():
 
 def test_hangs(kafka_broker):
     send(kafka_broker, acks=0)
+    if "drop_request" in kafka_broker.report():
+        assert 1000 < signal.setitimer(signal.ITIMER_REAL, 0.01)[0]  # instead of waiting for the limit
     while not kafka_broker.records("a"):
         time.sleep(0.02)
 
@@ -106,7 +108,7 @@ def test_a_restart_rule_moves_the_leader():
 @pytest.mark.timeout(400)
 def test_awkward_tests_under_xdist(tmp_path):
     (tmp_path / "test_user.py").write_text(AWKWARD_TESTS)
-    options = ["--kafka-explore-budget=1", "--kafka-explore-timeout=5", "-p", "xdist.plugin", "-n", "1"]
+    options = ["--kafka-explore-budget=1", "--kafka-explore-timeout=2000", "-p", "xdist.plugin", "-n", "1"]
     done, broken = explore(tmp_path, *options)
     assert (done.returncode, broken) == (
         1,

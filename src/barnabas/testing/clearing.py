@@ -30,10 +30,15 @@ def _ignoring(*codes: ErrorCode) -> Iterator[None]:
 
 
 def clear(client: Cluster, kept_users: Collection[str], config: Mapping[str, object]) -> None:
-    """Delete quotas, dynamic configs, open transactions, topics, groups, ACLs and all other users."""
+    """Delete quotas, dynamic configs, ACLs, all other users, open transactions, topics and groups."""
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))
     _clear_configs(client, str(config.get(_MIN_ISR, 1)))
+    with _ignoring(ErrorCode.SECURITY_DISABLED):
+        security.delete_acls(client, [AclFilter()])
+    for user, mechanisms in security.list_users(client).items():
+        for mechanism in () if user in kept_users else mechanisms:
+            security.delete_credential(client, user, mechanism)
     wait_while(lambda: _abort_transactions(client))
     for topic in client.topics():
         if not topic.internal:
@@ -41,11 +46,6 @@ def clear(client: Cluster, kept_users: Collection[str], config: Mapping[str, obj
                 admin.delete_topic(client, topic.name)
     for group in groups.list_groups(client):
         wait_while(partial(_delete_group, client, group.group_id))
-    with _ignoring(ErrorCode.SECURITY_DISABLED):
-        security.delete_acls(client, [AclFilter()])
-    for user, mechanisms in security.list_users(client).items():
-        for mechanism in () if user in kept_users else mechanisms:
-            security.delete_credential(client, user, mechanism)
 
 
 def _clear_configs(client: Cluster, min_isr: str) -> None:

@@ -179,7 +179,9 @@ class _Kafka:
         """
         self._recover()
         with self._client() as client:
+            deleted = {one.topic_id for one in client.topics() if not one.internal}
             clearing.clear(client, self._passwords, self._config)
+        self._wait_until_gone(deleted)
         self._apply_seed()
 
     def _recover(self) -> None:
@@ -333,7 +335,12 @@ class _Kafka:
         with self._client() as client:
             deleted = client.topic(arguments.topic_name("name", name)).topic_id
             admin.delete_topic(client, name)
-        self._wait_on_each(lambda each: [one.name for one in each.topics() if one.topic_id == deleted])
+        self._wait_until_gone({deleted})
+
+    def _wait_until_gone(self, topic_ids: set[bytes]) -> None:
+        self._wait_on_each(
+            lambda each: [f"{one.name!r} remains" for one in each.topics() if one.topic_id in topic_ids]
+        )
 
     def produce(
         self,
