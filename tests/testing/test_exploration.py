@@ -9,6 +9,7 @@ from confluent_kafka import Producer
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.fault_plan import plan
 from barnabas.testing.processes import wait_while
+from harness.wire import Wire
 from tests.testing.test_entry_points import ROOT, run_pytest
 
 EXAMPLE = ROOT / "examples/test_explore.py"
@@ -78,15 +79,16 @@ def test_the_plan_tries_first_requests_first():
 
 
 def test_a_restart_rule_keeps_records_rules_and_clock():
-    with KafkaBroker(topics="a") as kafka:
-        kafka.faults.advance_clock(3600)
+    with KafkaBroker(topics="a") as kafka, Wire(kafka.brokers[0].port) as idle:
+        kafka.faults.advance_clock(300)
         rules = [kafka.faults.restart("Produce", times=1), kafka.faults.drop_request("Produce", times=1)]
         producer = Producer(kafka.confluent_config | {"enable.idempotence": True})
         producer.produce("a", "x")
         producer.flush()
         kafka.produce("a", "y")
+        assert idle.hung_up()
         first, second = kafka.records("a")
-        assert ([rule.hits for rule in rules], second.timestamp_ms - first.timestamp_ms >= 3_600_000) == (
+        assert ([rule.hits for rule in rules], second.timestamp_ms - first.timestamp_ms >= 300_000) == (
             [1, 1],
             True,
         )

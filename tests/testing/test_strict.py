@@ -33,6 +33,7 @@ def wire(kafka):
 
 def test_the_defaults_are_kafkas():
     with KafkaCluster(2, strict=True) as cluster, cluster._client() as client:
+        cluster.produce("created", "x")
         described = configs.describe(client, configs.Resource(kind=ConfigResourceType.BROKER, name="1"))
     expected = {
         "offsets.topic.num.partitions": "50",
@@ -62,10 +63,8 @@ def test_a_request_waits_behind_a_parked_fetch(kafka, wire):
 
 def test_the_request_that_creates_a_topic_must_be_retried(wire):
     metadata = m.MetadataRequest(topics=[m.MetadataRequestMetadataRequestTopic(name="new")])
-    assert [wire.ask(metadata, 9).topics[0].error_code for _ in "12"] == [
-        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-        0,
-    ]
+    assert wire.ask(metadata, 9).topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    wait_while(lambda: wire.ask(metadata, 9).topics[0].error_code)
     for key_type in (0, 1):
         find = m.FindCoordinatorRequest(key="g", key_type=key_type)
         assert [wire.ask(find, 3).error_code for _ in "12"] == [ErrorCode.COORDINATOR_NOT_AVAILABLE, 0]

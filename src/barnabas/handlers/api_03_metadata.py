@@ -6,7 +6,8 @@ Behaviour
 - Asked for no topic in particular (v0 an empty list, later null) it tells of all.
 - An unknown topic is created when client (v4) and `auto.create.topics.enable` both allow it. The answer
   already names its leader, where Apache Kafka's says UNKNOWN_TOPIC_OR_PARTITION once and has the client
-  come back, as here under `compatibility.strict`. Internal topics are never created this way.
+  come back. Under `compatibility.strict` it is created later, as there. Internal topics are never
+  created this way.
 - A standalone broker names no leader for a partition that it has yet to open; see new_partitions.
 - Brokers are told with the address of the listener the request came in on.
 - Topics are joined from cached bytes; see metadata_bytes.
@@ -157,9 +158,7 @@ def _by_name(
         denied = messages.MetadataResponseMetadataResponseTopic(error_code=_DENIED, name=name)
         return encode_topic(denied, context.api_version)
     topic = context.services.image.topics.get(name)
-    if topic is not None and not (
-        context.services.settings.compatibility_strict and errors.get(name) is ErrorCode.NONE
-    ):
+    if topic is not None:
         return topic
     unknown = messages.MetadataResponseMetadataResponseTopic(
         error_code=errors.get(name) or _why_missing(name),
@@ -191,6 +190,9 @@ def _create_missing(
 
             batch = affordable(context, batch)
         creations = [TopicCreation(name=name) for name in batch]
+        if services.create_later is not None:
+            services.create_later(creations)
+            continue
         errors |= {result.name: result.error for result in services.controller.create_topics(creations)}
         yield None
         yield from open_created(context, batch, context.received_us // 1000 + _OPENING_MS_MAX)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from barnabas.cluster.peers import Peers
     from barnabas.cluster.replication import Replication
     from barnabas.controller.controller import Controller
+    from barnabas.controller.topic_changes import TopicCreation
     from barnabas.coordinator.groups.coordinator import GroupCoordinator
     from barnabas.coordinator.share.coordinator import ShareGroups
     from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
@@ -63,6 +64,7 @@ class Services:
         quotas, metering: None until a client quota is set. A controller does no metering.
         fast_path: is offered Produce and Fetch requests first; None on a controller.
         guarded_handle: runs in place of every handler when there are ACLs or quotas to check first.
+        create_later: under compatibility.strict, creates topics after the response to Metadata.
         make_groups: makes the group coordinator when it is first needed.
         made_groups: it, once it is made; whoever needs it asks for `groups`.
         make_transactions: makes the transaction coordinator when it is first needed.
@@ -91,6 +93,7 @@ class Services:
     fast_path: FastPath | None = None
     guarded_handle: Handle | None = None
     tiered_statistics: Callable[[], Mapping[str, object]] | None = None
+    create_later: Callable[[list[TopicCreation]], object] | None = None
     peers: Peers | None = None
     replication: Replication | None = None
     make_groups: Callable[[], GroupCoordinator] | None = None

@@ -1,24 +1,42 @@
 """The routes of `compatibility.strict`: requests that fail on Apache Kafka fail here too.
 
-Each function wraps the ordinary handler, which therefore costs nothing extra by default. The other effects of
-the setting are marked in docs/reference/kafka-compatibility.md.
+They wrap the ordinary handlers, which therefore cost nothing extra by default. The other effects of the
+setting are marked in docs/reference/kafka-compatibility.md.
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from copy import copy
 from functools import partial
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.controller.topic_changes import TopicCreation
 from barnabas.fetch.response import failed_partition
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.routes import ROUTES, Handle, Route
+from barnabas.handlers.services import Services
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
 
+_CREATION_DELAY_MS: Final = 50
 _SESSIONLESS_EPOCH: Final = -1
 _INSTANCE_ID_BYTES_MAX: Final = 2**15 - 1 - 37  # the member id appends a dash and a UUID
+
+
+def create_later(
+    services: Services,
+    call_later: Callable[[int, Callable[[], None]], object],
+    creations: list[TopicCreation],
+) -> None:
+    """Create topics in the background, as Apache Kafka does, so that an immediate retry fails too."""
+
+    def create() -> None:
+        with suppress(ApiError):  # the client asks again
+            services.controller.create_topics(creations)
+
+    call_later(_CREATION_DELAY_MS, create)
 
 
 def _keep_last(topics: Iterable[Any], partitions: str, index: str) -> None:

@@ -419,7 +419,12 @@ class Broker:
             make_shares=coordinators.make_shares,
             make_transactions=coordinators.make_transactions,
         )
-        self.services.fast_path = FastPath(self.services, native.extension)
+        # The fast path would bypass the routes of strict mode.
+        self.services.fast_path = FastPath(self.services, None if settings.is_strict else native.extension)
+        if settings.is_strict:
+            from barnabas.handlers.strict import create_later  # noqa: PLC0415
+
+            self.services.create_later = partial(create_later, self.services, self._reactor.call_later)
         writes, commits = self._logs.registry.checkpoints.writes, self._logs.registry.group_commit
         for stop in (coordinators.stop, writes.stop, commits.stop, self._replicas.shutdown):
             self._reactor.add_stopping_hook(stop)
