@@ -16,30 +16,11 @@ from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.kafka import free_ports
 from harness.wire import Wire
+from tests.support.user_commands import run, run_pytest
 
 ROOT = Path(__file__).parents[2]
 SEED = ROOT / "examples/seed.toml"
 BARNABAS = [sys.executable, "-m", "barnabas"]
-
-
-def run(*command, cwd=None, **variables):
-    env = {key: text for key, text in os.environ.items() if not key.startswith("PYTEST_")} | variables
-    return subprocess.run(
-        command, cwd=cwd, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
-    )
-
-
-def run_pytest(directory, *arguments):
-    plugins = ["-p", "barnabas.testing.pytest_plugin", "-p", "no:cacheprovider"]
-    return run(
-        sys.executable,
-        "-m",
-        "pytest",
-        *plugins,
-        *arguments,
-        cwd=directory,
-        PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
-    )
 
 
 USER_TESTS = """

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Producer
@@ -10,9 +11,9 @@ from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.fault_plan import plan
 from barnabas.testing.processes import wait_while
 from harness.wire import Wire
-from tests.testing.test_entry_points import ROOT, run_pytest
+from tests.support.user_commands import run_pytest
 
-EXAMPLE = ROOT / "examples/test_explore.py"
+EXAMPLE = Path(__file__).parents[2] / "examples/test_explore.py"
 
 AWKWARD_TESTS = """
 import signal, time, pytest
