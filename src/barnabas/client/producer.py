@@ -156,6 +156,7 @@ class Producer:
         acks: 0, 1 or -1 (all).
         idempotent: True; False; or None: yes when acks is -1 and the broker offers producer ids.
         on_delivered: called with (partition, base offset or -1, count) for each acknowledged batch.
+        identity: a producer id and epoch to use instead of requesting one.
     """
 
     def __init__(
@@ -168,13 +169,14 @@ class Producer:
         idempotent: bool | None = None,
         batch_bytes: int = DEFAULT_BATCH_BYTES,
         on_delivered: Callable[[int, int, int], None] | None = None,
+        identity: tuple[int, int] | None = None,
     ) -> None:
         self._cluster = cluster
         self._topic = topic.name
         self._acks = acks
         self._on_delivered = on_delivered
-        producer = _NO_PRODUCER
-        if idempotent or (idempotent is None and acks == -1):
+        producer = identity or _NO_PRODUCER
+        if identity is None and (idempotent or (idempotent is None and acks == -1)):
             producer = self._producer_id(required=bool(idempotent))
         self.partitions = len(topic.partitions)
         self.idempotent = producer != _NO_PRODUCER

@@ -1,0 +1,251 @@
+"""Decides what a request changes. Each function returns the response and the changes, and applies nothing."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Any
+
+from barnabas.registry.errors import Code, InvalidSchemaError, RegistryError
+from barnabas.registry.formats import Parsed, Parser
+from barnabas.registry.limits import ID_MAX, VERSIONS_MAX
+from barnabas.registry.model import LATEST, Schema, Version
+from barnabas.registry.records import Change, DeleteSubject, Purge, Retire, SetConfig, SetMode
+from barnabas.registry.state import State
+
+_PROBLEMS_MAX = 20
+
+Decision = tuple[Any, list[Change]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Context:
+    """What a decision needs.
+
+    Attributes:
+        check_time: raises RegistryError once the request has taken too long.
+    """
+
+    state: State
+    parser: Parser
+    check_time: Callable[[], None] = lambda: None
+
+    def parse(self, schema: Schema) -> Parsed:
+        self.check_time()
+        return self.parser.parse(self.state.bundle(schema))
+
+
+class Candidate:
+    """A schema from a request, parsed and in the form in which it would be stored."""
+
+    def __init__(self, context: Context, subject: str, given: Schema, *, normalize: bool) -> None:
+        self._context, self._subject = context, subject
+        state = context.state
+        self._config = state.config(subject)
+        self._normalize = normalize or self._config.get("normalize", False)
+        references = [
+            one._replace(version=versions[-1].version)
+            if one.version == LATEST and (versions := state.versions(one.subject))
+            else one
+            for one in given.references
+        ]
+        given = replace(given, references=tuple(sorted(set(references)) if self._normalize else references))
+        self._parsed = context.parse(given)
+        self.schema = replace(given, text=self._parsed.normalized if self._normalize else self._parsed.text)
+
+    def find(self, versions: list[Version]) -> Version | None:
+        """Return the newest version with the same content. Metadata and rules count only if given."""
+        mine = self.schema
+        similar = [
+            one
+            for one in reversed(versions)
+            if (one.schema.type, set(one.schema.references)) == (mine.type, set(mine.references))
+            and mine.metadata in ("", one.schema.metadata)
+            and mine.rule_set in ("", one.schema.rule_set)
+        ]
+        same_text = (one for one in similar if one.schema.text == mine.text)
+        return next(same_text, None) or next((one for one in similar if self.means(one.schema)), None)
+
+    def means(self, other: Schema) -> bool:
+        """Whether a stored schema differs only in how it is written, as by another registry."""
+        try:
+            theirs = self._context.parse(other)
+        except InvalidSchemaError:
+            return False
+        if self._normalize:
+            return theirs.normalized == self._parsed.normalized
+        return theirs.canonical == self._parsed.canonical
+
+    def problems(self, versions: list[Version]) -> list[str]:
+        """Return why it cannot follow these versions at the subject's compatibility level."""
+        level = self._config["compatibilityLevel"]
+        if group := self._config.get("compatibilityGroup"):
+            mine = self.schema.properties().get(group)
+            versions = [one for one in versions if one.schema.properties().get(group) == mine]
+        if level == "NONE":
+            return []
+        earlier = versions[::-1] if level.endswith("TRANSITIVE") else versions[-1:]
+        return list(islice((text for one in earlier for text in self._against(one, level)), _PROBLEMS_MAX))
+
+    def _against(self, version: Version, level: str) -> Iterator[str]:
+        name = f"version {version.version}"
+        if version.schema.type != self.schema.type:
+            yield f"{name} is {version.schema.type}, and the new schema is {self.schema.type}"
+            return
+        new, old = self._parsed, self._context.parse(version.schema)
+        if not level.startswith("FORWARD"):
+            yield from (f"the new schema cannot read data of {name}: {text}" for text in new.problems(old))
+        if not level.startswith("BACKWARD"):
+            yield from (f"{name} cannot read data of the new schema: {text}" for text in old.problems(new))
+
+
+def register(
+    context: Context, subject: str, given: Schema, *, normalize: bool, schema_id: int, number: int
+) -> Decision:
+    """Add a version unless the subject has the schema. `schema_id` and `number` are 0 if not given."""
+    state = context.state
+    _require_writable(state, subject)
+    candidate = Candidate(context, subject, given, normalize=normalize)
+    is_import, live = state.mode(subject) == "IMPORT", state.versions(subject)
+    if is_import and schema_id:
+        return _import(context, subject, candidate, schema_id, number)
+    found = candidate.find(live)
+    if found is not None and schema_id in (0, found.id) and number in (0, found.version):
+        return _registered(found), []
+    if is_import or schema_id:
+        reason = (
+            "is in IMPORT mode, which needs an id" if is_import else "must be in IMPORT mode to take an id"
+        )
+        raise RegistryError(Code.NOT_PERMITTED, f"Subject {subject} {reason}")
+    following = _next_version(state, subject)
+    if number not in (0, following):
+        raise InvalidSchemaError(f"the next version is {following}, not {number}")
+    if live:
+        candidate.schema = replace(
+            candidate.schema,
+            metadata=given.metadata or live[-1].schema.metadata,
+            rule_set=given.rule_set or live[-1].schema.rule_set,
+        )
+    schema = candidate.schema
+    bundle = state.bundle(schema, deleted=False)
+    if problems := candidate.problems(live):
+        raise RegistryError(
+            Code.INCOMPATIBLE,
+            f'Schema being registered is incompatible with an earlier schema for subject "{subject}" '
+            f"({state.config(subject)['compatibilityLevel']}): {'; '.join(problems)}",
+        )
+    retired_id = state.retired_ids.get(bundle.guid, 0)
+    is_free = state.schemas.get(retired_id, schema) == schema
+    schema_id = state.ids.get(schema.guid) or (retired_id if is_free else 0) or state.id_max + 1
+    if schema_id > ID_MAX:
+        raise RegistryError(Code.NOT_PERMITTED, f"No id is left, because id {state.id_max} is taken")
+    version = Version(subject=subject, version=following, id=schema_id, schema=schema)
+    return _registered(version), [version]
+
+
+def _import(context: Context, subject: str, candidate: Candidate, schema_id: int, number: int) -> Decision:
+    state, schema = context.state, candidate.schema
+    known, retired = state.schemas.get(schema_id), state.retired.get(schema_id)
+    if known is not None:
+        is_same = replace(known, text="") == replace(schema, text="") and candidate.means(known)
+    else:
+        is_same = retired is None or retired.guid == state.bundle(schema).guid
+    if not is_same:
+        raise RegistryError(Code.NOT_PERMITTED, f"The id {schema_id} belongs to another schema")
+    for one in state.versions(subject, deleted=True):
+        if one.version == number and one.id != schema_id:
+            raise RegistryError(Code.NOT_PERMITTED, f"Version {number} of {subject} has the id {one.id}")
+        if one.id == schema_id and number in (0, one.version) and not one.deleted:
+            return _registered(one), []
+    following = _next_version(state, subject)
+    version = Version(subject=subject, version=number or following, id=schema_id, schema=known or schema)
+    return _registered(version), [version]
+
+
+def _next_version(state: State, subject: str) -> int:
+    numbers = state.subjects.get(subject, {})
+    if len(numbers) >= VERSIONS_MAX or ID_MAX in numbers:
+        raise RegistryError(Code.NOT_PERMITTED, f"Subject {subject} has reached the limit of its versions")
+    return max(numbers, default=0) + 1
+
+
+def _registered(version: Version) -> dict[str, Any]:
+    return {"id": version.id, "version": version.version, "guid": version.schema.guid}
+
+
+def _require_writable(state: State, subject: str | None) -> None:
+    if state.mode(subject) not in ("READWRITE", "IMPORT"):
+        what = "The registry" if subject is None else f"Subject {subject}"
+        raise RegistryError(Code.NOT_PERMITTED, f"{what} is in read-only mode")
+
+
+def delete_version(state: State, subject: str, number: int, *, permanent: bool) -> Decision:
+    _require_writable(state, subject)
+    version = state.version(subject, number, deleted=permanent or number != LATEST)
+    name = f"Subject '{subject}' Version {version.version}"
+    if permanent and not version.deleted:
+        raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, f"{name} must be soft-deleted first")
+    if version.deleted and not permanent:
+        raise RegistryError(Code.VERSION_SOFT_DELETED, f"{name} is soft-deleted; add permanent=true")
+    _require_unreferenced(state, [version], permanent=permanent)
+    return version.version, _purge(state, [version]) if permanent else [replace(version, deleted=True)]
+
+
+def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision:
+    _require_writable(state, subject)
+    versions, live = state.require(subject, deleted=True), state.versions(subject)
+    if permanent and live:
+        raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, f"Subject '{subject}' must be soft-deleted first")
+    if not permanent and not live:
+        raise RegistryError(
+            Code.SUBJECT_SOFT_DELETED, f"Subject '{subject}' is soft-deleted; add permanent=true"
+        )
+    _require_unreferenced(state, versions, permanent=permanent)
+    changes = _purge(state, versions) if permanent else []
+    changes.append(DeleteSubject(subject, None if permanent else versions[-1].version))
+    changes += [SetConfig(subject, None)] if subject in state.configs else []
+    changes += [SetMode(subject, None)] if subject in state.modes else []
+    return [one.version for one in live or versions], changes
+
+
+def _require_unreferenced(state: State, versions: list[Version], *, permanent: bool) -> None:
+    """A soft-deleted schema is still served by id, so what it references cannot be deleted permanently."""
+    leaving = {(one.subject, one.version) for one in versions}
+    for subject, number in sorted(leaving):
+        for user in state.at(state.referrers.get((subject, number)), deleted=permanent):
+            if (user.subject, user.version) not in leaving:
+                raise RegistryError(
+                    Code.REFERENCED,
+                    f"Version {number} of {subject} is referenced by version {user.version} of {user.subject}",
+                )
+
+
+def _purge(state: State, versions: list[Version]) -> list[Change]:
+    changes: list[Change] = []
+    for schema_id, schema in {one.id: one.schema for one in versions if one.id not in state.retired}.items():
+        try:
+            changes.append(Retire(schema_id, state.bundle(schema).guid))
+        except InvalidSchemaError:  # another registry let its references go
+            changes.append(Retire(schema_id, ""))
+    return changes + [Purge(one.subject, one.version) for one in versions]
+
+
+def clear(state: State) -> Decision:
+    """Remove everything, whatever the mode. The ids stay reserved."""
+    changes = _purge(
+        state, [one for name in list(state.subjects) for one in state.versions(name, deleted=True)]
+    )
+    changes += [SetConfig(subject, None) for subject in list(state.configs)]
+    return None, changes + [SetMode(subject, None) for subject in list(state.modes)]
+
+
+def set_config(state: State, subject: str | None, update: dict[str, Any] | None) -> list[Change]:
+    _require_writable(state, subject)
+    old = state.configs.get(subject)
+    return [SetConfig(subject, None if update is None else ((old and old.config) or {}) | update)]
+
+
+def set_mode(state: State, subject: str | None, mode: str, *, force: bool) -> list[Change]:
+    names = list(state.subjects) if subject is None else [subject]
+    if mode == "IMPORT" != state.mode(subject) and not force and any(map(state.versions, names)):
+        raise RegistryError(Code.NOT_PERMITTED, "Cannot import while schemas exist; add force=true")
+    return [SetMode(subject, mode)]

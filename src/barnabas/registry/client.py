@@ -1,0 +1,121 @@
+"""A client of any registry with this REST API, for the command line and the test fixtures."""
+
+import base64
+import http.client
+import json
+import time
+from collections.abc import Callable
+from functools import lru_cache, partial
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote, urlsplit
+
+from barnabas.registry import serde
+from barnabas.registry.errors import Code, RegistryError
+from barnabas.registry.formats import Parsed, Parser
+from barnabas.registry.limits import RESPONSE_BYTES_MAX
+from barnabas.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema, member, resolve
+
+_SUFFIXES = {".avsc": AVRO, ".json": JSON, ".proto": PROTOBUF}
+_BUNDLES_MAX = 128
+_RETRY_AFTER_S = 5.0
+"""After a connection has failed, requests fail at once for this long, so that records keep flowing."""
+
+
+class RegistryClient:
+    """Follows no redirects, so the credentials go nowhere else.
+
+    Args:
+        url: http or https, with USER:PASSWORD@ for basic authentication.
+    Raises:
+        ValueError: it is no such URL.
+    """
+
+    def __init__(self, url: str, timeout_s: float = 30.0) -> None:
+        self._url = urlsplit(url if "://" in url else f"http://{url}")
+        if self._url.scheme not in ("http", "https") or not self._url.hostname or self._url.port == 0:
+            raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
+        self._timeout_s = timeout_s
+        self._headers = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
+        if self._url.username is not None:
+            login = unquote(f"{self._url.username}:{self._url.password or ''}")
+            self._headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+        self._parser = Parser()
+        self._bundle = lru_cache(_BUNDLES_MAX)(self._fetch_bundle)
+        self._outage = (0.0, "")
+
+    def request(self, method: str, path: str, body: object = None) -> Any:
+        """Return the JSON response, or raise RegistryError."""
+        if time.monotonic() < self._outage[0]:
+            raise RegistryError(Code.BUSY, self._outage[1])
+        kind = http.client.HTTPSConnection if self._url.scheme == "https" else http.client.HTTPConnection
+        address = self._url.netloc.rpartition("@")[2]
+        try:
+            connection = kind(address, timeout=self._timeout_s)
+            try:
+                content = None if body is None else json.dumps(body).encode()
+                connection.request(method, self._url.path.rstrip("/") + path, content, self._headers)
+                response = connection.getresponse()
+                data = response.read(RESPONSE_BYTES_MAX)
+            finally:
+                connection.close()
+        except (OSError, http.client.HTTPException, UnicodeError) as error:
+            reason = f"cannot reach the schema registry at {address}: {error}"
+            self._outage = (time.monotonic() + _RETRY_AFTER_S, reason)
+            raise RegistryError(Code.BUSY, reason) from None
+        try:
+            document = json.loads(data)
+            if response.status == 200:
+                return document
+            raise RegistryError(member(document, "error_code", int), member(document, "message", str))
+        except (ValueError, RecursionError):
+            reason = f"{address} responded with HTTP {response.status}, but not as a schema registry"
+            raise RegistryError(Code.INTERNAL, reason) from None
+
+    def _get(self, path: str) -> tuple[int, Schema]:
+        document = self.request("GET", path)
+        try:
+            return member(document, "id", int, 0), Schema.from_json(document)
+        except ValueError as error:
+            raise RegistryError(Code.INTERNAL, f"the registry's response is malformed: {error}") from None
+
+    def _resolve(self, schema: Schema) -> Bundle:
+        return resolve(schema, lambda name, number: self._get(f"{_versions(name)}/{number}?deleted=true")[1])
+
+    def _fetch_bundle(self, schema_id: int) -> Bundle:
+        return self._resolve(self._get(f"/schemas/ids/{schema_id}")[1])
+
+    def by_id(self, schema_id: int) -> Parsed:
+        return self._parser.parse(self._bundle(schema_id))
+
+    def encoder(
+        self, subject: str, schema: Schema | None = None, message: str | None = None
+    ) -> Callable[[str], bytes]:
+        """Return a function that encodes JSON text with a schema that is registered now, or else the latest."""
+        schema_id = (
+            self._get(f"{_versions(subject)}/latest")[0] if schema is None else self.register(subject, schema)
+        )
+        if message is not None and self._bundle(schema_id).schema.type != PROTOBUF:
+            raise RegistryError(
+                Code.UNPROCESSABLE, f"only Protobuf has messages, and {subject} is not Protobuf"
+            )
+        return partial(serde.encode, schema_id, self.by_id(schema_id), message=message)
+
+    def register(self, subject: str, schema: Schema) -> int:
+        document = self.request("POST", _versions(subject), schema.to_json())
+        if not isinstance(document, dict) or not isinstance(document.get("id"), int):
+            raise RegistryError(Code.INTERNAL, "the registry's response has no id")
+        return int(document["id"])
+
+
+def _versions(subject: str) -> str:
+    return f"/subjects/{quote(subject, safe='', errors='replace')}/versions"
+
+
+def read_schema(path: Path) -> Schema:
+    """Return the schema in a file, whose suffix gives the format. Raises OSError or ValueError."""
+    if path.suffix.lower() not in _SUFFIXES:
+        raise ValueError("the name of a schema file must end in .avsc, .proto or .json")
+    data = path.read_bytes()
+    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    return Schema(type=_SUFFIXES[path.suffix.lower()], text=text.replace("\r\n", "\n"))

@@ -1,0 +1,275 @@
+"""Avro's binary encoding to and from plain JSON, on the library's decoder and encoder of primitives.
+
+Unions have no wrapper, bytes are ISO 8859-1 strings as in Avro's own JSON, and decimals, dates and times are
+readable strings. The library's datum reader is not used because nothing bounds its work.
+"""
+
+import io
+import json
+import math
+import struct
+from collections.abc import Callable
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any, Final
+
+from avro.errors import AvroException
+from avro.io import BinaryDecoder, BinaryEncoder
+
+from barnabas.registry.errors import DataError, RegistryError
+from barnabas.registry.limits import Budget
+
+LOGICAL: Final = "barnabas.logical"
+"""The property that holds a type's logicalType, scale and precision."""
+
+_EPOCH: Final = datetime(1970, 1, 1)
+_UNITS_US: Final = {"date": 86_400_000_000} | {
+    f"{kind}-{unit}": us
+    for kind in ("time", "timestamp", "local-timestamp")
+    for unit, us in (("millis", 1000), ("micros", 1))
+}
+_BITS: Final = {"int": 31, "long": 63}
+_DIGITS_MAX: Final = 1000
+_TEXT_CHARS_PER_STEP: Final = 20
+_READERS: Final[dict[str, Callable[[BinaryDecoder], Any]]] = {
+    "null": BinaryDecoder.read_null,
+    "boolean": BinaryDecoder.read_boolean,
+    "string": BinaryDecoder.read_utf8,
+    "float": BinaryDecoder.read_float,
+    "double": BinaryDecoder.read_double,
+}
+
+
+def _logical(schema: Any) -> tuple[Any, Any, Any]:
+    found: tuple[Any, Any, Any] = schema.props.get(LOGICAL, (None, 0, None))
+    return found
+
+
+def decimal_scale(schema: Any) -> int | None:
+    name, scale, _ = _logical(schema)
+    is_decimal = name == "decimal" and schema.type in ("bytes", "fixed")
+    return scale if is_decimal and type(scale) is int and 0 <= scale <= _DIGITS_MAX else None
+
+
+def read(schema: Any, payload: bytes) -> Any:
+    source = io.BytesIO(payload)
+    try:
+        value = _read(schema, BinaryDecoder(source), Budget("decoding the record", 10_000 + 4 * len(payload)))
+    except (AvroException, RegistryError, ValueError, TypeError, OverflowError, RecursionError) as error:
+        is_short = source.tell() >= len(payload) and isinstance(error, AvroException)
+        raise DataError("it ends too early" if is_short else str(error)) from None
+    if source.tell() != len(payload):
+        raise DataError(f"{len(payload) - source.tell()} bytes are left over")
+    return value
+
+
+def _read(schema: Any, decoder: BinaryDecoder, budget: Budget) -> Any:
+    budget.spend()
+    kind = schema.type
+    if kind in _READERS:
+        value = _READERS[kind](decoder)
+        return _float(value, kind) if isinstance(value, float) else value
+    if kind in _BITS:
+        return _moment(decoder.read_long(), _logical(schema)[0])
+    if kind == "record":
+        budget.spend(sum(len(field.name) for field in schema.fields) // _TEXT_CHARS_PER_STEP)
+        return {field.name: _read(field.type, decoder, budget) for field in schema.fields}
+    if kind in ("union", "enum"):
+        choices, index = schema.schemas if kind == "union" else schema.symbols, decoder.read_long()
+        if not 0 <= index < len(choices):
+            raise DataError(f"the {kind} has no index {index}")
+        budget.spend(len(choices[index]) // _TEXT_CHARS_PER_STEP if kind == "enum" else 0)
+        return _read(choices[index], decoder, budget) if kind == "union" else choices[index]
+    if kind in ("bytes", "fixed"):
+        data, scale = (
+            decoder.read_bytes() if kind == "bytes" else decoder.read(schema.size),
+            decimal_scale(schema),
+        )
+        if scale is None:
+            return data.decode("latin-1")
+        budget.spend(scale // _TEXT_CHARS_PER_STEP)
+        return format(Decimal(f"{int.from_bytes(data, signed=True)}e-{scale}"), "f")
+    items = []
+    while count := decoder.read_long():
+        if count < 0:
+            decoder.read_long()  # the size of the block
+        for _ in range(abs(count)):
+            key = decoder.read_utf8() if kind == "map" else None
+            items.append((key, _read(schema.values if kind == "map" else schema.items, decoder, budget)))
+    return dict(items) if kind == "map" else [value for _, value in items]
+
+
+def _float(value: float, kind: str) -> float | str:
+    """JSON has no NaN, and a 32-bit 0.1 should not print as 0.10000000149."""
+    if not math.isfinite(value):
+        return json.dumps(value)
+    if kind == "float" and abs(value) < 3.4e38:
+        shorter = (float(f"{value:.{digits}g}") for digits in range(6, 10))
+        return next(one for one in shorter if struct.pack("f", one) == struct.pack("f", value))
+    return value
+
+
+def _moment(number: int, name: object) -> int | str:
+    """Return ISO 8601 for a date or time; the number if it is none, or out of range."""
+    if not isinstance(name, str) or name not in _UNITS_US:
+        return number
+    try:
+        moment = _EPOCH + timedelta(microseconds=number * _UNITS_US[name])
+    except OverflowError:
+        return number
+    if name == "date":
+        return moment.date().isoformat()
+    text = moment.isoformat(timespec="milliseconds" if name.endswith("millis") else "microseconds")
+    if name.startswith("time-"):
+        return text[11:] if moment.date() == _EPOCH.date() else number
+    return text if name.startswith("local") else f"{text}Z"
+
+
+def _number_of_moment(text: str, name: str) -> int:
+    if name.startswith("time-"):
+        moment = datetime.combine(date(1970, 1, 1), time.fromisoformat(text))
+    else:
+        moment = datetime.fromisoformat(text)
+    if moment.tzinfo is not None:
+        moment = moment.astimezone(UTC).replace(tzinfo=None)
+    number, rest = divmod((moment - _EPOCH) // timedelta(microseconds=1), _UNITS_US[name])
+    if rest:
+        raise ValueError(f"it is more precise than {name}")
+    return number
+
+
+def write(schema: Any, text: str) -> bytes:
+    try:
+        value = json.loads(text, parse_float=Decimal)
+        return _Writer(Budget("encoding the record", 100_000 + 100 * len(text))).encoded(schema, value, "$")
+    except (RegistryError, ValueError, RecursionError) as error:
+        raise DataError(str(error)) from None
+
+
+def is_default(schema: Any, value: object, budget: Budget) -> bool:
+    try:
+        _Writer(budget, is_default=True).encoded(schema, value, "$")
+    except DataError:
+        return False
+    return True
+
+
+class _Writer:
+    """A default gives a logical type in its underlying form, and a union without a wrapper."""
+
+    def __init__(self, budget: Budget, *, is_default: bool = False) -> None:
+        self._budget, self._is_default = budget, is_default
+
+    def encoded(self, schema: Any, value: Any, path: str) -> bytes:
+        self._budget.spend(2)
+        encoder = BinaryEncoder(out := io.BytesIO())
+        try:
+            fits = self._container(schema, value, path, encoder) or self._scalar(schema, value, encoder)
+        except DataError:
+            raise
+        except (ValueError, ArithmeticError) as error:
+            raise DataError(f"{path}: {error}") from None
+        if not fits:
+            shown = (
+                "an object" if isinstance(value, dict) else "an array" if isinstance(value, list) else None
+            )
+            wanted = " or ".join(map(_name, schema.schemas)) if schema.type == "union" else _name(schema)
+            raise DataError(
+                f"{path}: expected {wanted}, not {shown or json.dumps(value, default=float)[:80]}"
+            )
+        return out.getvalue()
+
+    def _container(self, schema: Any, value: Any, path: str, encoder: BinaryEncoder) -> bool:
+        kind = schema.type
+        if kind == "union":
+            return self._union(schema, value, path, encoder)
+        if kind == "record" and isinstance(value, dict):
+            if not self._is_default and (unknown := value.keys() - schema.fields_dict.keys()):
+                raise DataError(f"{path}: {schema.name} has no field {min(unknown)}")
+            for field in schema.fields:
+                if field.name in value:
+                    encoder.write(self.encoded(field.type, value[field.name], f"{path}.{field.name}"))
+                elif field.has_default:
+                    defaults = _Writer(self._budget, is_default=True)
+                    encoder.write(defaults.encoded(field.type, field.default, f"{path}.{field.name}"))
+                else:
+                    raise DataError(f"{path}: the field {field.name} is missing")
+            return True
+        if (kind, type(value)) not in (("array", list), ("map", dict)):
+            return False
+        if value:
+            encoder.write_long(len(value))
+        for key, item in value.items() if kind == "map" else enumerate(value):
+            if kind == "map":
+                encoder.write_utf8(key)
+            encoder.write(
+                self.encoded(schema.values if kind == "map" else schema.items, item, f"{path}[{key!r}]")
+            )
+        encoder.write_long(0)
+        return True
+
+    def _union(self, schema: Any, value: Any, path: str, encoder: BinaryEncoder) -> bool:
+        """Take the first branch that fits, or the one that Avro's own {"type name": value} names."""
+        tries = [(index, value) for index in range(len(schema.schemas))]
+        tries.sort(key=lambda one: schema.schemas[one[0]].type == "float")  # a double loses less
+        if isinstance(value, dict) and len(value) == 1 and not self._is_default:
+            names = (getattr(one, "fullname", one.type) for one in schema.schemas)
+            tries += [(index, value[name]) for index, name in enumerate(names) if name in value]
+        inner: DataError | None = None
+        for index, content in tries:
+            try:
+                data = self.encoded(schema.schemas[index], content, path)
+            except DataError as error:
+                inner = inner if str(error).startswith(f"{path}: expected") else error
+                continue
+            encoder.write_long(index)
+            encoder.write(data)
+            return True
+        if inner is not None:
+            raise inner
+        return False
+
+    def _scalar(self, schema: Any, value: Any, encoder: BinaryEncoder) -> bool:
+        kind, logical = schema.type, None if self._is_default else _logical(schema)[0]
+        is_number = type(value) in (int, float, Decimal)
+        if kind in _BITS and isinstance(value, str) and isinstance(logical, str) and logical in _UNITS_US:
+            value = _number_of_moment(value, logical)
+        if kind in _BITS and type(value) is int and -(1 << _BITS[kind]) <= value < 1 << _BITS[kind]:
+            encoder.write_long(value)
+        elif kind in ("float", "double") and (is_number or value in ("NaN", "Infinity", "-Infinity")):
+            (encoder.write_float if kind == "float" else encoder.write_double)(float(value))
+        elif kind == "boolean" and isinstance(value, bool):
+            encoder.write_boolean(value)
+        elif kind == "string" and isinstance(value, str):
+            encoder.write_utf8(value)
+        elif kind == "enum" and value in schema.symbols:
+            encoder.write_long(schema.symbols.index(value))
+        elif kind in ("bytes", "fixed"):
+            if logical and decimal_scale(schema) is not None and (is_number or isinstance(value, str)):
+                data = _unscaled(schema, value)
+            elif isinstance(value, str) and (kind == "bytes" or len(value) == schema.size):
+                data = value.encode("latin-1")
+            else:
+                return False
+            (encoder.write_bytes if kind == "bytes" else encoder.write)(data)
+        else:
+            return kind == "null" and value is None
+        return True
+
+
+def _unscaled(schema: Any, value: Any) -> bytes:
+    _, scale, precision = _logical(schema)
+    try:
+        number = Decimal(value)
+    except ArithmeticError:
+        raise ValueError(f"{value[:80]!r} is not a decimal number") from None
+    unscaled = Fraction(number) * 10**scale if abs(number.adjusted()) <= _DIGITS_MAX else Fraction(1, 2)
+    if unscaled.denominator != 1 or (type(precision) is int and len(str(abs(unscaled))) > precision):
+        raise ValueError(f"{number} does not fit precision {precision} and scale {scale}")
+    size = schema.size if schema.type == "fixed" else unscaled.numerator.bit_length() // 8 + 1
+    return int(unscaled).to_bytes(min(size, 1 << 20), signed=True)
+
+
+def _name(schema: Any) -> str:
+    return f"{schema.type} {schema.name}" if hasattr(schema, "fullname") else str(schema.type)

@@ -1,0 +1,46 @@
+"""JSON from peers: strict, with bounded nesting."""
+
+import json
+import math
+import re
+from typing import Any
+
+from barnabas.registry.limits import ITEMS_MAX, NESTING_MAX
+
+_STRING_OR_SPACE = re.compile(r'("(?:[^"\\]++|\\.)*+")|\s+')
+_TOO_DEEP = f"JSON is nested more than {NESTING_MAX} levels deep"
+
+
+def load(text: str | bytes) -> Any:
+    """Parse JSON within the limits, or raise ValueError."""
+    if isinstance(text, str):
+        text = text.removeprefix("\ufeff")
+    try:
+        document = json.loads(text, parse_float=_finite, parse_constant=_finite)
+    except RecursionError:
+        raise ValueError(_TOO_DEEP) from None
+    level = [document]
+    for _ in range(NESTING_MAX + 1):
+        level = [one for one in level if isinstance(one, dict | list)]
+        if not level:
+            return document
+        if max(map(len, level)) > ITEMS_MAX:
+            raise ValueError(f"a JSON array or object has more than {ITEMS_MAX:,} items")
+        level = [item for one in level for item in (one.values() if isinstance(one, dict) else one)]
+    raise ValueError(_TOO_DEEP)
+
+
+def _finite(text: str) -> float:
+    if not math.isfinite(number := float(text)):
+        raise ValueError(f"{text[:40]} is not a finite number")
+    return number
+
+
+def dump(document: object, *, sort: bool = False) -> str:
+    """Return compact ASCII."""
+    return json.dumps(document, separators=(",", ":"), sort_keys=sort)
+
+
+def compact(text: str) -> str:
+    """Remove the whitespace of valid JSON. Parsing and writing it again would round its numbers."""
+    return _STRING_OR_SPACE.sub(r"\1", text.removeprefix("\ufeff"))

@@ -1,0 +1,47 @@
+"""Bounds on what a request can make the registry keep or compute."""
+
+from typing import Final
+
+from barnabas.registry.errors import InvalidSchemaError
+
+SCHEMA_BYTES_MAX: Final = 1 << 20
+"""Of a schema's text, and again of its references, metadata and rule set together."""
+
+REQUEST_BYTES_MAX: Final = 4 << 20
+"""A schema grows when it is quoted in JSON."""
+
+RESPONSE_BYTES_MAX: Final = 32 << 20
+NESTING_MAX: Final = 100
+"""Levels of JSON. The libraries recurse several frames for each."""
+
+ITEMS_MAX: Final = 10_000
+"""In one JSON array or object. The Avro parser takes quadratic time in the fields of a record."""
+
+REFERENCE_DEPTH_MAX: Final = 32
+REFERENCES_MAX: Final = 200
+"""Direct and indirect."""
+
+BUNDLE_BYTES_MAX: Final = 2 << 20
+"""A schema with all that it references."""
+
+SUBJECT_CHARS_MAX: Final = 1000
+VERSIONS_MAX: Final = 10_000
+"""Of one subject, so that one batch can delete it."""
+
+STATE_BYTES_MAX: Final = 256 << 20
+ID_MAX: Final = 2**31 - 1
+STEPS_MAX: Final = 500_000
+"""Of one comparison or validation: a second or two. Shared types can make their cost exponential."""
+
+
+class Budget:
+    """Counts the steps of one computation."""
+
+    def __init__(self, what: str, steps: int = STEPS_MAX) -> None:
+        self._what = what
+        self._steps = self._left = steps
+
+    def spend(self, steps: int = 1) -> None:
+        self._left -= steps
+        if self._left < 0:
+            raise InvalidSchemaError(f"{self._what} takes more than {self._steps:,} steps")

@@ -1,0 +1,128 @@
+"""The records of the `_schemas` topic, as other registries write them: JSON keys and values.
+
+This is a stored format. Compaction compares keys byte for byte, so the order of their fields is fixed. The
+one addition is the record of a retired id, which has the key type that other registries skip.
+"""
+
+import json
+from dataclasses import dataclass
+from typing import Any, Final
+
+from barnabas.registry.model import LEVELS, Schema, Version, member
+
+TOPIC: Final = "_schemas"
+
+Record = tuple[bytes, bytes | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Purge:
+    """A version is deleted permanently."""
+
+    subject: str
+    version: int
+
+
+@dataclass(frozen=True, slots=True)
+class DeleteSubject:
+    """The versions up to this one are soft-deleted; None only removes the record."""
+
+    subject: str
+    version: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class SetConfig:
+    """The subject is None for the global config; the config is None to remove it."""
+
+    subject: str | None
+    config: dict[str, Any] | None
+
+
+@dataclass(frozen=True, slots=True)
+class SetMode:
+    subject: str | None
+    mode: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Retire:
+    """Keeps an id reserved for its `Bundle.guid` after compaction has removed the schema."""
+
+    id: int
+    guid: str
+
+
+Change = Version | Purge | DeleteSubject | SetConfig | SetMode | Retire
+
+
+def encode(change: Change) -> Record:
+    value: dict[str, Any] | None
+    match change:
+        case Version() | Purge():
+            key = {"keytype": "SCHEMA", "subject": change.subject, "version": change.version, "magic": 1}
+            value = change.to_json() | {"deleted": change.deleted} if isinstance(change, Version) else None
+        case DeleteSubject(subject, version):
+            key = {"keytype": "DELETE_SUBJECT", "subject": subject, "magic": 0}
+            value = None if version is None else {"subject": subject, "version": version}
+        case SetConfig():
+            key, value = {"keytype": "CONFIG", "subject": change.subject, "magic": 0}, change.config
+        case SetMode():
+            key = {"keytype": "MODE", "subject": change.subject, "magic": 0}
+            value = None if change.mode is None else {"mode": change.mode}
+        case Retire():
+            key, value = {"keytype": "NOOP", "magic": 0, "retiredId": change.id}, {"guid": change.guid}
+    return _bytes(key), None if value is None else _bytes(value)
+
+
+def _bytes(document: object) -> bytes:
+    """A lone surrogate becomes its JSON escape."""
+    return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode(errors="backslashreplace")
+
+
+def decode(key_bytes: bytes | None, value_bytes: bytes | None) -> Change | None:
+    """Return what a record changes, or None if nothing.
+
+    Raises:
+        ValueError, RecursionError: it is corrupt, or needs a feature that this registry lacks.
+    """
+    key = json.loads(key_bytes or b"null")
+    kind = member(key, "keytype", str)
+    if kind == "NOOP" and "retiredId" not in key:
+        return None
+    value = None if value_bytes is None else json.loads(value_bytes)
+    subject = member(key, "subject", str, "") or None
+    if subject is not None and subject.startswith(":."):
+        raise ValueError("contexts are not supported, and their ids are not unique")
+    match kind:
+        case "NOOP":
+            return Retire(member(key, "retiredId", int), member(value, "guid", str))
+        case "SCHEMA" if value is None:
+            return Purge(member(key, "subject", str), member(key, "version", int))
+        case "SCHEMA":
+            return Version(
+                subject=member(key, "subject", str),
+                version=member(key, "version", int),
+                id=member(value, "id", int),
+                schema=Schema.from_json(value),
+                deleted=member(value, "deleted", bool, False),
+            )
+        case "DELETE_SUBJECT":
+            version = None if value is None else member(value, "version", int)
+            return DeleteSubject(member(key, "subject", str), version)
+        case "CONFIG":
+            return SetConfig(subject, None if value is None else _config(value))
+        case "MODE":
+            return SetMode(subject, None if value is None else member(value, "mode", str))
+    raise ValueError(f"the key type {kind[:40]!r} is not supported")
+
+
+def _config(value: object) -> dict[str, Any]:
+    config = {
+        name: member(value, name, kind)
+        for name, kind in (("compatibilityLevel", str), ("normalize", bool), ("compatibilityGroup", str))
+        if isinstance(value, dict) and value.get(name) is not None
+    }
+    if config.get("compatibilityLevel", "NONE") not in LEVELS:
+        raise ValueError("its compatibility level is unknown")
+    return config

@@ -1,0 +1,46 @@
+"""Records with a schema id: a zero byte, the id in four bytes, and the encoded value."""
+
+from collections.abc import Callable
+from typing import Final
+
+from barnabas.registry.errors import DataError, RegistryError
+from barnabas.registry.formats import Parsed
+
+_HEADER_BYTES: Final = 5
+_IDS_MAX: Final = 200
+
+
+def schema_id(data: bytes | None) -> int:
+    """Return the id that a key or value starts with, or 0."""
+    if data is None or len(data) < _HEADER_BYTES or data[0]:
+        return 0
+    return max(int.from_bytes(data[1:_HEADER_BYTES], signed=True), 0)
+
+
+def encode(number: int, parsed: Parsed, text: str, message: str | None = None) -> bytes:
+    """Return JSON text as a key or value, or raise DataError."""
+    return b"\0" + number.to_bytes(4) + parsed.encode(text, message)
+
+
+class Decoder:
+    """Decodes with the schemas that `find` returns, and remembers why it has none for an id."""
+
+    def __init__(self, find: Callable[[int], Parsed]) -> None:
+        self._find = find
+        self._failures: dict[int, str] = {}
+
+    def decode(self, data: bytes) -> str:
+        """Return a key or value that has a `schema_id` as JSON text, or raise DataError with the reason."""
+        number = schema_id(data)
+        if number in self._failures:
+            raise DataError(self._failures[number])
+        try:
+            return self._find(number).decode(data[_HEADER_BYTES:])
+        except DataError as error:
+            raise DataError(f"it does not fit schema {number}: {str(error)[:500]}") from None
+        except RegistryError as error:
+            if len(self._failures) == _IDS_MAX:
+                self._failures.clear()
+            if error.status < 500:
+                self._failures[number] = str(error)
+            raise DataError(str(error)) from None

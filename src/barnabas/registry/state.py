@@ -1,0 +1,175 @@
+"""What the records of `_schemas` add up to, and lookups in it.
+
+One thread at a time applies changes while others read without a lock. A subject's versions are therefore
+replaced rather than changed, and readers copy any other collection before they iterate.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+from barnabas.registry.errors import Code, RegistryError
+from barnabas.registry.model import LATEST, Bundle, Schema, Version, resolve, text_bytes
+from barnabas.registry.records import Change, DeleteSubject, Purge, Retire, SetConfig, SetMode
+
+_ENTRY_BYTES: Final = 1500
+"""The objects and index entries of one change, apart from its text."""
+
+Place = tuple[str, int]
+"""A subject and a version number."""
+
+Key = TypeVar("Key")
+
+
+def size_bytes(change: Change | None) -> int:
+    """Return how much memory a change holds until another replaces it."""
+    match change:
+        case Version():
+            return _ENTRY_BYTES + text_bytes(change.subject) + change.schema.size_bytes
+        case SetConfig(_, dict()) | SetMode(_, str()) | Retire():
+            return _ENTRY_BYTES + text_bytes(repr(change))
+    return 0
+
+
+class State:
+    """The registry's content.
+
+    Attributes:
+        next_offset: of the first record that is not applied yet.
+        id_max: the highest id that any record has named.
+        ids, retired_ids: by `Schema.guid` and by `Bundle.guid`.
+        places, referrers: the versions that have an id, and those that reference a version.
+    """
+
+    def __init__(self) -> None:
+        self.next_offset = 0
+        self.id_max = 0
+        self.size_bytes = 0
+        self.subjects: dict[str, Mapping[int, Version]] = {}
+        self.schemas: dict[int, Schema] = {}
+        self.ids: dict[str, int] = {}
+        self.places: dict[int, dict[Place, None]] = {}
+        self.referrers: dict[Place, dict[Place, None]] = {}
+        self.configs: dict[str | None, SetConfig] = {}
+        self.modes: dict[str | None, SetMode] = {}
+        self.retired: dict[int, Retire] = {}
+        self.retired_ids: dict[str, int] = {}
+
+    def apply(self, change: Change) -> None:
+        """Raises ValueError for a change that would give an id to a second schema."""
+        match change:
+            case Version():
+                known = self.schemas.get(change.id, change.schema)
+                if known != change.schema:
+                    raise ValueError(f"id {change.id} belongs to another schema")
+                self._put((change.subject, change.version), replace(change, schema=known))
+            case Purge():
+                self._put((change.subject, change.version), None)
+            case DeleteSubject(subject, last) if last is not None and subject in self.subjects:
+                self.subjects[subject] = {
+                    number: replace(one, deleted=True) if number <= last and not one.deleted else one
+                    for number, one in self.subjects[subject].items()
+                }
+            case SetConfig():
+                self._set(self.configs, change.subject, None if change.config is None else change)
+            case SetMode():
+                self._set(self.modes, change.subject, None if change.mode is None else change)
+            case Retire() if change.id not in self.retired:
+                self._set(self.retired, change.id, change)
+                self.retired_ids[change.guid] = change.id
+                self.id_max = max(self.id_max, change.id)
+
+    def grows_by(self, change: Change) -> bool:
+        """Whether a change adds an entry that no deletion needs."""
+        match change:
+            case Version():
+                return not change.deleted
+            case SetConfig():
+                return change.config is not None
+            case SetMode(subject, str()):
+                return subject is not None and subject not in self.modes
+        return False
+
+    def _set(self, table: dict[Key, Any], key: Key, change: Change | None) -> None:
+        self.size_bytes += size_bytes(change) - size_bytes(table.get(key))
+        if change is None:
+            table.pop(key, None)
+        else:
+            table[key] = change
+
+    def _put(self, place: Place, new: Version | None) -> None:
+        subject, number = place
+        versions = dict(self.subjects.get(subject, {}))
+        old = versions.get(number)
+        self._set(versions, number, new)
+        if old is not None and (new is None or new.id != old.id):
+            self._forget(place, old)
+        if new is not None:
+            self.id_max = max(self.id_max, new.id)
+            self.schemas[new.id] = new.schema
+            self.ids.setdefault(new.schema.guid, new.id)
+            self.places.setdefault(new.id, {})[place] = None
+            for reference in new.schema.references:
+                self.referrers.setdefault(reference[1:], {})[place] = None
+        if versions:
+            self.subjects[subject] = versions
+        else:
+            self.subjects.pop(subject, None)
+
+    def _forget(self, place: Place, old: Version) -> None:
+        for target in {reference[1:] for reference in old.schema.references}:
+            _unlink(self.referrers, target, place)
+        _unlink(self.places, old.id, place)
+        if old.id not in self.places:
+            del self.schemas[old.id]
+            if self.ids.get(old.schema.guid) == old.id:
+                del self.ids[old.schema.guid]
+
+    def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
+        """Return a subject's versions, oldest first; with `deleted`, the soft-deleted ones too."""
+        found = sorted(self.subjects.get(subject, {}).items())
+        return [one for _, one in found if deleted or not one.deleted]
+
+    def require(self, subject: str, *, deleted: bool = False) -> list[Version]:
+        if not (versions := self.versions(subject, deleted=deleted)):
+            raise RegistryError(Code.SUBJECT_NOT_FOUND, f"Subject '{subject}' not found.")
+        return versions
+
+    def version(self, subject: str, number: int, *, deleted: bool = False) -> Version:
+        found = self.subjects.get(subject, {}).get(number)
+        if found is not None and (deleted or not found.deleted):
+            return found
+        versions = self.require(subject, deleted=deleted)
+        if number != LATEST:
+            raise RegistryError(Code.VERSION_NOT_FOUND, f"Version {number} not found.")
+        return versions[-1]
+
+    def schema(self, schema_id: int) -> Schema:
+        if (found := self.schemas.get(schema_id)) is None:
+            raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {schema_id} not found")
+        return found
+
+    def at(self, places: Mapping[Place, None] | None, *, deleted: bool = False) -> list[Version]:
+        """Return the versions of an entry of `places` or `referrers`."""
+        found = (self.subjects.get(subject, {}).get(number) for subject, number in sorted(places or ()))
+        return [one for one in found if one is not None and (deleted or not one.deleted)]
+
+    def bundle(self, schema: Schema, *, deleted: bool = True) -> Bundle:
+        return resolve(schema, lambda subject, number: self.version(subject, number, deleted=deleted).schema)
+
+    def config(self, subject: str | None) -> dict[str, Any]:
+        """Return the config that applies: each setting from the subject, the registry or the default."""
+        config = {"compatibilityLevel": "BACKWARD"}
+        for one in (self.configs.get(None), self.configs.get(subject)):
+            config |= (one and one.config) or {}
+        return config
+
+    def mode(self, subject: str | None) -> str:
+        shared, own = ((one and one.mode) or "" for one in (self.modes.get(None), self.modes.get(subject)))
+        return shared if shared == "READONLY_OVERRIDE" else own or shared or "READWRITE"
+
+
+def _unlink(index: dict[Key, dict[Place, None]], key: Key, place: Place) -> None:
+    del index[key][place]
+    if not index[key]:
+        del index[key]
