@@ -24,6 +24,7 @@ from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template, record_to_json
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.schema_options import decoding_renderer, registry_option
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
@@ -167,6 +168,7 @@ class Start:
     type=click.Choice(["accept", "release", "reject"]),
     help="With --share-group: how to acknowledge records once they are written.  [default: accept]",
 )
+@registry_option
 @click.option("--quiet", "-q", is_flag=True, help="No summary on standard error.")
 @bootstrap_option
 @lines_output_option
@@ -192,6 +194,7 @@ def command(
     group: str | None = None,
     share_group: str | None = None,
     ack: str | None = None,
+    schema_registry: str | None = None,
 ) -> None:
     """Read records from TOPIC and write them to standard output.
 
@@ -203,6 +206,7 @@ def command(
       barnabas consume orders -p 0 --offset -10 -f '{offset} {key} {value}\\n'
       barnabas consume orders --from-time 2026-01-01T00:00 -n 5 --output json
       barnabas consume jobs --share-group workers -n 10
+      barnabas consume orders --from-beginning --schema-registry http://localhost:8081
     """
     if sum((from_beginning, offset is not None, from_time is not None)) > 1:
         raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
@@ -211,6 +215,8 @@ def command(
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
     render = _renderer(output, template, null)
+    if schema_registry is not None:
+        render = decoding_renderer(schema_registry, timeout, None if output == "json" else render)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:

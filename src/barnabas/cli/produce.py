@@ -34,6 +34,7 @@ from barnabas.cli.record_text import (
     unescape_bytes,
 )
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.schema_options import Encoder, encoding_options
 from barnabas.cli.text_lines import TextLines
 from barnabas.client.errors import ClientError
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Producer
@@ -136,6 +137,7 @@ class Delivered:
     help="How long the input must pause before a batch that is not full is sent.",
 )
 @click.option("--create/--no-create", default=True, help="Allow automatic topic creation.")
+@encoding_options
 @click.option("--quiet", "-q", is_flag=True, help="No progress and no summary on standard error.")
 @bootstrap_option
 @output_option
@@ -161,6 +163,7 @@ def command(
     timeout: float,
     output: str,
     repartition: bool = False,
+    **schema_options: Any,
 ) -> None:
     """Write records to TOPIC, from FILE or standard input.
 
@@ -171,6 +174,7 @@ def command(
       barnabas produce images photo.jpg --input whole -H content-type=image/jpeg
       barnabas consume a --from-beginning --exit-at-end -o json |
         barnabas produce b --input json --repartition
+      barnabas produce orders orders.jsonl --schema-registry localhost:8081 --value-schema order.avsc
     """
     if idempotent and _ACKS[acks] != -1:
         raise click.UsageError("--idempotent needs --acks all")
@@ -179,7 +183,7 @@ def command(
     line_format = LineFormat(key_separator=key_separator, headers_separator=headers_separator, null=null)
     fixed_headers = tuple((name, content.encode("utf-8", "surrogateescape")) for name, content in headers)
     progress = Progress("produced", quiet=quiet or output == "json")
-    delivered = Delivered()
+    delivered, encoder = Delivered(), Encoder(topic, timeout, schema_options)
     with connect(bootstrap_server, timeout) as cluster, _reporting_delivery(delivered):
         producer = Producer(
             cluster,
@@ -193,12 +197,12 @@ def command(
         _check_partition(partition, producer.partitions)
         if input_format == "json":
             count = None if repartition or partition is not None else producer.partitions
-            records = _records(_pieces(file, None, linger), None, count, "line")
+            records = _records(_pieces(file, None, linger), None, count, "line", encoder)
         elif input_format == "lines":
             unit = "line" if delimiter is None else "record"
-            records = _records(_pieces(file, delimiter, linger), line_format, None, unit)
+            records = _records(_pieces(file, delimiter, linger), line_format, None, unit, encoder)
         else:
-            records = iter([InputRecord(key=None, value=file.read())])
+            records = _records(iter([file.read()]), LineFormat(), None, "record", encoder)
         try:
             _produce(producer, records, partition, fixed_headers, progress)
         finally:
@@ -268,7 +272,11 @@ def _pieces(file: IO[bytes], delimiter: bytes | None, linger_ms: float) -> Itera
 
 
 def _records(
-    pieces: Iterator[bytes | None], line_format: LineFormat | None, partitions: int | None, unit: str
+    pieces: Iterator[bytes | None],
+    line_format: LineFormat | None,
+    partitions: int | None,
+    unit: str,
+    encoder: Encoder,
 ) -> Iterator[InputRecord | None]:
     """Yield the records and pauses of the input.
 
@@ -285,9 +293,13 @@ def _records(
                 yield _PAUSE
                 continue
             if line_format is None and piece.strip():
-                yield _placed(record_from_json(piece, warn), partitions)
-            elif line_format is not None and not line_format.is_blank(piece):
-                yield line_format.parse(piece)
+                yield encoder.encode(_placed(record_from_json(piece, warn, encoder.parts), partitions))
+            elif (
+                line_format is not None
+                and not line_format.is_blank(piece)
+                and (piece.strip() or not encoder.parts)
+            ):
+                yield encoder.encode(line_format.parse(piece))
             number += 1
     except InputError as error:
         raise CommandFailed(f"{unit} {number}: {error}") from error

@@ -21,6 +21,7 @@ RECORD_BYTES_MAX = 256 * 1024 * 1024
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _JSON_FIELDS = {"topic", "partition", "offset", "timestamp_ms", "timestamp_type", "key", "value", "headers"}
+_JSON_FIELDS |= {"key_schema_id", "value_schema_id", "key_error", "value_error"}
 _WHOLE_LINES = "use --input lines to store each whole line as the value"
 _ONE_PER_LINE = "each line must hold one object (convert with jq -c . or, for an array, jq -c '.[]')"
 _decode_at = json.JSONDecoder().raw_decode
@@ -176,7 +177,11 @@ def bytes_from_json(content: Any) -> bytes | None:
 
 def record_to_json(record: ConsumedRecord) -> bytes:
     """Return one JSON line, with its line end."""
-    document = {
+    return json.dumps(record_document(record), ensure_ascii=False).encode() + b"\n"
+
+
+def record_document(record: ConsumedRecord) -> dict[str, Any]:
+    return {
         "topic": record.topic,
         "partition": record.partition,
         "offset": record.offset,
@@ -189,16 +194,18 @@ def record_to_json(record: ConsumedRecord) -> bytes:
             for name, content in record.headers
         ],
     }
-    return json.dumps(document, ensure_ascii=False).encode() + b"\n"
 
 
-def record_from_json(line: bytes, warn: Callable[[str], None] | None = None) -> InputRecord:
+def record_from_json(
+    line: bytes, warn: Callable[[str], None] | None = None, as_json: Sequence[str] = ()
+) -> InputRecord:
     """Read a JSON line. `value` is required; what a consumer adds (topic, offset) is ignored.
 
     A key or value that is an object, array, number or boolean is stored as its JSON text.
 
     Args:
         warn: called when the line has fields that are not part of a record.
+        as_json: which of "key" and "value" keep their JSON text even if they are strings.
     Raises:
         InputError: not such a line.
     """
@@ -211,8 +218,8 @@ def record_from_json(line: bytes, warn: Callable[[str], None] | None = None) -> 
         if warn is not None and (unknown := document.keys() - _JSON_FIELDS):
             warn(f"ignoring the fields {', '.join(sorted(unknown))}; {_WHOLE_LINES}")
         return InputRecord(
-            key=_content(document, "key", text),
-            value=_content(document, "value", text),
+            key=_content(document, "key", text, as_json),
+            value=_content(document, "value", text, as_json),
             headers=_headers_from_json(document.get("headers") or []),
             partition=_integer(document, "partition"),
             timestamp_ms=_integer(document, "timestamp_ms"),
@@ -228,9 +235,10 @@ def record_from_json(line: bytes, warn: Callable[[str], None] | None = None) -> 
         raise InputError(str(error)) from None
 
 
-def _content(document: dict[str, Any], name: str, text: str) -> bytes | None:
+def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:
     content = document.get(name)
-    if isinstance(content, str | None) or (isinstance(content, dict) and list(content) == ["base64"]):
+    is_bytes = isinstance(content, str) or (isinstance(content, dict) and list(content) == ["base64"])
+    if content is None or (is_bytes and name not in as_json):
         return bytes_from_json(content)
     # Encoding it again would round numbers and reformat the user's text.
     return dict(_field_texts(text))[name].encode()

@@ -1,0 +1,151 @@
+"""`--schema-registry` of `consume` and `produce`: decoding records for output and encoding input."""
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from barnabas.cli.output import print_notice
+from barnabas.cli.record_text import InputError, InputRecord, record_document
+from barnabas.cli.root import CommandFailed
+from barnabas.client.consumer import ConsumedRecord
+
+if TYPE_CHECKING:
+    from barnabas.registry.client import RegistryClient
+    from barnabas.registry.model import Schema
+
+_WARNINGS_MAX = 10
+
+registry_option = click.option(
+    "--schema-registry",
+    metavar="URL",
+    help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry. "
+    "Log in with https://USER:PASSWORD@HOST.",
+)
+
+
+def _client(url: str, timeout_s: float) -> "RegistryClient":
+    from barnabas.registry.client import RegistryClient
+    from barnabas.registry.formats import missing_packages
+
+    if missing := missing_packages():
+        raise CommandFailed(f"--schema-registry needs {missing}")
+    try:
+        return RegistryClient(url, min(timeout_s, 3600))
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--schema-registry") from None
+
+
+def decoding_renderer(
+    url: str, timeout_s: float, template: Callable[[ConsumedRecord], bytes] | None
+) -> Callable[[ConsumedRecord], bytes]:
+    """Return a renderer that shows keys and values with a schema id as JSON; without a template, as JSON lines."""
+    from barnabas.registry import serde
+    from barnabas.registry.errors import DataError
+
+    decoder, warnings = serde.Decoder(_client(url, timeout_s).by_id), 0
+
+    def render(record: ConsumedRecord) -> bytes:
+        nonlocal warnings
+        decoded: dict[str, Any] = {}
+        notes: dict[str, Any] = {}
+        for name, data in (("key", record.key), ("value", record.value)):
+            if data is None or not (schema_id := serde.schema_id(data)):
+                continue
+            try:
+                decoded[name] = decoder.decode(data).encode(errors="backslashreplace")
+                notes[f"{name}_schema_id"] = schema_id
+            except DataError as error:
+                notes[f"{name}_error"] = str(error)
+                if (warnings := warnings + 1) <= _WARNINGS_MAX:
+                    more = "; further warnings are left out" * (warnings == _WARNINGS_MAX)
+                    where = f"{record.topic}-{record.partition} offset {record.offset}"
+                    print_notice(
+                        f"warning: {where}: the {name} is shown raw: {ascii(str(error))[1:-1]}{more}"
+                    )
+        if template is not None:
+            return template(record._replace(**decoded))
+        fields = (
+            b'"%s": %s'
+            % (
+                name.encode(),
+                decoded.get(name) or json.dumps(value, ensure_ascii=False).encode(errors="replace"),
+            )
+            for name, value in (record_document(record) | notes).items()
+        )
+        return b"{%s}\n" % b", ".join(fields)
+
+    return render
+
+
+def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that `Encoder` takes."""
+    for part, default in (("key", "keys are not encoded"), ("value", "TOPIC-value")):
+        command = click.option(
+            f"--{part}-message", metavar="NAME", help="The Protobuf message.  [default: the first]"
+        )(command)
+        command = click.option(
+            f"--{part}-schema",
+            type=click.Path(exists=True, dir_okay=False, path_type=Path),
+            help="Register this .avsc, .proto or .json file under the subject, and encode with it.",
+        )(command)
+        command = click.option(
+            f"--{part}-subject",
+            metavar="NAME",
+            help=f"Encode {part}s with this subject's latest schema.  [default: {default}]",
+        )(command)
+    return registry_option(command)
+
+
+class Encoder:
+    """Encodes the JSON in a record's key and value.
+
+    Attributes:
+        parts: which of "key" and "value" it encodes.
+    """
+
+    def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
+        self._encoders: dict[str, Callable[[str], bytes]] = {}
+        given = [name for name, value in options.items() if value is not None]
+        if given and "schema_registry" not in given:
+            raise click.UsageError(f"--{given[0].replace('_', '-')} needs --schema-registry")
+        self.parts = [part for part in ("key", "value") if any(name.startswith(part) for name in given)]
+        if not given:
+            return
+        from barnabas.registry.errors import Code, RegistryError
+
+        client = _client(options["schema_registry"], timeout_s)
+        self.parts = sorted({*self.parts, "value"})
+        for part in self.parts:
+            subject, path = options[f"{part}_subject"] or f"{topic}-{part}", options[f"{part}_schema"]
+            try:
+                schema = None if path is None else _read_schema(path)
+                self._encoders[part] = client.encoder(subject, schema, options[f"{part}_message"])
+            except RegistryError as error:
+                hint = f" Register a schema with --{part}-schema FILE." * (
+                    error.code == Code.SUBJECT_NOT_FOUND
+                )
+                raise CommandFailed(f"{error}{hint}") from None
+
+    def encode(self, record: InputRecord) -> InputRecord:
+        """A null key or value stays null. Raises InputError."""
+        for part, encode in self._encoders.items():
+            if (data := getattr(record, part)) is not None:
+                try:
+                    encoded: dict[str, Any] = {part: encode(data.decode("utf-8-sig"))}
+                except ValueError as error:
+                    raise InputError(f"the {part} does not fit its schema: {error}") from None
+                record = replace(record, **encoded)
+        return record
+
+
+def _read_schema(path: Path) -> "Schema":
+    from barnabas.registry.client import read_schema
+
+    try:
+        return read_schema(path)
+    except (OSError, ValueError) as error:
+        raise CommandFailed(f"cannot read {path}: {error}") from None
