@@ -10,9 +10,10 @@ import socket
 import sys
 import threading
 from functools import partial
+from typing import Any
 
 from barnabas.system.child_process import be_humble
-from barnabas.web.metrics_process import CONSOLE_FD, LISTEN_FD, TARGET_FD
+from barnabas.web.metrics_process import CONSOLE_FD, LISTEN_FD, REGISTRY_FD, REGISTRY_TARGET_FD, TARGET_FD
 
 _NICENESS = 5
 """Clients come first when both want the same processor."""
@@ -24,20 +25,11 @@ def main() -> None:
     threading.Thread(target=_end_with_the_broker, daemon=True).start()
     be_humble(_NICENESS)
 
-    import uvicorn  # noqa: PLC0415 - after the watch has begun: this takes a while
+    import uvicorn  # after the watch has begun: this takes a while
 
-    from barnabas.web.app import CONCURRENT_REQUESTS_MAX, make_app  # noqa: PLC0415
-    from barnabas.web.bounded_protocol import BoundedProtocol  # noqa: PLC0415
-    from barnabas.web.scrape import Scraper  # noqa: PLC0415
+    from barnabas.web.bounded_protocol import BoundedProtocol
 
-    inherited = set(map(int, sys.argv[3:])) or {LISTEN_FD}
-    apps = {LISTEN_FD: make_app(Scraper(broker_socket, broker_pid))} if LISTEN_FD in inherited else {}
-    if CONSOLE_FD in inherited:
-        from barnabas.web.console.access import Target  # noqa: PLC0415
-        from barnabas.web.console.app import make_console  # noqa: PLC0415
-
-        target = Target(**json.loads(os.pread(TARGET_FD, os.fstat(TARGET_FD).st_size, 0)))
-        apps[CONSOLE_FD] = make_console(target, broker_socket)
+    apps = _make_apps(set(map(int, sys.argv[3:])) or {LISTEN_FD}, broker_socket, broker_pid)
     config = partial(
         uvicorn.Config,
         http=BoundedProtocol,
@@ -47,16 +39,50 @@ def main() -> None:
         access_log=False,
         server_header=False,
         log_level="error",  # its warnings tell of what peers send, a line each
-        limit_concurrency=CONCURRENT_REQUESTS_MAX,
-        timeout_keep_alive=30,
     )
 
     async def serve() -> None:
         await asyncio.gather(
-            *(uvicorn.Server(config(app)).serve([socket.socket(fileno=fd)]) for fd, app in apps.items())
+            *(uvicorn.Server(config(**app)).serve([socket.socket(fileno=fd)]) for fd, app in apps.items())
         )
 
     asyncio.run(serve())
+
+
+def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict[int, dict[str, Any]]:
+    """Return uvicorn's settings for each listening socket. Only what is served is imported."""
+    apps: dict[int, dict[str, Any]] = {}
+    if inherited & {LISTEN_FD, CONSOLE_FD}:
+        from barnabas.web.app import CONCURRENT_REQUESTS_MAX, make_app
+
+        limits = {"limit_concurrency": CONCURRENT_REQUESTS_MAX, "timeout_keep_alive": 30}
+    if LISTEN_FD in inherited:
+        from barnabas.web.scrape import Scraper
+
+        apps[LISTEN_FD] = {"app": make_app(Scraper(broker_socket, broker_pid)), **limits}
+    store, parser = None, None
+    if REGISTRY_FD in inherited:
+        from barnabas.registry.formats import Parser
+        from barnabas.registry.store import Store
+        from barnabas.web.console.access import Target
+        from barnabas.web.registry_app import CONNECTIONS_MAX, RegistryApp
+
+        options = _read_json(REGISTRY_TARGET_FD)
+        store, parser = Store(options["replicas"]), Parser()
+        app = RegistryApp(Target(**options["target"]), store, parser, checks_host=options["checks_host"])
+        # Idle time counts towards BoundedProtocol's limit, and a request needs the rest of it.
+        apps[REGISTRY_FD] = {"app": app, "limit_concurrency": CONNECTIONS_MAX, "timeout_keep_alive": 10}
+    if CONSOLE_FD in inherited:
+        from barnabas.web.console.access import Target
+        from barnabas.web.console.app import make_console
+
+        target = Target(**_read_json(TARGET_FD))
+        apps[CONSOLE_FD] = {"app": make_console(target, broker_socket, store, parser), **limits}
+    return apps
+
+
+def _read_json(fd: int) -> Any:
+    return json.loads(os.pread(fd, os.fstat(fd).st_size, 0))
 
 
 def _end_with_the_broker() -> None:

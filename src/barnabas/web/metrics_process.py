@@ -40,8 +40,14 @@ LISTEN_FD = 3
 CONSOLE_FD, TARGET_FD = 4, 5
 """Where it finds the console's listening socket and its `Target` as JSON."""
 
+REGISTRY_FD, REGISTRY_TARGET_FD = 6, 7
+"""The same for the schema registry."""
+
 NEEDED_MODULES = ("prometheus_client", "starlette", "uvicorn")
 _CONSOLE_MODULES = ("jinja2", "pygal", *NEEDED_MODULES)
+
+_REGISTRY_MODULES = ("anyio", "avro", "grpc_tools", "jsonschema", "uvicorn")
+_PACKAGES = {"grpc_tools": "grpcio-tools googleapis-common-protos"}
 
 _BACKLOG = 64
 
@@ -59,7 +65,7 @@ class MetricsProcess:
 
     Attributes:
         host, port: where it listens; the port is the real one when 0 was asked for.
-        console: where the console listens, if it does.
+        console, registry: where the console and the schema registry listen, if they do.
         pid: of the child; 0 while there is none.
     """
 
@@ -80,6 +86,7 @@ class MetricsProcess:
         if address is not None:
             self.host, self.port = self._listen("metrics.listener", address, LISTEN_FD, NEEDED_MODULES)
         self.console: tuple[str, int] | None = None
+        self.registry: tuple[str, int] | None = None
         self.pid = 0
         self._alive_fd = -1
         self._deaths = 0
@@ -89,13 +96,21 @@ class MetricsProcess:
     def add_console(self, address: tuple[str, int], target: Mapping[str, object]) -> None:
         """Serve the console too. Call before `start`; raises MetricsError."""
         self.console = self._listen("console.listener", address, CONSOLE_FD, _CONSOLE_MODULES)
-        # A trust store can exceed the size limit of an argument.
+        self._hand_down(TARGET_FD, target)
+
+    def add_registry(self, address: tuple[str, int], target: Mapping[str, object]) -> None:
+        """Serve the schema registry too. Call before `start`; raises MetricsError."""
+        self.registry = self._listen("schema.registry.listener", address, REGISTRY_FD, _REGISTRY_MODULES)
+        self._hand_down(REGISTRY_TARGET_FD, target)
+
+    def _hand_down(self, fd: int, target: Mapping[str, object]) -> None:
+        """Through a file, because a trust store can exceed the size limit of an argument."""
         file = tempfile.TemporaryFile(buffering=0, dir=os.path.dirname(self._broker_socket))  # noqa: SIM115
-        self._inherited[TARGET_FD] = file
+        self._inherited[fd] = file
         file.write(json.dumps(target).encode())
 
     def _listen(self, key: str, address: tuple[str, int], fd: int, modules: Sequence[str]) -> tuple[str, int]:
-        if missing := [name for name in modules if find_spec(name) is None]:
+        if missing := [_PACKAGES.get(name, name) for name in modules if find_spec(name) is None]:
             raise MetricsError(
                 f"{key} needs the packages {', '.join(missing)}: pip install {' '.join(missing)}"
             )

@@ -1,7 +1,6 @@
-"""Starts the web process that a broker's settings ask for, and decides how the console may connect."""
+"""Starts the web process that a broker's settings ask for, and decides how it may connect to the broker."""
 
 import logging
-from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
@@ -15,42 +14,62 @@ if TYPE_CHECKING:
     from barnabas.server.broker import Broker
 
 _START_DELAY_MS = 200
-"""The broker serves its first clients before the web process competes for the CPU."""
+"""The broker serves its first clients before the web process competes for the CPU. With a
+schema registry, those clients need the web process too."""
 
 _log = logging.getLogger("barnabas.web.metrics_process")
 
 
 def start_web(
-    settings: Settings, broker: "Broker", *, metrics: tuple[str, int] | None, console: tuple[str, int] | None
+    settings: Settings,
+    broker: "Broker",
+    *,
+    metrics: tuple[str, int] | None,
+    console: tuple[str, int] | None,
+    registry: tuple[str, int] | None = None,
 ) -> MetricsProcess:
     """Bind the addresses and schedule the process, or raise MetricsError."""
     process = MetricsProcess(metrics, broker.local_socket_path, broker.call_later)
     try:
         if console is not None:
             host = console[0] or "localhost"
-            target = _console_target(settings, broker, host)
-            _check_exposure(broker, host)
+            target = _target(settings, broker, host, "console")
+            _check_exposure(broker, host, "console")
             process.add_console((host, console[1]), target)
+        if registry is not None:
+            host = registry[0] or "localhost"
+            target = _target(settings, broker, host, "schema.registry")
+            _check_exposure(broker, host, "schema.registry")
+            replicas = settings.integer("offsets.topic.replication.factor") if settings.is_clustered else 1
+            options = {"target": target, "replicas": replicas, "checks_host": _is_loopback(host)}
+            process.add_registry((host, registry[1]), options)
     except MetricsError:
         process.stop()
         raise
-    broker.call_later(_START_DELAY_MS, process.start)
+    broker.call_later(_START_DELAY_MS if registry is None else 0, process.start)
     return process
 
 
-def _check_exposure(broker: "Broker", host: str) -> None:
-    with suppress(ValueError):
-        if host == "localhost" or ip_address(host).is_loopback:
-            return
+def _is_loopback(host: str) -> bool:
+    try:
+        return host == "localhost" or ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
+def _check_exposure(broker: "Broker", host: str, prefix: str) -> None:
+    if _is_loopback(host):
+        return
+    name = prefix.replace(".", " ")
     if any(one.security_protocol is not SecurityProtocol.PLAINTEXT for one in broker.addresses):
         raise MetricsError(
-            "console.listener must be a loopback address on a broker with SASL or TLS, because "
-            "the console uses plain HTTP: reach it through an SSH tunnel or an HTTPS proxy"
+            f"{prefix}.listener must be a loopback address on a broker with SASL or TLS, because "
+            f"the {name} uses plain HTTP: reach it through an SSH tunnel or an HTTPS proxy"
         )
-    _log.warning("the console has no login: anyone who can reach it on %s can read and write", host)
+    _log.warning("the %s has no login: anyone who can reach it on %s can read and write", name, host)
 
 
-def _console_target(settings: Settings, broker: "Broker", console_host: str) -> dict[str, Any]:
+def _target(settings: Settings, broker: "Broker", own_host: str, prefix: str) -> dict[str, Any]:
     """Return the fields of `console.access.Target`. A secured broker's open listeners are never used."""
     tls = {one: listener_tls(settings, one) for one in broker.addresses}
     client_auth = {one: config.client_auth if config else ClientAuth.NONE for one, config in tls.items()}
@@ -64,8 +83,8 @@ def _console_target(settings: Settings, broker: "Broker", console_host: str) -> 
     ]
     if not usable:
         raise MetricsError(
-            "console.listener needs a SASL listener that does not require client certificates: "
-            "this broker restricts access, so console users must log in"
+            f"{prefix}.listener needs a SASL listener that does not require client certificates: "
+            f"this broker restricts access, so {prefix.replace('.', ' ')} users must log in"
         )
     listener = min(usable, key=lambda one: one.name == settings.text("inter.broker.listener.name"))
     config, trusted = tls[listener], None
@@ -82,7 +101,7 @@ def _console_target(settings: Settings, broker: "Broker", console_host: str) -> 
         "trusted": trusted,
         "mechanisms": own_or_shared(settings, listener.name, "sasl.enabled.mechanisms") if is_secured else [],
         "allowed_hosts": [
-            console_host,
-            *(settings.text("console.allowed.hosts") or "").replace(",", " ").split(),
+            own_host,
+            *(settings.text(f"{prefix}.allowed.hosts") or "").replace(",", " ").split(),
         ],
     }

@@ -61,8 +61,10 @@ class Target:
 class UserCluster(Cluster):
     """Reaches the local broker at its bound address: in a container the advertised one may lead nowhere."""
 
-    def __init__(self, target: Target, credentials: Credentials | None) -> None:
-        super().__init__([(target.host, target.port)], client_id="barnabas-console", timeout_s=TIMEOUT_S)
+    def __init__(
+        self, target: Target, credentials: Credentials | None, client_id: str = "barnabas-console"
+    ) -> None:
+        super().__init__([(target.host, target.port)], client_id=client_id, timeout_s=TIMEOUT_S)
         self.retry = Retry(_RETRY_S)
         self._target = target
         self._credentials = credentials

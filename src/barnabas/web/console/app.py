@@ -16,9 +16,12 @@ from starlette.routing import Route
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, LoginError, error_name
 from barnabas.net.local_client import CommandError, NoBrokerError
+from barnabas.registry.errors import RegistryError
+from barnabas.registry.formats import Parser
+from barnabas.registry.store import Store
 from barnabas.security.sasl.client import Credentials
 from barnabas.security.sasl.exchange import OAUTHBEARER
-from barnabas.web.console import charts, fetches, formats, groups, overview, records, topics
+from barnabas.web.console import charts, fetches, formats, groups, overview, records, schemas, topics
 from barnabas.web.console.access import Target, UserCluster
 from barnabas.web.console.history import Activity
 from barnabas.web.console.visit import PAGE_ROWS, Console, InputError, Row, Table, Visit, url
@@ -35,7 +38,7 @@ _HEADERS = {
     "Referrer-Policy": "same-origin",
     "X-Content-Type-Options": "nosniff",
 }
-_FAILURES = (InputError, ClientError, NoBrokerError, CommandError, ApiError, ProtocolError)
+_FAILURES = (InputError, ClientError, NoBrokerError, CommandError, ApiError, ProtocolError, RegistryError)
 
 
 @dataclass(frozen=True)
@@ -87,14 +90,20 @@ PAGES: dict[str, Page] = {
     "/group": Page("group", "Groups", groups.group),
     "/reset": Page("reset", "Groups", groups.preview_reset, groups.reset),
     "/transactions": Page("transactions", "Transactions", groups.open_transactions),
+    "/schemas": Page("schemas", "Schemas", schemas.subjects),
+    "/subject": Page("subject", "Schemas", schemas.subject),
     "/login": Page("login", submit=_log_in),
     "/logout": Page("login", submit=_log_out),
 }
 
 
-def make_console(target: Target, broker_socket: str) -> Starlette:
+def make_console(
+    target: Target, broker_socket: str, store: Store | None = None, parser: Parser | None = None
+) -> Starlette:
     """Return the application and start sampling the broker."""
-    console = Console(target, broker_socket, Activity(broker_socket))
+    console = Console(
+        target, broker_socket, Activity(broker_socket), store=store or Store(), parser=parser or Parser()
+    )
     threading.Thread(target=console.activity.follow, daemon=True).start()
     return Starlette(routes=[Route("/{path:path}", _Site(console).serve, methods=["GET", "POST"])])
 
@@ -185,6 +194,8 @@ async def _read_form(request: Request) -> dict[str, str]:
 
 
 def _status(error: Exception) -> int:
+    if isinstance(error, RegistryError):
+        return error.status
     if isinstance(error, BrokerError):
         if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.GROUP_ID_NOT_FOUND):
             return 404

@@ -12,6 +12,7 @@ from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ConnectionLostError
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import seek
+from barnabas.web.console.schemas import RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, InputError, Row, Visit, integer
 
 PARTITIONS_MAX = 100
@@ -20,15 +21,20 @@ SCAN_BYTES_MAX = 32 << 20
 PREVIEW_BYTES = 1024
 DETAIL_BYTES = 256 << 10
 _HEADERS_MAX = 100
+_DECODING_COST = 16
 
 
-def _shortened(record: ConsumedRecord, bytes_max: int) -> Row:
-    def part(data: bytes | None, limit: int = bytes_max) -> Row | None:
+def _shortened(record: ConsumedRecord, bytes_max: int, decoder: RecordDecoder) -> Row:
+    def decoded(data: bytes | None) -> Row | None:
+        row = decoder.part(data)
+        return row and row | {"data": row["data"][:bytes_max]}
+
+    def part(data: bytes | None, limit: int) -> Row | None:
         return None if data is None else {"data": data[:limit], "size": len(data)}
 
     return record._asdict() | {
-        "key": part(record.key),
-        "value": part(record.value),
+        "key": decoded(record.key),
+        "value": decoded(record.value),
         "header_count": len(record.headers),
         "headers": [
             (part(name.encode(errors="replace"), PREVIEW_BYTES), part(value, PREVIEW_BYTES))
@@ -40,16 +46,34 @@ def _shortened(record: ConsumedRecord, bytes_max: int) -> Row:
 class _Scan:
     """Reads one partition with its share of a page's budget."""
 
-    def __init__(self, visit: Visit, partition: int, shares: int, deadline_s: float) -> None:
+    def __init__(
+        self, visit: Visit, partition: int, shares: int, deadline_s: float, decoder: RecordDecoder
+    ) -> None:
         self._visit = visit
         self._partition = partition
         self._deadline_s = deadline_s
         self._records_left, self._bytes_left = SCAN_RECORDS_MAX // shares, SCAN_BYTES_MAX // shares
-        self._key = visit.text("key").encode()
+        self._wanted = visit.text("key").encode(), visit.text("value").encode()
+        self._decoder = decoder
 
     @property
     def _is_spent(self) -> bool:
         return self._records_left <= 0 or self._bytes_left <= 0
+
+    def _matches(self, record: ConsumedRecord) -> bool:
+        """Search what the page would show. Decoding is slow, so it uses up the budget faster."""
+        for wanted, data in zip(self._wanted, (record.key, record.value), strict=True):
+            if wanted:
+                part = self._decoder.part(data) or {"data": b""}
+                if "schema_id" in part or "problem" in part:
+                    self._bytes_left -= _DECODING_COST * max(part["size"], part["stored_size"])
+                if wanted not in part["data"]:
+                    return False
+        return True
+
+    def _check_time(self) -> None:
+        if time.monotonic() > self._deadline_s:
+            raise ConnectionLostError("Reading took too long. Choose one partition and an offset.")
 
     def read(self, offsets: range) -> Iterator[ConsumedRecord]:
         consumer = Consumer(
@@ -60,9 +84,9 @@ class _Scan:
             partition_bytes=128 << 10,
         )
         while consumer.positions[self._partition] < offsets.stop:
-            if time.monotonic() > self._deadline_s:
-                raise ConnectionLostError("Reading took too long. Choose one partition and an offset.")
+            self._check_time()
             for one in consumer.poll():
+                self._check_time()
                 if one.offset >= offsets.stop:
                     return
                 self._records_left -= 1
@@ -73,8 +97,8 @@ class _Scan:
         """Return the first matches and the offsets that were not searched."""
         rows = []
         for one in self.read(offsets):
-            if self._key in (one.key or b""):
-                rows.append(_shortened(one, PREVIEW_BYTES))
+            if self._matches(one):
+                rows.append(_shortened(one, PREVIEW_BYTES, self._decoder))
             if len(rows) == PAGE_ROWS or self._is_spent:
                 return rows, range(one.offset + 1, offsets.stop)
         return rows, range(offsets.stop, offsets.stop)
@@ -84,8 +108,10 @@ class _Scan:
         rows: list[Row] = []
         window = 4
         while offsets and len(rows) < PAGE_ROWS and not self._is_spent:
-            matches = (one for one in self.read(offsets[-window:]) if self._key in (one.key or b""))
-            rows += reversed(deque((_shortened(one, PREVIEW_BYTES) for one in matches), PAGE_ROWS + 1))
+            matches = filter(self._matches, self.read(offsets[-window:]))
+            rows += reversed(
+                deque((_shortened(one, PREVIEW_BYTES, self._decoder) for one in matches), PAGE_ROWS + 1)
+            )
             offsets, window = offsets[:-window], window * 2
         return rows, offsets
 
@@ -109,9 +135,9 @@ def records(visit: Visit) -> Row:
         {number: span for (_, number), span in found.items() if span}, visit.text("cursor"), is_tail
     )
     chosen, deadline_s = list(spans)[:PARTITIONS_MAX], time.monotonic() + TIMEOUT_S
-    matches, cursor = [], {}
+    matches, cursor, decoder = [], {}, RecordDecoder(visit)
     for number in chosen:
-        scan = _Scan(visit, number, len(chosen), deadline_s)
+        scan = _Scan(visit, number, len(chosen), deadline_s, decoder)
         rows, rest = (scan.last if is_tail else scan.first)(spans[number])
         matches.append(rows)
         if rest:
@@ -147,9 +173,9 @@ def _resumed(spans: dict[int, range], cursor: str, is_tail: bool) -> dict[int, r
 
 def record(visit: Visit) -> Row | Response:
     info = visit.cluster.leader_of(visit.text("topic"), visit.number("partition"))
-    offset, found = visit.number("offset", bits=64), None
+    offset, found, decoder = visit.number("offset", bits=64), None, RecordDecoder(visit)
     if all(offset in span for span in seek(visit.cluster, [info], "earliest", "").values()):
-        scan = _Scan(visit, info.partition, 1, time.monotonic() + TIMEOUT_S)
+        scan = _Scan(visit, info.partition, 1, time.monotonic() + TIMEOUT_S, decoder)
         found = next(scan.read(range(offset, offset + 1)), None)
     if found is None:
         raise InputError(f"There is no record at offset {offset}. It may have been deleted or compacted.")
@@ -160,6 +186,6 @@ def record(visit: Visit) -> Row | Response:
         }
         return Response(getattr(found, part), headers=headers, media_type="application/octet-stream")
     return {
-        "record": _shortened(found, DETAIL_BYTES),
+        "record": _shortened(found, DETAIL_BYTES, decoder),
         "format": visit.choice("format", "text", "json", "hex"),
     }

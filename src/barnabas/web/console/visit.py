@@ -11,6 +11,8 @@ from barnabas.client.errors import BrokerError
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.registry.formats import Parser
+from barnabas.registry.store import Store
 from barnabas.security.resources import Operation
 from barnabas.security.sasl.client import Credentials
 from barnabas.web.console.access import TIMEOUT_S, Sessions, Target, UserCluster
@@ -53,6 +55,8 @@ class Console:
     activity: Activity
     sessions: Sessions = field(default_factory=Sessions)
     lags: LagHistory = field(default_factory=LagHistory)
+    store: Store = field(default_factory=Store)
+    parser: Parser = field(default_factory=Parser)
 
 
 @dataclass

@@ -1,0 +1,143 @@
+"""Subjects, their versions and the difference between two, and the decoder for the record pages.
+
+All of it reads the `_schemas` topic as the user, so it also works when the registry runs on another broker.
+"""
+
+import difflib
+from functools import cached_property
+
+from barnabas.client.errors import ClientError
+from barnabas.registry import serde
+from barnabas.registry.errors import Code, DataError, RegistryError
+from barnabas.registry.formats import Parsed, missing_packages
+from barnabas.registry.model import PROTOBUF, Version
+from barnabas.registry.state import State
+from barnabas.web.console import formats
+from barnabas.web.console.access import UserCluster
+from barnabas.web.console.visit import Row, Visit
+
+DECODE_BYTES_MAX = 1 << 20
+_DIFF_LINES_MAX = 1000
+"""Of the part that differs. difflib can take quadratic time or more."""
+
+_CONTEXT_LINES = 3
+
+
+def _state(visit: Visit) -> State:
+    """Use connections of its own, since a fetch of the page may be in flight."""
+    with UserCluster(visit.console.target, visit.credentials) as cluster:
+        if visit.credentials is not None and not visit.console.store.authorize(cluster):
+            return State()
+        return visit.console.store.read(cluster)
+
+
+def subjects(visit: Visit) -> Row:
+    state, rows = _state(visit), []
+    for name in list(state.subjects):
+        versions = state.versions(name) or state.versions(name, deleted=True)
+        if versions and visit.text("find").lower() in name.lower():
+            level = state.config(name)["compatibilityLevel"]
+            rows.append(_row(versions[-1]) | {"versions": len(versions), "level": level})
+    return {"subjects": visit.table("subjects", rows, "subject")}
+
+
+def _row(one: Version) -> Row:
+    return {
+        "subject": one.subject,
+        "version": one.version,
+        "id": one.id,
+        "type": one.schema.type,
+        "deleted": one.deleted,
+    }
+
+
+def subject(visit: Visit) -> Row:
+    state, name = _state(visit), visit.text("subject")
+    versions = state.require(name, deleted=True)
+    shown = state.version(
+        name, visit.number("version", (state.versions(name) or versions)[-1].version), deleted=True
+    )
+    earlier = [one.version for one in versions if one.version < shown.version]
+    number = visit.number("compare", earlier[-1] if earlier else 0)
+    other = state.version(name, number, deleted=True) if number else None
+    return {
+        "versions": visit.table("versions", map(_row, versions), "-version"),
+        "shown": shown,
+        "text": _text(shown),
+        "other": other,
+        "difference": _difference(_lines(other), _lines(shown)) if other else [],
+        "level": state.config(name)["compatibilityLevel"],
+        "mode": state.mode(name),
+    }
+
+
+def _text(version: Version) -> str:
+    data = version.schema.text.replace("\r\n", "\n").encode(errors="backslashreplace")
+    return formats.payload(data, "text" if version.schema.type == PROTOBUF else "json")
+
+
+def _lines(version: Version) -> list[str]:
+    schema = version.schema
+    extras = [f"reference {one.name}: {one.subject}, version {one.version}" for one in schema.references]
+    extras += [
+        f"{name}: {text}"
+        for name, text in (("metadata", schema.metadata), ("rule set", schema.rule_set))
+        if text
+    ]
+    return _text(version).splitlines() + extras
+
+
+def _difference(old: list[str], new: list[str]) -> list[str]:
+    """Return the lines of a unified diff, without its header."""
+    for _ in range(2):  # drop what is equal at the end, then at the start
+        old, new = old[::-1], new[::-1]
+        pairs = enumerate(zip(old, new, strict=False))
+        same = next((at for at, (one, other) in pairs if one != other), min(len(old), len(new)))
+        old, new = (lines[max(same - _CONTEXT_LINES, 0) :] for lines in (old, new))
+    if max(len(old), len(new)) > _DIFF_LINES_MAX:
+        return [f"@@ The versions differ over more than {_DIFF_LINES_MAX:,} lines."]
+    lines = list(difflib.unified_diff(old, new, n=_CONTEXT_LINES))[3:]
+    return ["@@" if line.startswith("@@") else line for line in lines]
+
+
+class RecordDecoder:
+    """Decodes the keys and values of one page. The registry is read when the first of them needs it."""
+
+    def __init__(self, visit: Visit) -> None:
+        self._visit = visit
+        self._is_on = visit.text("format") != "hex" and not visit.text("raw")
+        self._decoder = serde.Decoder(self._find)
+
+    @cached_property
+    def _registry(self) -> State | str:
+        try:
+            return _state(self._visit)
+        except (ClientError, RegistryError) as error:
+            return str(error)
+
+    def _find(self, schema_id: int) -> Parsed:
+        state = self._registry
+        if isinstance(state, str):
+            raise RegistryError(Code.STORE, state)
+        bundle = state.bundle(state.schema(schema_id))
+        if missing := missing_packages():
+            raise RegistryError(Code.UNPROCESSABLE, f"decoding needs {missing}")
+        return self._visit.console.parser.parse(bundle)
+
+    def part(self, data: bytes | None) -> Row | None:
+        """Return a key or value with its `schema_id` if it was decoded, or the `problem` if it could not be."""
+        if data is None:
+            return None
+        row: Row = {"data": data, "size": len(data), "stored_size": len(data)}
+        schema_id = serde.schema_id(data) if self._is_on else 0
+        if not schema_id or (isinstance(self._registry, State) and not self._registry.next_offset):
+            return row  # without a registry, it is just a binary value
+        try:
+            if len(data) > DECODE_BYTES_MAX:
+                raise DataError(f"it is larger than {DECODE_BYTES_MAX >> 20} MiB; use the command line")
+            text = self._decoder.decode(data).encode(errors="backslashreplace")
+        except DataError as error:
+            return row | {"problem": str(error)}
+        assert isinstance(self._registry, State)
+        place = next(iter(self._registry.places.get(schema_id, {}).copy()), ("", 0))
+        return row | {"data": text, "size": len(text), "schema_id": schema_id, "place": place}
