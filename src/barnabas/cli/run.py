@@ -56,6 +56,7 @@ from barnabas.testing.seed import command_topics
     "--strict", is_flag=True, help="Use Kafka's defaults, waits and errors where tests get lenient ones."
 )
 @click.option("--console", is_flag=True, help="Serve the web console, and print its address.")
+@click.option("--schema-registry", is_flag=True, help="Serve a schema registry at SCHEMA_REGISTRY_URL.")
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(
@@ -101,6 +102,8 @@ def command(
         if given["console"]:
             variables["BARNABAS_CONSOLE_URL"] = kafka.console_url
             print_notice(f"console on {kafka.console_url}")
+        if given["schema_registry"]:
+            variables["SCHEMA_REGISTRY_URL"] = kafka.schema_registry_url
         code = _run(arguments, variables)
         if code and report:
             click.echo(kafka.report(), err=True)

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from barnabas.testing.seed import Seed
     from barnabas.web.metrics_process import MetricsProcess
 
+_WEB_LISTENERS = ("metrics.listener", "console.listener", "schema.registry.listener")
 _DATA_NAME = "barnabas"
 _PROGRESS_AFTER_S = 1.0
 _PROGRESS_INTERVAL_S = 5.0
@@ -105,6 +106,8 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         _say(f"listening on {address_text(address.host, address.port)}")
     if metrics is not None and metrics.console:
         _say(f"console on http://{address_text(*metrics.console)}/")
+    if metrics is not None and metrics.registry:
+        _say(f"schema registry on http://{address_text(*metrics.registry)}")
     if metrics is not None and metrics.port:
         _say(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
     # CPU time before this module ran stands for the interpreter's own start, which no clock of ours saw.
@@ -130,8 +133,8 @@ def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | Control
             "process.roles=controller needs --testing: the embedded controller is a single point of failure; "
             "use Apache Kafka's controllers in production"
         )
-    if settings.text("metrics.listener") or settings.text("console.listener"):
-        raise UsageError("the embedded controller has no metrics or console")
+    if any(map(settings.text, _WEB_LISTENERS)):
+        raise UsageError("the embedded controller has no metrics or console, and no schema registry")
     from barnabas.server.controller_node import ControllerServer
 
     return ControllerServer(settings)
@@ -175,24 +178,24 @@ def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
 
 
 def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | None":
-    """Bind metrics.listener and console.listener, and schedule the process that serves them.
+    """Bind the listeners of metrics, console and schema registry, and schedule the process that serves them.
 
     Raises:
         UsageError: the address makes no sense or cannot be bound, or packages are missing.
     """
-    metrics, console = (
-        bind_address(key, text) if (text := settings.text(key)) else None
-        for key in ("metrics.listener", "console.listener")
+    metrics, console, registry = (
+        bind_address(key, text) if (text := settings.text(key)) else None for key in _WEB_LISTENERS
     )
-    if settings.text("console.allowed.hosts") and console is None:
-        _warn("console.allowed.hosts has no effect without console.listener")
-    if metrics is None and console is None:
+    for prefix, address in (("console", console), ("schema.registry", registry)):
+        if settings.text(f"{prefix}.allowed.hosts") and address is None:
+            _warn(f"{prefix}.allowed.hosts has no effect without {prefix}.listener")
+    if metrics is None and console is None and registry is None:
         return None
     from barnabas.web.metrics_process import MetricsError
     from barnabas.web.startup import start_web
 
     try:
-        return start_web(settings, broker, metrics=metrics, console=console)
+        return start_web(settings, broker, metrics=metrics, console=console, registry=registry)
     except MetricsError as error:
         raise UsageError(str(error)) from error
 
@@ -216,8 +219,8 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         if not options.data_dir:
             _warn("--data-dir is empty, so the current directory is used")
         data_dir = (os.path.abspath(options.data_dir), SettingSource("--data-dir"))
-    metrics = [] if options.metrics is None else [f"metrics.listener={options.metrics}"]
-    console = [] if options.console is None else [f"console.listener={options.console}"]
+    addresses = zip(_WEB_LISTENERS, (options.metrics, options.console, options.schema_registry), strict=True)
+    web = [f"{key}={address}" for key, address in addresses if address is not None]
     unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
     strict = ["compatibility.strict=true"] if options.strict else []
     try:
@@ -232,7 +235,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         return load_settings(
             files=[] if options.config is None else [options.config],
             environ=os.environ,
-            overrides=[*metrics, *console, *unsafe, *strict, *options.overrides],
+            overrides=[*web, *unsafe, *strict, *options.overrides],
             listen=None
             if options.listen is None
             else address_text(*bind_address("--listen", options.listen)),

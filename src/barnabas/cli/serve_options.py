@@ -20,7 +20,7 @@ class ServeOptions:
         config: path of a server.properties file.
         overrides: KEY=VALUE, each stronger than the file, the later stronger than the earlier.
         metrics: HOST:PORT; None leaves `metrics.listener` to the configuration.
-        console: the same for `console.listener`.
+        console, schema_registry: the same for `console.listener` and `schema.registry.listener`.
         ephemeral: keep everything in a temporary directory that is removed at the end.
         testing: allow what is meant for tests only.
         topics: NAME[:PARTITIONS] to create at startup.
@@ -43,6 +43,7 @@ class ServeOptions:
     seed: str | None = None
     strict: bool = False
     container_listener: str | None = None
+    schema_registry: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,6 +93,12 @@ SERVE_OPTIONS = (
         field="console",
         metavar="HOST:PORT",
         help="Address to serve the web console on (console.listener). A port alone is on localhost.",
+    ),
+    OptionSpec(
+        flag="--schema-registry",
+        field="schema_registry",
+        metavar="HOST:PORT",
+        help="Address to serve the schema registry on (schema.registry.listener). A port alone is on localhost.",
     ),
     OptionSpec(
         flag="--override",

@@ -29,7 +29,7 @@ def _ignoring(*codes: ErrorCode) -> Iterator[None]:
             raise
 
 
-def clear(client: Cluster, kept_users: Collection[str], config: Mapping[str, object]) -> None:
+def clear(client: Cluster, kept_users: Collection[str], config: Mapping[str, object], kept_topics: Collection[str]) -> None:
     """Delete quotas, dynamic configs, ACLs, all other users, open transactions, topics and groups."""
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))
@@ -41,7 +41,7 @@ def clear(client: Cluster, kept_users: Collection[str], config: Mapping[str, obj
             security.delete_credential(client, user, mechanism)
     wait_while(lambda: _abort_transactions(client))
     for topic in client.topics():
-        if not topic.internal:
+        if not topic.internal and topic.name not in kept_topics:
             with _ignoring(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
                 admin.delete_topic(client, topic.name)
     for group in groups.list_groups(client):

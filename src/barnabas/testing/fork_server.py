@@ -33,7 +33,7 @@ from barnabas.server.broker import StartError
 from barnabas.server.controller_node import ControllerServer
 from barnabas.system import disk, file_calls
 from barnabas.testing.injection import FaultBroker, ShiftedClock
-from barnabas.testing.node_settings import HOST
+from barnabas.testing.node_settings import HOST, INTERNAL_LISTENER
 from barnabas.web.metrics_process import MetricsError, MetricsProcess
 from barnabas.web.startup import start_web
 
@@ -90,9 +90,10 @@ def _run_node(channel: socket.socket) -> None:
 
     def start() -> MetricsProcess | None:
         server.start()
-        if not order["console_port"] or isinstance(server, ControllerServer):
+        console, registry = ((HOST, port) if port else None for port in order["web_ports"])
+        if not (console or registry) or isinstance(server, ControllerServer):
             return None
-        return start_web(settings, server, metrics=None, console=(HOST, order["console_port"]))
+        return start_web(settings, server, metrics=None, console=console, registry=registry, registry_listener=INTERNAL_LISTENER)
 
     stopping = threading.Event()
     try:

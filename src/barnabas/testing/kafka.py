@@ -11,9 +11,9 @@ import warnings
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Final, Literal, Self, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypedDict, Unpack
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, security
@@ -40,6 +40,9 @@ from barnabas.testing.node_settings import (
 from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, now_s, wait_while
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 
+if TYPE_CHECKING:
+    from barnabas.testing.schemas import Schemas
+
 _CONTROLLER_ID: Final = 1000
 _BROKERS_MAX: Final = 32
 _AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -61,6 +64,7 @@ class Options(TypedDict, total=False):
         sasl_mechanism: PLAIN by default.
         strict: use Apache Kafka's defaults, waits and errors where test brokers are more lenient.
         console: serve the web console at `console_url`; needs the `web` extra.
+        schema_registry: serve a schema registry at `schema_registry_url`; needs the `registry` extra.
     """
 
     topics: Topics
@@ -73,6 +77,7 @@ class Options(TypedDict, total=False):
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
     strict: bool
     console: bool
+    schema_registry: bool
 
 
 class _Kafka:
@@ -103,6 +108,7 @@ class _Kafka:
         self._passwords = {USERNAME: PASSWORD} | self._seed.passwords
         self._configure_access()
         self._has_console = arguments.flag("console", options.get("console"))
+        self._has_registry = arguments.flag("schema_registry", options.get("schema_registry"))
         self._cleanup = ExitStack()
         self._lock = threading.Lock()
         self._nodes: list[Node] = []
@@ -175,12 +181,15 @@ class _Kafka:
     def reset(self) -> None:
         """Return to the declared topics, records and users, with no groups, transactions, quotas or faults.
 
-        Stopped brokers are restarted. Connections stay open, and the clock is not set back.
+        Schemas are deleted, and stopped brokers are restarted. Connections stay open, and the clock is not set back.
         """
         self._recover()
+        if self._has_registry:  # its topic stays, so that no id that a client has cached changes its meaning
+            self.schemas._clear()
         with self._client() as client:
-            deleted = {one.topic_id for one in client.topics() if not one.internal}
-            clearing.clear(client, self._passwords, self._config)
+            kept = ["_schemas"] if self._has_registry else []
+            deleted = {one.topic_id for one in client.topics() if not one.internal and one.name not in kept}
+            clearing.clear(client, self._passwords, self._config, kept)
         self._wait_until_gone(deleted)
         self._apply_seed()
 
@@ -217,6 +226,7 @@ class _Kafka:
                 "listeners": f"{self._security.protocol}://{HOST}:{node.port},{internal}"
             }
             node._console_port = _reserve_port(cleanup) if self._has_console else 0
+            node._registry_port = _reserve_port(cleanup) if self._has_registry else 0
             node._launch()
         return [node._wait_until_started() for node in self._nodes][-1]
 
@@ -266,6 +276,20 @@ class _Kafka:
     def console_url(self) -> str:
         """The web console of the first running broker, which needs `console=True`."""
         return self._running()[0].console_url
+
+    @property
+    def schema_registry_url(self) -> str:
+        """The schema registry of the first running broker, which needs `schema_registry=True`."""
+        return self._running()[0].schema_registry_url
+
+    @cached_property
+    def schemas(self) -> Schemas:
+        """Registers schemas, and writes and reads decoded values. Needs `schema_registry=True`."""
+        from barnabas.testing.schemas import Schemas  # noqa: PLC0415 - only tests with a registry pay for it
+
+        if not self._has_registry:
+            raise RuntimeError("the schema registry is off; pass schema_registry=True")
+        return Schemas(self, min(3, self._size))
 
     def login(self, user: str = USERNAME) -> Login:
         """Return `confluent_config`, `kafka_python_config` and `aiokafka_config` for one of `users`."""

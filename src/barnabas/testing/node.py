@@ -59,7 +59,7 @@ class Node:
         self._on_change = on_change
         self._process: NodeProcess | None = None
         self._is_paused = False
-        self._console_port = 0
+        self._console_port = self._registry_port = 0
         self._container: tuple[str, int] | None = None
         self._clock_shift_ms = 0
         self._rules: dict[int, dict[str, Any]] = {}
@@ -86,6 +86,13 @@ class Node:
         if not self._console_port:
             raise RuntimeError("the console is off; pass console=True")
         return f"http://{HOST}:{self._console_port}/"
+
+    @property
+    def schema_registry_url(self) -> str:
+        """The address of its schema registry, which needs `schema_registry=True`."""
+        if not self._registry_port:
+            raise RuntimeError("the schema registry is off; pass schema_registry=True")
+        return f"http://{HOST}:{self._registry_port}"
 
     def kill(self) -> None:
         """Crash it with SIGKILL. In a cluster, its partitions have failed over when this returns."""
@@ -126,15 +133,20 @@ class Node:
             self._sync_rules()
 
     def _launch(self) -> None:
-        if self._console_port:  # the web process outlives a killed broker by a moment
-            wait_while(lambda: _is_listening(self._console_port) and "the previous console is still running")
+        ports = (self._console_port, self._registry_port)
+        # The web process outlives a killed broker by a moment.
+        wait_while(
+            lambda: (
+                any(map(_is_listening, filter(None, ports))) and "the previous web process is still running"
+            )
+        )
         self._log_path.touch()
         self._process = NodeProcess(
             {
                 "config": config_texts({**self._config, "node.id": self.node_id}),
                 "data_dir": str(self.data_dir),
                 "log": str(self._log_path),
-                "console_port": self._console_port,
+                "web_ports": ports,
                 "container": self._container,
                 "cwd": os.getcwd(),
                 "environ": dict(os.environ),

@@ -33,6 +33,7 @@ RESERVED: Final = frozenset((
     "listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name",
     "process.roles", "log.dir", "log.dirs", "metadata.log.dir", "metrics.listener", "console.listener",
     "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
+    "schema.registry.listener",
 ))  # fmt: skip
 
 

@@ -27,8 +27,13 @@ def start_web(
     metrics: tuple[str, int] | None,
     console: tuple[str, int] | None,
     registry: tuple[str, int] | None = None,
+    registry_listener: str = "",
 ) -> MetricsProcess:
-    """Bind the addresses and schedule the process, or raise MetricsError."""
+    """Bind the addresses and schedule the process, or raise MetricsError.
+
+    Args:
+        registry_listener: the broker's listener that the registry prefers, if security allows it.
+    """
     process = MetricsProcess(metrics, broker.local_socket_path, broker.call_later)
     try:
         if console is not None:
@@ -38,7 +43,7 @@ def start_web(
             process.add_console((host, console[1]), target)
         if registry is not None:
             host = registry[0] or "localhost"
-            target = _target(settings, broker, host, "schema.registry")
+            target = _target(settings, broker, host, "schema.registry", registry_listener)
             _check_exposure(broker, host, "schema.registry")
             replicas = settings.integer("offsets.topic.replication.factor") if settings.is_clustered else 1
             options = {"target": target, "replicas": replicas, "checks_host": _is_loopback(host)}
@@ -69,7 +74,9 @@ def _check_exposure(broker: "Broker", host: str, prefix: str) -> None:
     _log.warning("the %s has no login: anyone who can reach it on %s can read and write", name, host)
 
 
-def _target(settings: Settings, broker: "Broker", own_host: str, prefix: str) -> dict[str, Any]:
+def _target(
+    settings: Settings, broker: "Broker", own_host: str, prefix: str, preferred: str = ""
+) -> dict[str, Any]:
     """Return the fields of `console.access.Target`. A secured broker's open listeners are never used."""
     tls = {one: listener_tls(settings, one) for one in broker.addresses}
     client_auth = {one: config.client_auth if config else ClientAuth.NONE for one, config in tls.items()}
@@ -86,7 +93,10 @@ def _target(settings: Settings, broker: "Broker", own_host: str, prefix: str) ->
             f"{prefix}.listener needs a SASL listener that does not require client certificates: "
             f"this broker restricts access, so {prefix.replace('.', ' ')} users must log in"
         )
-    listener = min(usable, key=lambda one: one.name == settings.text("inter.broker.listener.name"))
+    listener = min(
+        usable,
+        key=lambda one: (one.name != preferred, one.name == settings.text("inter.broker.listener.name")),
+    )
     config, trusted = tls[listener], None
     if config is not None and config.truststore.is_set and settings.is_clustered:
         from barnabas.net.tls_stores import read_trusted  # noqa: PLC0415 - slow to import

@@ -202,7 +202,7 @@ class _Writer:
             encoder.write_long(len(value))
         for key, item in value.items() if kind == "map" else enumerate(value):
             if kind == "map":
-                encoder.write_utf8(key)
+                encoder.write_utf8(str(key))
             encoder.write(
                 self.encoded(schema.values if kind == "map" else schema.items, item, f"{path}[{key!r}]")
             )

@@ -97,7 +97,7 @@ def _types(schema: dict[str, Any]) -> frozenset[str]:
 
 def _bound(schema: dict[str, Any], name: str, sign: int) -> tuple[float, bool]:
     """Return a limit and whether it is exclusive; the greater is the stricter."""
-    limit, exclusive = schema.get(name), schema.get(f"exclusive{name.title()}")
+    limit, exclusive = schema.get(name), schema.get(f"exclusive{name.title()}", False)
     bounds = [(-math.inf, False)] + ([] if limit is None else [(sign * limit, exclusive is True)])
     return max(bounds + ([(sign * exclusive, True)] if type(exclusive) in (int, float) else []))
 
@@ -105,7 +105,6 @@ def _bound(schema: dict[str, Any], name: str, sign: int) -> tuple[float, bool]:
 class _Comparison:
     def __init__(self) -> None:
         self._budget = Budget("comparing it")
-        self._open: set[tuple[int, int]] = set()
         self._passed: dict[tuple[int, int], tuple[Node, Node]] = {}
 
     def compare(self, reader: Node, writer: Node, path: str) -> list[str]:
@@ -166,7 +165,7 @@ class _Comparison:
     def _merged(self, reader: Node, parts: list[Node], path: str) -> list[str]:
         """No part of the writer suffices alone, so try each keyword of the reader on its own."""
         mine = reader.schema
-        pieces = [{"required": [name]} for name in mine.get("required", ())]
+        pieces: list[dict[str, Any]] = [{"required": [name]} for name in mine.get("required", ())]
         rest = _without(mine, "required")
         if not {"additionalProperties", "patternProperties", "unevaluatedProperties"} & mine.keys():
             pieces += [{"properties": {name: one}} for name, one in rest.pop("properties", {}).items()]

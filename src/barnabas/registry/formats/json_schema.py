@@ -53,7 +53,8 @@ class JsonSchema(Parsed):
         """A `$ref` may point outside the known keywords, where the meta-schema has checked nothing."""
         meta_validator = _validator(self._draft, self._draft.META_SCHEMA, DRAFTS, budget)
         seen: set[int] = set()
-        pending, targets = [self.root], []
+        pending = [self.root]
+        targets: list[Node] = []
         while pending or targets:
             is_target = not pending
             node = (pending or targets).pop()

@@ -1,0 +1,145 @@
+"""`kafka.schemas`: registers schemas on a test broker, and writes and reads its records as Python values.
+
+It uses the `_schemas` topic directly, so like the other helpers it needs no login and meets no fault rule.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from datetime import date, time
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
+
+from barnabas.registry import api, changes, serde
+from barnabas.registry.client import read_schema
+from barnabas.registry.errors import DataError
+from barnabas.registry.formats import Parser
+from barnabas.registry.model import AVRO, JSON, LATEST, PROTOBUF, Reference, Schema
+from barnabas.registry.state import State
+from barnabas.registry.store import Store
+from barnabas.testing import arguments
+
+if TYPE_CHECKING:
+    from barnabas.testing.kafka import _Kafka
+
+
+class Schemas:
+    """Methods raise RegistryError when the registry refuses, and ValueError for data that does not fit."""
+
+    def __init__(self, kafka: _Kafka, replicas: int) -> None:
+        self._kafka, self._store, self._parser = kafka, Store(replicas), Parser()
+
+    def _state(self) -> State:
+        with self._kafka._client() as client:
+            return self._store.read(client)
+
+    def _clear(self) -> None:
+        with self._kafka._client() as client:
+            self._store.write(client, changes.clear)
+
+    def register(
+        self,
+        subject: str,
+        schema: str | Mapping[str, Any] | os.PathLike[str],
+        *,
+        schema_type: str | None = None,
+        references: Mapping[str, str] | None = None,
+    ) -> int:
+        """Register a schema and return its id.
+
+        Args:
+            schema: its text, its JSON as a dict, or the `Path` of an .avsc, .proto or .json file.
+            schema_type: AVRO, PROTOBUF or JSON; by default told from the suffix or the content.
+            references: name -> the subject whose latest version it means.
+        """
+        given = _schema(schema)
+        pairs = arguments.pairs("references", references)
+        given = replace(
+            given,
+            type=arguments.text("schema_type", schema_type or given.type).upper(),
+            references=tuple(
+                Reference(name, arguments.text("references", one), LATEST) for name, one in pairs
+            ),
+        )
+        path = f"subjects/{quote(arguments.text('subject', subject), safe='')}/versions"
+        call = api.route("POST", path, body=json.dumps(given.to_json()).encode())
+        with self._kafka._client() as client:
+            found = self._store.write(
+                client, lambda state: call.run(changes.Context(state=state, parser=self._parser))
+            )
+        return int(found["id"])
+
+    def encode(self, subject: str, value: object, *, message: str | None = None) -> bytes:
+        """Return a value as a record's key or value in the subject's latest schema."""
+        return self._encode(subject, [value], message)[0]
+
+    def _encode(self, subject: str, values: Iterable[object], message: str | None) -> list[bytes]:
+        state = self._state()
+        latest = state.version(arguments.text("subject", subject), LATEST)
+        parsed = self._parser.parse(state.bundle(latest.schema))
+        return [serde.encode(latest.id, parsed, json.dumps(one, default=_as_text), message) for one in values]
+
+    def produce(
+        self,
+        topic: str,
+        *values: object,
+        subject: str | None = None,
+        message: str | None = None,
+        **options: Any,
+    ) -> None:
+        """Encode values with the latest schema of `subject`, by default TOPIC-value, and write them.
+
+        The other arguments are those of `KafkaBroker.produce`. None is a tombstone.
+        """
+        subject = subject or f"{arguments.topic_name('topic', topic)}-value"
+        encoded = iter(self._encode(subject, (one for one in values if one is not None), message))
+        self._kafka.produce(topic, *(None if one is None else next(encoded) for one in values), **options)
+
+    def decode(self, data: bytes | None) -> Any:
+        """Return the Python value of a record's key or value."""
+        if not isinstance(data, bytes | None):
+            arguments.wrong_type("data", "the key or value of a record", data)
+        return self._decode([data])[0]
+
+    def _decode(self, items: list[bytes | None]) -> list[Any]:
+        state = self._state()
+        decoder = serde.Decoder(lambda number: self._parser.parse(state.bundle(state.schema(number))))
+        for data in items:
+            if data is not None and not serde.schema_id(data):
+                raise DataError(f"{data[:40]!r} does not start with a schema id")
+        return [None if data is None else json.loads(decoder.decode(data)) for data in items]
+
+    def values(self, topic: str) -> list[Any]:
+        """Return the decoded values of `KafkaBroker.records`."""
+        return self._decode([one.value for one in self._kafka.records(topic)])
+
+
+def _schema(given: object) -> Schema:
+    if isinstance(given, os.PathLike):
+        return read_schema(Path(given))
+    if not isinstance(given, str | Mapping):
+        arguments.wrong_type("schema", "text, a dict or a Path", given)
+    text = given if isinstance(given, str) else json.dumps(dict(given))
+    if text.lstrip()[:1] not in ("{", "[", '"'):
+        return Schema(type=PROTOBUF, text=text)
+    try:
+        document = json.loads(text)
+    except ValueError as error:
+        raise ValueError(f"schema is not valid JSON: {error}") from None
+    is_json = isinstance(document, dict) and (
+        document.get("type", "object") == "object" or "$schema" in document
+    )
+    return Schema(type=JSON if is_json else AVRO, text=text)
+
+
+def _as_text(value: object) -> str:
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, Decimal):
+        return str(value)
+    raise TypeError(f"a value must be JSON, a Decimal, a date or a time, not {type(value).__name__}")
