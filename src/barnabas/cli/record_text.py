@@ -217,6 +217,11 @@ def record_from_json(
             raise InputError(f'expected an object with a "value" field; {hint}')
         if warn is not None and (unknown := document.keys() - _JSON_FIELDS):
             warn(f"ignoring the fields {', '.join(sorted(unknown))}; {_WHOLE_LINES}")
+        for name in ("key", "value"):
+            if name in as_json and f"{name}_error" in document:
+                raise InputError(f"its {name} was not decoded, so it cannot be encoded")
+            if warn is not None and name not in as_json and f"{name}_schema_id" in document:
+                warn(f"decoded {name}s are stored as JSON; use --schema-registry and --{name}-subject")
         return InputRecord(
             key=_content(document, "key", text, as_json),
             value=_content(document, "value", text, as_json),

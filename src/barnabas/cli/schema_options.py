@@ -42,7 +42,7 @@ def _client(url: str, timeout_s: float) -> "RegistryClient":
 def decoding_renderer(
     url: str, timeout_s: float, template: Callable[[ConsumedRecord], bytes] | None
 ) -> Callable[[ConsumedRecord], bytes]:
-    """Return a renderer that shows keys and values with a schema id as JSON; without a template, as JSON lines."""
+    """Return a renderer that decodes keys and values. Without a template it writes JSON lines."""
     from barnabas.registry import serde
     from barnabas.registry.errors import DataError
 

@@ -98,7 +98,7 @@ SERVE_OPTIONS = (
         flag="--schema-registry",
         field="schema_registry",
         metavar="HOST:PORT",
-        help="Address to serve the schema registry on (schema.registry.listener). A port alone is on localhost.",
+        help="Address of the schema registry (schema.registry.listener). A port alone is on localhost.",
     ),
     OptionSpec(
         flag="--override",

@@ -13,8 +13,8 @@ from barnabas.registry.model import AVRO, LATEST, LEVELS, MODES, PROTOBUF, TYPES
 from barnabas.registry.records import SetMode
 
 _PARAMETERS: Final = {
-    "defaultToGlobal", "deleted", "deletedOnly", "fetchMaxId", "force", "format", "key", "latestOnly", "limit",
-    "normalize", "offset", "permanent", "subject", "subjectPrefix", "value", "verbose",
+    "defaultToGlobal", "deleted", "deletedOnly", "fetchMaxId", "force", "format", "key", "latestOnly",
+    "limit", "normalize", "offset", "permanent", "subject", "subjectPrefix", "value", "verbose",
 }  # fmt: skip
 _SCHEMA_FIELDS: Final = {"schema", "schemaType", "references", "metadata", "ruleSet", "id", "version"}
 _ECHOED_FIELDS: Final = {"subject", "guid", "ts", "deleted"}

@@ -215,7 +215,7 @@ def _require_unreferenced(state: State, versions: list[Version], *, permanent: b
             if (user.subject, user.version) not in leaving:
                 raise RegistryError(
                     Code.REFERENCED,
-                    f"Version {number} of {subject} is referenced by version {user.version} of {user.subject}",
+                    f"Version {number} of {subject} is referenced by {user.subject}, version {user.version}",
                 )
 
 

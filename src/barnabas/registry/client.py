@@ -91,7 +91,7 @@ class RegistryClient:
     def encoder(
         self, subject: str, schema: Schema | None = None, message: str | None = None
     ) -> Callable[[str], bytes]:
-        """Return a function that encodes JSON text with a schema that is registered now, or else the latest."""
+        """Return a function that encodes JSON text with a schema that it registers, or else the latest."""
         schema_id = (
             self._get(f"{_versions(subject)}/latest")[0] if schema is None else self.register(subject, schema)
         )

@@ -8,6 +8,7 @@ import json
 from dataclasses import dataclass
 from typing import Any, Final
 
+from barnabas.registry.limits import ID_MAX
 from barnabas.registry.model import LEVELS, Schema, Version, member
 
 TOPIC: Final = "_schemas"
@@ -96,14 +97,14 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None) -> Change | None:
         raise ValueError("contexts are not supported, and their ids are not unique")
     match kind:
         case "NOOP":
-            return Retire(member(key, "retiredId", int), member(value, "guid", str))
+            return Retire(_number(key, "retiredId"), member(value, "guid", str))
         case "SCHEMA" if value is None:
             return Purge(member(key, "subject", str), member(key, "version", int))
         case "SCHEMA":
             return Version(
                 subject=member(key, "subject", str),
-                version=member(key, "version", int),
-                id=member(value, "id", int),
+                version=_number(key, "version"),
+                id=_number(value, "id"),
                 schema=Schema.from_json(value),
                 deleted=member(value, "deleted", bool, False),
             )
@@ -115,6 +116,12 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None) -> Change | None:
         case "MODE":
             return SetMode(subject, None if value is None else member(value, "mode", str))
     raise ValueError(f"the key type {kind[:40]!r} is not supported")
+
+
+def _number(document: object, name: str) -> int:
+    if not 0 <= (number := member(document, name, int)) <= ID_MAX:
+        raise ValueError(f'"{name}" is out of range')
+    return number
 
 
 def _config(value: object) -> dict[str, Any]:

@@ -35,7 +35,7 @@ class State:
     """The registry's content.
 
     Attributes:
-        next_offset: of the first record that is not applied yet.
+        next_offset: every record before it is applied.
         id_max: the highest id that any record has named.
         ids, retired_ids: by `Schema.guid` and by `Bundle.guid`.
         places, referrers: the versions that have an id, and those that reference a version.

@@ -76,6 +76,8 @@ class Store:
         (topic,) = cluster.request_any(ApiKey.METADATA, request).topics
         if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return False
+        if topic.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_AUTHORIZATION_FAILED):
+            raise BrokerError(topic.error_code, f"topic {TOPIC}")
         if topic.error_code or not topic.topic_authorized_operations & 1 << Operation.READ:
             raise RegistryError(Code.FORBIDDEN, f"This needs Read on the topic {TOPIC}")
         return True
@@ -120,8 +122,7 @@ class Store:
                 self._warnings += 1
                 if self._warnings <= _WARNINGS_MAX:
                     _log.warning("skipping the record at offset %d of %s: %s", offset, TOPIC, error)
-            state.next_offset = offset + 1
-        state.next_offset = end
+        state.next_offset = end  # not earlier: a writer must never see an offset inside a batch
         self.state, self._source, self._read_s = state, source, now_s
 
     def write(self, cluster: Cluster, decide: Callable[[State], tuple[Result, Sequence[Change]]]) -> Result:
@@ -156,6 +157,7 @@ class Store:
             settings = {
                 "cleanup.policy": "compact",
                 "max.message.bytes": str(_BATCH_BYTES_MAX),
+                "message.timestamp.type": "LogAppendTime",  # producer ids expire by these timestamps
                 "min.insync.replicas": "2" if self._replicas > 2 else "1",
                 "unclean.leader.election.enable": "false",
             }

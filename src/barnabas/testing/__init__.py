@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from barnabas.client.consumer import ConsumedRecord
     from barnabas.client.errors import ClientError
+    from barnabas.registry.errors import RegistryError
     from barnabas.testing.faults import Faults, Rule
     from barnabas.testing.kafka import KafkaBroker, KafkaCluster
     from barnabas.testing.node import Node
@@ -23,6 +24,7 @@ __all__ = [
     "KafkaCluster",
     "Login",
     "Node",
+    "RegistryError",
     "Rule",
     "StartupError",
     "shutdown",
@@ -34,6 +36,7 @@ if not TYPE_CHECKING:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         modules = (
-            import_module(f"{__name__}.{one}") for one in ("processes", "faults", "inspection", "kafka")
+            import_module(f"{__name__}.{one}")
+            for one in ("processes", "faults", "inspection", "kafka", "schemas")
         )
         return next(getattr(module, name) for module in modules if hasattr(module, name))

@@ -29,7 +29,9 @@ def _ignoring(*codes: ErrorCode) -> Iterator[None]:
             raise
 
 
-def clear(client: Cluster, kept_users: Collection[str], config: Mapping[str, object], kept_topics: Collection[str]) -> None:
+def clear(
+    client: Cluster, kept_users: Collection[str], config: Mapping[str, object], kept_topics: Collection[str]
+) -> None:
     """Delete quotas, dynamic configs, ACLs, all other users, open transactions, topics and groups."""
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))

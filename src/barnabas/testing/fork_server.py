@@ -93,7 +93,14 @@ def _run_node(channel: socket.socket) -> None:
         console, registry = ((HOST, port) if port else None for port in order["web_ports"])
         if not (console or registry) or isinstance(server, ControllerServer):
             return None
-        return start_web(settings, server, metrics=None, console=console, registry=registry, registry_listener=INTERNAL_LISTENER)
+        return start_web(
+            settings,
+            server,
+            metrics=None,
+            console=console,
+            registry=registry,
+            registry_listener=INTERNAL_LISTENER,
+        )
 
     stopping = threading.Event()
     try:

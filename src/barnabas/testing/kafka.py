@@ -181,7 +181,8 @@ class _Kafka:
     def reset(self) -> None:
         """Return to the declared topics, records and users, with no groups, transactions, quotas or faults.
 
-        Schemas are deleted, and stopped brokers are restarted. Connections stay open, and the clock is not set back.
+        Schemas are deleted, and stopped brokers are restarted. Connections stay open, and the clock is not
+        set back.
         """
         self._recover()
         if self._has_registry:  # its topic stays, so that no id that a client has cached changes its meaning

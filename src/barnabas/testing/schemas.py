@@ -18,6 +18,7 @@ from urllib.parse import quote
 from barnabas.registry import api, changes, serde
 from barnabas.registry.client import read_schema
 from barnabas.registry.errors import DataError
+from barnabas.registry.errors import RegistryError as RegistryError  # noqa: PLC0414 - public in this package
 from barnabas.registry.formats import Parser
 from barnabas.registry.model import AVRO, JSON, LATEST, PROTOBUF, Reference, Schema
 from barnabas.registry.state import State

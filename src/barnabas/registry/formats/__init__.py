@@ -20,7 +20,7 @@ _VERDICTS_MAX: Final = 100
 _CACHE_BYTES_MAX: Final = 16 << 20
 """Of schema text. Its parsed form takes some twenty times as much."""
 
-_ENTRY_BYTES: Final = 1000
+_ENTRY_BYTES: Final = 4000
 
 
 class Parsed(ABC):
@@ -94,17 +94,19 @@ class Parser:
         if bundle.schema.type not in TYPES:
             raise InvalidSchemaError(f"the schema type {bundle.schema.type} is not one of {', '.join(TYPES)}")
         found: Parsed | str
+        size_bytes = bundle.size_bytes + _ENTRY_BYTES
         try:
             parsed: Parsed = import_module(f"{__name__}.{_MODULES[bundle.schema.type]}").parse(bundle)
             parsed.guid, found = bundle.guid, parsed
+            size_bytes += len(parsed.canonical)
         except ValueError as error:
             found = str(error)[:_ENTRY_BYTES]
         except RecursionError:
             found = "its types are nested too deeply"
         with self._lock:
             if bundle.guid not in self._cache:
-                self._cache[bundle.guid] = (found, bundle.size_bytes + _ENTRY_BYTES)
-                self._size_bytes += bundle.size_bytes + _ENTRY_BYTES
+                self._cache[bundle.guid] = (found, size_bytes)
+                self._size_bytes += size_bytes
             while self._size_bytes > _CACHE_BYTES_MAX:
                 self._size_bytes -= self._cache.pop(next(iter(self._cache)))[1]
         return found

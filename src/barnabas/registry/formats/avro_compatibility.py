@@ -1,6 +1,7 @@
 """Avro's schema resolution rules: the library's checker, with messages that name the field."""
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import Any
 
 from avro import compatibility
@@ -13,7 +14,7 @@ from barnabas.registry.limits import Budget
 
 _MESSAGES_MAX = 20
 _WORDING = {
-    Kind.name_mismatch: "the type is named {reader.fullname} in the reader and {writer.fullname} in the writer",
+    Kind.name_mismatch: "the name is {reader.fullname} in the reader and {writer.fullname} in the writer",
     Kind.fixed_size_mismatch: "the size is {reader.size} in the reader and {writer.size} in the writer",
     Kind.type_mismatch: "{writer.type} cannot be read as {reader.type}",
 }
@@ -24,7 +25,7 @@ def problems(reader: Any, writer: Any) -> list[str]:
 
 
 def _result(messages: Iterable[str]) -> Result:
-    found = {text[:500] for text in sorted(messages)[:_MESSAGES_MAX]}
+    found = {text[:500] for text in islice(messages, _MESSAGES_MAX)}
     return Result(Verdict.incompatible if found else Verdict.compatible, messages=found)
 
 
@@ -33,12 +34,12 @@ class _Checker(compatibility.ReaderWriterCompatibilityChecker):
         super().__init__()  # type: ignore[no-untyped-call]
         self._budget = Budget("comparing it")
 
-    def _messages(self, reader: Any, writer: Any) -> set[str]:
+    def _messages(self, reader: Any, writer: Any) -> list[str]:
         self._budget.spend(3)
-        return self.get_compatibility(reader, writer).messages
+        return sorted(self.get_compatibility(reader, writer).messages)
 
     def calculate_compatibility(self, reader: Any, writer: Any, location: list[str]) -> Result:
-        """The library drops the reasons inside a union, and looks at all of its branches for each."""
+        """Containers are compared here, because the library drops the reasons from inside them."""
         if writer.type == "union":
             return _result(text for one in writer.schemas for text in self._messages(reader, one))
         if reader.type == "union":
@@ -67,7 +68,7 @@ class _Checker(compatibility.ReaderWriterCompatibilityChecker):
 
     def _union(self, reader: Any, writer: Any) -> Iterable[str]:
         self._budget.spend(len(reader.schemas) // 2)
-        is_named = hasattr(writer, "fullname")
+        is_named = writer.type in avro_data.NAMED
         same = [
             one
             for one in reader.schemas
@@ -87,7 +88,7 @@ class _Checker(compatibility.ReaderWriterCompatibilityChecker):
             names = (field.name, *(field.props.get("aliases") or ()))
             self._budget.spend(len(names))
             source = next((written[name] for name in names if name in written), None)
-            where = f"field {reader.name}.{field.name}"
+            where = f"field {reader.name[:200]}.{field.name[:200]}"
             if source is not None:
                 for text in self._messages(field.type, source.type):
                     yield text if text.startswith("field ") else f"{where}: {text}"

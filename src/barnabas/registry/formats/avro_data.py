@@ -23,6 +23,7 @@ from barnabas.registry.limits import Budget
 LOGICAL: Final = "barnabas.logical"
 """The property that holds a type's logicalType, scale and precision."""
 
+NAMED: Final = ("record", "enum", "fixed")
 _EPOCH: Final = datetime(1970, 1, 1)
 _UNITS_US: Final = {"date": 86_400_000_000} | {
     f"{kind}-{unit}": us
@@ -55,7 +56,7 @@ def decimal_scale(schema: Any) -> int | None:
 def read(schema: Any, payload: bytes) -> Any:
     source = io.BytesIO(payload)
     try:
-        value = _read(schema, BinaryDecoder(source), Budget("decoding the record", 10_000 + 4 * len(payload)))
+        value = _read(schema, BinaryDecoder(source), Budget("decoding the record", 10_000 + 8 * len(payload)))
     except (AvroException, RegistryError, ValueError, TypeError, OverflowError, RecursionError) as error:
         is_short = source.tell() >= len(payload) and isinstance(error, AvroException)
         raise DataError("it ends too early" if is_short else str(error)) from None
@@ -214,7 +215,7 @@ class _Writer:
         tries = [(index, value) for index in range(len(schema.schemas))]
         tries.sort(key=lambda one: schema.schemas[one[0]].type == "float")  # a double loses less
         if isinstance(value, dict) and len(value) == 1 and not self._is_default:
-            names = (getattr(one, "fullname", one.type) for one in schema.schemas)
+            names = (one.fullname if one.type in NAMED else one.type for one in schema.schemas)
             tries += [(index, value[name]) for index, name in enumerate(names) if name in value]
         inner: DataError | None = None
         for index, content in tries:
@@ -272,4 +273,4 @@ def _unscaled(schema: Any, value: Any) -> bytes:
 
 
 def _name(schema: Any) -> str:
-    return f"{schema.type} {schema.name}" if hasattr(schema, "fullname") else str(schema.type)
+    return f"{schema.type} {schema.name}" if schema.type in NAMED else str(schema.type)

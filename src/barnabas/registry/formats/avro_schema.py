@@ -10,16 +10,17 @@ import avro.schema
 
 from barnabas.registry import json_text
 from barnabas.registry.formats import Parsed, avro_compatibility, avro_data
+from barnabas.registry.limits import Budget
 from barnabas.registry.model import Bundle, member
 
 _PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
-_NAMED: Final = ("record", "enum", "fixed")
 _CHILDREN: Final = {"array": "items", "map": "values"}
 
 
 class AvroSchema(Parsed):
     def __init__(self, bundle: Bundle) -> None:
         names = avro.name.Names()
+        self._budget = Budget("writing out its names")
         self._definitions: dict[str, Any] = {}
         for one in (*{one.text: one for one in bundle.imports.values()}.values(), bundle.schema):
             self._document = self._canonical(json_text.load(one.text), "")
@@ -33,11 +34,11 @@ class AvroSchema(Parsed):
         )
 
     def _canonical(self, node: Any, space: str) -> Any:
-        """Return a type with full names and without needless objects. Unlike Avro's own, it keeps defaults."""
+        """Return a type with full names and no needless objects. Unlike Avro's own, it keeps defaults."""
         if isinstance(node, list):
             return [self._canonical(one, space) for one in node]
         if isinstance(node, str):
-            name = node if node in _PRIMITIVES else _full_name(node, space)
+            name = node if node in _PRIMITIVES else self._full_name(node, space)
             if name not in _PRIMITIVES and name not in self._definitions:
                 raise ValueError(f"the type {name} is not defined, and no reference defines it")
             return name
@@ -46,14 +47,14 @@ class AvroSchema(Parsed):
             if node.get(_CHILDREN[kind]) is None:
                 raise ValueError(f'the {kind} has no "{_CHILDREN[kind]}"')
             return node | {_CHILDREN[kind]: self._canonical(node[_CHILDREN[kind]], space)}
-        if kind not in _NAMED:
+        if kind not in avro_data.NAMED:
             return node if kind in _PRIMITIVES and len(node) > 1 else self._canonical(kind, space)
-        name = _full_name(member(node, "name", str), member(node, "namespace", str, space))
+        name = self._full_name(member(node, "name", str), member(node, "namespace", str, space))
         own_space = name.rpartition(".")[0]
         result = self._definitions[name] = {key: value for key, value in node.items() if key != "namespace"}
         result |= {"name": name} | ({"namespace": ""} if space and not own_space else {})
         if aliases := _aliases(node):
-            result["aliases"] = [_full_name(one, own_space) for one in aliases]
+            result["aliases"] = [self._full_name(one, own_space) for one in aliases]
         if kind == "record":
             result["fields"] = [self._field(one, own_space) for one in member(node, "fields", list)]
         elif kind == "enum":
@@ -61,6 +62,10 @@ class AvroSchema(Parsed):
         elif member(node, "size", int) < 0:
             raise ValueError(f"the size of {name} is negative")
         return result
+
+    def _full_name(self, name: str, space: str) -> str:
+        self._budget.spend(len(space) // 16)
+        return f"{space}.{name}" if space and "." not in name else name
 
     def _field(self, field: Any, space: str) -> Any:
         name = member(field, "name", str)
@@ -89,7 +94,7 @@ class AvroSchema(Parsed):
                 )
             if isinstance(node, list):
                 return [inlined(one) for one in node]
-            if node["type"] in _NAMED:
+            if node["type"] in avro_data.NAMED:
                 if node["name"] in seen:
                     return node["name"]
                 seen.add(node["name"])
@@ -103,10 +108,6 @@ class AvroSchema(Parsed):
     def encode(self, text: str, message: str | None = None) -> bytes:
         del message
         return avro_data.write(self.schema, text)
-
-
-def _full_name(name: str, space: str) -> str:
-    return f"{space}.{name}" if space and "." not in name else name
 
 
 def _aliases(node: object) -> list[str]:

@@ -22,8 +22,8 @@ _TYPE_OF: Final = {
 }  # fmt: skip
 _SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
 _ONE: Final = (
-    "additionalItems", "additionalProperties", "contains", "else", "if", "items", "not", "propertyNames", "then",
-    "unevaluatedItems", "unevaluatedProperties", "allOf", "anyOf", "oneOf", "prefixItems",
+    "additionalItems", "additionalProperties", "contains", "else", "if", "items", "not", "propertyNames",
+    "then", "unevaluatedItems", "unevaluatedProperties", "allOf", "anyOf", "oneOf", "prefixItems",
 )  # fmt: skip
 _BY_NAME: Final = (
     "$defs",
@@ -109,7 +109,8 @@ class _Comparison:
 
     def compare(self, reader: Node, writer: Node, path: str) -> list[str]:
         """A pair that is met again inside itself is assumed to pass, so that recursive schemas end."""
-        self._budget.spend(5)
+        self._budget.spend(10 + len(path) // 1000)
+        path = path[-200:]
         pair = id(reader.schema), id(writer.schema)
         if reader.schema is True or writer.schema is False or pair in self._passed:
             return []
@@ -120,7 +121,7 @@ class _Comparison:
         found: list[str] = []
         if not self._is_same(reader, writer, set()):
             writer = Node({}, writer.resolver) if writer.schema is True else writer
-            found = self._combined(reader, writer, path)[:_PROBLEMS_MAX]
+            found = [text[:500] for text in self._combined(reader, writer, path)[:_PROBLEMS_MAX]]
         while found and len(self._passed) > known:  # what passed since may rest on the assumption
             self._passed.popitem()
         return found
@@ -132,9 +133,9 @@ class _Comparison:
         if (pair := (id(one.schema), id(other.schema))) in seen:
             return True
         seen.add(pair)
-        text = dump(one.schema)
-        self._budget.spend(1 + len(text) // 200)
-        if text != dump(other.schema):
+        text, other_text = dump(one.schema), dump(other.schema)
+        self._budget.spend(1 + (len(text) + len(other_text)) // 200)
+        if text != other_text:
             return False
         if '"$ref"' not in text:
             return True
@@ -145,6 +146,7 @@ class _Comparison:
     def _combined(self, reader: Node, writer: Node, path: str) -> list[str]:
         """Take `$ref`, allOf, anyOf and oneOf apart."""
         mine, theirs = reader.schema, writer.schema
+        self._budget.spend((len(mine) + len(theirs)) // 10)
         if (
             "$ref" in theirs
             and "$ref" not in mine
@@ -153,7 +155,8 @@ class _Comparison:
             return self.compare(reader, writer.target(), path)
         if parts := _conjuncts(reader):
             return [text for one in parts for text in self.compare(one, writer, path)]
-        if parts := _conjuncts(writer):
+        # Which items and properties count as unevaluated depends on all parts together.
+        if parts := _conjuncts(writer, "unevaluatedItems", "unevaluatedProperties"):
             failures = [self.compare(reader, one, path) for one in parts]
             return [] if not all(failures) else self._merged(reader, parts, path) and failures[0]
         if keyword := next((key for key in ("anyOf", "oneOf") if key in theirs), None):
@@ -282,7 +285,7 @@ def _without(schema: dict[str, Any], *keywords: str) -> dict[str, Any]:
     return {key: value for key, value in schema.items() if key not in keywords}
 
 
-def _conjuncts(node: Node) -> list[Node]:
+def _conjuncts(node: Node, *ignored: str) -> list[Node]:
     """Return the schemas that must all hold, if there is more to it than one choice or plain keywords."""
     schema = node.schema
     used = [key for key in _COMBINATORS if key in schema]
@@ -291,7 +294,7 @@ def _conjuncts(node: Node) -> list[Node]:
     parts = [node.target()] if "$ref" in schema else []
     parts += map(node.child, schema.get("allOf", ()))
     parts += [Node({key: schema[key]}, node.resolver) for key in ("anyOf", "oneOf") if key in schema]
-    rest = _without(schema, *_COMBINATORS)
+    rest = _without(schema, *_COMBINATORS, *ignored)
     return [*parts, Node(rest, node.resolver)] if rest else parts
 
 

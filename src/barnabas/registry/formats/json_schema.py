@@ -1,6 +1,6 @@
 """JSON Schema: checking a schema against its draft, following `$ref`, and validating values.
 
-A `$ref` is resolved in a registry that holds the schema, its references and the drafts' own meta-schemas. That
+A `$ref` is resolved in a registry that holds the schema, its references and the drafts' meta-schemas. That
 registry cannot retrieve, so no URL or file is ever opened.
 """
 
@@ -20,8 +20,11 @@ from barnabas.registry import json_text
 from barnabas.registry.errors import DataError, RegistryError
 from barnabas.registry.formats import Parsed, json_compatibility
 from barnabas.registry.formats.json_compatibility import Node
-from barnabas.registry.limits import Budget
+from barnabas.registry.limits import NESTING_MAX, Budget
 from barnabas.registry.model import Bundle
+
+_URI = re.compile(r'"(?:\$?id|\$ref)":("(?:[^"\\]++|\\.)*+")')
+"""Each is joined with the ids around it, which can take far more memory than the schema."""
 
 
 class JsonSchema(Parsed):
@@ -97,6 +100,8 @@ def _checked(document: Any, budget: Budget) -> tuple[Any, Any]:
     """Return the validator class and the resource of a valid schema. The default is draft 7."""
     if not isinstance(document, bool | dict):
         raise ValueError("a JSON Schema is an object or a boolean")
+    lengths = [len(one) for one in _URI.findall(json_text.dump(document))]
+    budget.spend(len(lengths) * min(sum(lengths), NESTING_MAX * max(lengths, default=0)) // 1000)
     dialect = document.get("$schema", "") if isinstance(document, dict) else ""
     if not isinstance(dialect, str) or "draft-03" in dialect:
         raise ValueError('"$schema" must name draft 4, 6, 7, 2019-09 or 2020-12')

@@ -1,4 +1,4 @@
-"""Whether one Protobuf schema reads what another wrote, by the language guide's rules for updating a message."""
+"""Whether one Protobuf schema reads what another wrote, by the language guide's rules for updates."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
@@ -28,13 +28,12 @@ def messages_by_name(files: Iterable[Any]) -> Messages:
 
 
 def problems(reader_file: Any, reader: Messages, writer_file: Any, writer: Messages) -> Iterator[str]:
-    """Compare each message of the writer's file, and the imported messages that their fields use."""
+    """Compare each message of the writer's file, and the imported ones that their fields use."""
     if reader_file.package != writer_file.package:
-        yield f"the package is {reader_file.package!r} in the reader and {writer_file.package!r} in the writer"
+        yield f"the package {writer_file.package!r} cannot be read as {reader_file.package!r}"
         return
-    pending = [
-        (name, name) for name, one in messages_by_name([writer_file]).items() if not one.options.map_entry
-    ]
+    own = messages_by_name([writer_file])
+    pending = [(name, name) for name, one in own.items() if not one.options.map_entry]
     seen = set(pending)
     for my_name, their_name in pending:
         if my_name not in reader:
@@ -52,7 +51,8 @@ def problems(reader_file: Any, reader: Messages, writer_file: Any, writer: Messa
             if pair[0] != pair[1] and not (
                 reader[pair[0]].options.map_entry and writer[pair[1]].options.map_entry
             ):
-                yield f"field {my_name[1:]}.{mine[number].name} ({number}): {pair[1][1:]} cannot be read as {pair[0][1:]}"
+                where = f"field {my_name[1:]}.{mine[number].name} ({number})"
+                yield f"{where}: {pair[1][1:]} cannot be read as {pair[0][1:]}"
             elif pair not in seen:
                 seen.add(pair)
                 pending.append(pair)

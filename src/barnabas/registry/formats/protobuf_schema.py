@@ -72,7 +72,7 @@ class ProtobufSchema(Parsed):
             document = json_format.MessageToDict(
                 message, preserving_proto_field_name=True, descriptor_pool=self._pool
             )
-            return json.dumps(document, ensure_ascii=False, separators=(",", ":"))
+            return _bounded_json(document, 1_000_000 + 50 * len(payload))
         except (
             DecodeError,
             ProtobufError,
@@ -101,6 +101,16 @@ class ProtobufSchema(Parsed):
             indexes.append(names.index(part))
             choices = choices[indexes[-1]].nested_type
         return indexes
+
+
+def _bounded_json(document: object, chars_max: int) -> str:
+    """A few bytes of a record can stand for a very long name."""
+    pieces = []
+    for piece in json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).iterencode(document):
+        if (chars_max := chars_max - len(piece)) < 0:
+            raise DataError("it is too large as JSON")
+        pieces.append(piece)
+    return "".join(pieces)
 
 
 def _pool(descriptors: Iterable[Any]) -> Any:

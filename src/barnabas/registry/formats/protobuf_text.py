@@ -1,7 +1,7 @@
 """Writes a file descriptor as .proto text, which no Python library does.
 
-Records name their message by its position, and the entry types of maps and groups have positions too. The text
-therefore declares nested types in the order of the descriptor.
+Records name their message by its position, and the entry types of maps and groups have positions too. The
+text therefore declares nested types in the order of the descriptor.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,4 +1,4 @@
-"""Compiles .proto text with protoc, in a child process that has a time limit and may crash.
+"""Compiles .proto text with protoc, in a child process that has limits and may crash.
 
 protoc gets no include directory. Each file is mapped by its import name to a numbered file that is written
 here, so an import can reach nothing else on the disk.
@@ -24,16 +24,24 @@ from barnabas.registry.errors import Code, RegistryError
 MAIN: Final = "barnabas_schema.proto"
 _TIMEOUT_S: Final = 10
 _BUILT_IN: Final = {
-    "google.protobuf": "any source_context type api descriptor duration empty field_mask struct timestamp wrappers",
+    "google.protobuf": "any source_context type api descriptor "
+    "duration empty field_mask struct timestamp wrappers",
     "google.type": "calendar_period color date datetime dayofweek decimal expr fraction interval latlng "
     "localized_text money month phone_number postal_address quaternion timeofday",
 }
 _IMPORT_NAME: Final = re.compile(r"(?!.*(?:^|/)\.\.?(?:/|$))[\w.+@-]+(?:/[\w.+@-]+)*", re.ASCII)
-_PROGRAM: Final = (
-    "import sys; sys.path.append(sys.argv[1]); from grpc_tools import _protoc_compiler as protoc;"
-    "sys.exit(protoc.run_main([one.encode() for one in sys.argv[1:]]))"
-)
-"""grpc_tools.protoc would first import much that is not needed."""
+_PROGRAM: Final = """
+import resource, sys
+for limit, size in (resource.RLIMIT_DATA, 1 << 29), (resource.RLIMIT_FSIZE, 1 << 24):
+    try:
+        resource.setrlimit(limit, (size, size))
+    except (OSError, ValueError):
+        pass
+sys.path.append(sys.argv[1])
+from grpc_tools import _protoc_compiler
+sys.exit(_protoc_compiler.run_main([one.encode() for one in sys.argv[1:]]))
+"""
+"""Bounds protoc's memory and output. `grpc_tools.protoc` would first import much that is not needed."""
 
 
 @functools.cache
@@ -87,5 +95,5 @@ def _reason(output: str) -> str:
     ]
     return (
         " ".join(re.sub(rf"^(?:{MAIN}|\d+\.in):(?=\d)", "line ", line) for line in lines[:5])
-        or "protoc failed"
+        or "it is too large to compile"
     )

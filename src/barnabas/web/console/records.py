@@ -10,9 +10,10 @@ from starlette.responses import Response
 
 from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ConnectionLostError
+from barnabas.registry import serde
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import seek
-from barnabas.web.console.schemas import RecordDecoder
+from barnabas.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder
 from barnabas.web.console.visit import PAGE_ROWS, InputError, Row, Visit, integer
 
 PARTITIONS_MAX = 100
@@ -21,20 +22,18 @@ SCAN_BYTES_MAX = 32 << 20
 PREVIEW_BYTES = 1024
 DETAIL_BYTES = 256 << 10
 _HEADERS_MAX = 100
+_PREVIEW_DECODE_BYTES = 64 << 10
 _DECODING_COST = 16
 
 
-def _shortened(record: ConsumedRecord, bytes_max: int, decoder: RecordDecoder) -> Row:
-    def decoded(data: bytes | None) -> Row | None:
-        row = decoder.part(data)
-        return row and row | {"data": row["data"][:bytes_max]}
-
+def _shortened(record: ConsumedRecord, bytes_max: int) -> Row:
     def part(data: bytes | None, limit: int) -> Row | None:
         return None if data is None else {"data": data[:limit], "size": len(data)}
 
+    encoded_max = DECODE_BYTES_MAX if bytes_max == DETAIL_BYTES else _PREVIEW_DECODE_BYTES
     return record._asdict() | {
-        "key": decoded(record.key),
-        "value": decoded(record.value),
+        "key": part(record.key, encoded_max if serde.schema_id(record.key) else bytes_max),
+        "value": part(record.value, encoded_max if serde.schema_id(record.value) else bytes_max),
         "header_count": len(record.headers),
         "headers": [
             (part(name.encode(errors="replace"), PREVIEW_BYTES), part(value, PREVIEW_BYTES))
@@ -62,11 +61,9 @@ class _Scan:
 
     def _matches(self, record: ConsumedRecord) -> bool:
         """Search what the page would show. Decoding is slow, so it uses up the budget faster."""
-        for wanted, data in zip(self._wanted, (record.key, record.value), strict=True):
-            if wanted:
-                part = self._decoder.part(data) or {"data": b""}
-                if "schema_id" in part or "problem" in part:
-                    self._bytes_left -= _DECODING_COST * max(part["size"], part["stored_size"])
+        for wanted, data in zip(self._wanted, (record.key or b"", record.value or b""), strict=True):
+            if wanted and (part := self._decoder.part({"data": data, "size": len(data)})):
+                self._bytes_left -= _DECODING_COST * len(data) * ("schema_id" in part)
                 if wanted not in part["data"]:
                     return False
         return True
@@ -98,7 +95,7 @@ class _Scan:
         rows = []
         for one in self.read(offsets):
             if self._matches(one):
-                rows.append(_shortened(one, PREVIEW_BYTES, self._decoder))
+                rows.append(_shortened(one, PREVIEW_BYTES))
             if len(rows) == PAGE_ROWS or self._is_spent:
                 return rows, range(one.offset + 1, offsets.stop)
         return rows, range(offsets.stop, offsets.stop)
@@ -109,9 +106,7 @@ class _Scan:
         window = 4
         while offsets and len(rows) < PAGE_ROWS and not self._is_spent:
             matches = filter(self._matches, self.read(offsets[-window:]))
-            rows += reversed(
-                deque((_shortened(one, PREVIEW_BYTES, self._decoder) for one in matches), PAGE_ROWS + 1)
-            )
+            rows += reversed(deque((_shortened(one, PREVIEW_BYTES) for one in matches), PAGE_ROWS + 1))
             offsets, window = offsets[:-window], window * 2
         return rows, offsets
 
@@ -143,7 +138,7 @@ def records(visit: Visit) -> Row:
         if rest:
             cursor[number] = rest[-1 if is_tail else 0]
     merged = heapq.merge(*matches, key=lambda row: row["timestamp_ms"], reverse=is_tail)
-    shown = list(islice(merged, PAGE_ROWS))
+    shown = [decoder.record(row, PREVIEW_BYTES) for row in islice(merged, PAGE_ROWS)]
     cursor |= {row["partition"]: row["offset"] for row in reversed(list(merged))}
     return {
         "records": shown,
@@ -186,6 +181,6 @@ def record(visit: Visit) -> Row | Response:
         }
         return Response(getattr(found, part), headers=headers, media_type="application/octet-stream")
     return {
-        "record": _shortened(found, DETAIL_BYTES, decoder),
+        "record": decoder.record(_shortened(found, DETAIL_BYTES), DETAIL_BYTES),
         "format": visit.choice("format", "text", "json", "hex"),
     }

@@ -4,6 +4,7 @@ All of it reads the `_schemas` topic as the user, so it also works when the regi
 """
 
 import difflib
+import time
 from functools import cached_property
 
 from barnabas.client.errors import ClientError
@@ -13,7 +14,7 @@ from barnabas.registry.formats import Parsed, missing_packages
 from barnabas.registry.model import PROTOBUF, Version
 from barnabas.registry.state import State
 from barnabas.web.console import formats
-from barnabas.web.console.access import UserCluster
+from barnabas.web.console.access import TIMEOUT_S, UserCluster
 from barnabas.web.console.visit import Row, Visit
 
 DECODE_BYTES_MAX = 1 << 20
@@ -106,6 +107,7 @@ class RecordDecoder:
     def __init__(self, visit: Visit) -> None:
         self._visit = visit
         self._is_on = visit.text("format") != "hex" and not visit.text("raw")
+        self._deadline_s = time.monotonic() + TIMEOUT_S
         self._decoder = serde.Decoder(self._find)
 
     @cached_property
@@ -124,20 +126,35 @@ class RecordDecoder:
             raise RegistryError(Code.UNPROCESSABLE, f"decoding needs {missing}")
         return self._visit.console.parser.parse(bundle)
 
-    def part(self, data: bytes | None) -> Row | None:
-        """Return a key or value with its `schema_id` if it was decoded, or the `problem` if it could not be."""
-        if data is None:
-            return None
-        row: Row = {"data": data, "size": len(data), "stored_size": len(data)}
-        schema_id = serde.schema_id(data) if self._is_on else 0
-        if not schema_id or (isinstance(self._registry, State) and not self._registry.next_offset):
-            return row  # without a registry, it is just a binary value
+    def part(self, part: Row | None) -> Row | None:
+        """Return a key or value decoded and with its `schema_id`, or else with the `problem`."""
+        schema_id = serde.schema_id(part["data"]) if part and self._is_on else 0
+        if (
+            part is None
+            or not schema_id
+            or (isinstance(self._registry, State) and not self._registry.next_offset)
+        ):
+            return part  # without a registry, it is just a binary value
         try:
-            if len(data) > DECODE_BYTES_MAX:
-                raise DataError(f"it is larger than {DECODE_BYTES_MAX >> 20} MiB; use the command line")
-            text = self._decoder.decode(data).encode(errors="backslashreplace")
+            if part["size"] > min(len(part["data"]), DECODE_BYTES_MAX):
+                advice = "use the command line" if part["size"] > DECODE_BYTES_MAX else "open the record"
+                raise DataError(f"it is too large; {advice}")
+            if time.monotonic() > self._deadline_s:
+                raise DataError("the page has taken too long")
+            text = self._decoder.decode(part["data"]).encode(errors="backslashreplace")
         except DataError as error:
-            return row | {"problem": str(error)}
+            return part | {"problem": str(error)}
         assert isinstance(self._registry, State)
         place = next(iter(self._registry.places.get(schema_id, {}).copy()), ("", 0))
-        return row | {"data": text, "size": len(text), "schema_id": schema_id, "place": place}
+        return {
+            "data": text,
+            "size": len(text),
+            "stored_size": part["size"],
+            "schema_id": schema_id,
+            "place": place,
+        }
+
+    def record(self, row: Row, bytes_max: int) -> Row:
+        """Return a record with its key and value decoded, and then cut off."""
+        parts = {name: self.part(row[name]) for name in ("key", "value")}
+        return row | {name: one and one | {"data": one["data"][:bytes_max]} for name, one in parts.items()}
