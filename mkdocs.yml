@@ -32,6 +32,7 @@ nav:
       - docs/guides/quotas.md
       - docs/guides/monitoring.md
       - docs/guides/console.md
+      - docs/guides/schema-registry.md
       - docs/guides/container.md
       - docs/guides/debugging-fetches.md
       - docs/guides/backup.md
@@ -51,6 +52,7 @@ nav:
       - docs/reference/cli.md
       - docs/reference/metrics.md
       - docs/reference/python-api.md
+      - docs/reference/schema-registry.md
       - docs/reference/kafka-compatibility.md
       - docs/reference/clients.md
       - docs/reference/limits.md
