@@ -27,6 +27,7 @@ HARNESS = Path(__file__).parent
 TESTS = HARNESS.parent / "tests"
 POM = HARNESS / "java" / "pom.xml"
 STREAMS_POM = HARNESS / "java" / "streams.pom.xml"
+REGISTRY_POM = HARNESS / "java" / "registry.pom.xml"
 JAVA_MAJOR_MIN = 17
 DOWNLOAD_TIMEOUT_S = 600
 
@@ -154,6 +155,11 @@ def streams_classpath() -> str:
     return ":".join(str(jar) for jar in sorted(_jars("streams-jars", STREAMS_POM).glob("*.jar")))
 
 
+def registry_classpath() -> str:
+    """Return the class path of a Java serializer that uses a schema registry."""
+    return ":".join(str(jar) for jar in sorted(_jars("registry-jars", REGISTRY_POM).glob("*.jar")))
+
+
 def compiled_java(folder: Path, classpath: Callable[[], str] = kafka_classpath) -> Path:
     """Compile all .java files of a folder; return the folder with the classes.
 
@@ -164,7 +170,8 @@ def compiled_java(folder: Path, classpath: Callable[[], str] = kafka_classpath) 
         ToolchainMissingError: there is no javac.
     """
     sources = sorted(folder.glob("*.java"))
-    poms = POM.read_bytes() + (STREAMS_POM.read_bytes() if classpath is streams_classpath else b"")
+    own_pom = {streams_classpath: STREAMS_POM, registry_classpath: REGISTRY_POM}.get(classpath)
+    poms = POM.read_bytes() + (own_pom.read_bytes() if own_pom else b"")
     digest = hashlib.sha256(b"\0".join(source.read_bytes() for source in sources) + poms)
     target = cache_dir() / f"java-classes-{folder.name}-{digest.hexdigest()[:12]}"
     if target.is_dir():

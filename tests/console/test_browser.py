@@ -1,5 +1,6 @@
 """The console in headless Chromium, with real clients. BARNABAS_SCREENSHOTS names a folder for pictures."""
 
+import json
 import os
 import re
 import shutil
@@ -16,6 +17,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.client.share_groups import reset_share_offsets
+from barnabas.testing import KafkaBroker
 from barnabas.web.console.visit import url
 from harness import security, toolchain
 from harness.console import Visitor, axe_source, console_broker, open_browser
@@ -300,3 +302,30 @@ def test_10_000_partitions(page, tmp_path):
         expect(column(page, "Partitions", 1).first).to_have_text("4321")
         audit(page, "wide")
         own.kill()
+
+
+def test_markup_in_schemas_and_decoded_values_stays_text(page):
+    old = {"type": "record", "name": "R", "doc": MARKUP, "fields": [{"name": "text", "type": "string"}]}
+    added = {"name": "more", "type": "string", "default": MARKUP}
+    quoted = json.dumps(MARKUP, ensure_ascii=False)
+    with KafkaBroker(schema_registry=True, console=True) as kafka:
+        kafka.schemas.register(MARKUP, json.dumps(old, ensure_ascii=False))
+        newer = json.dumps(old | {"fields": [*old["fields"], added]}, ensure_ascii=False)
+        kafka.schemas.register(MARKUP, newer)
+        kafka.schemas.produce("decoded", {"text": MARKUP}, {"text": "other", "more": ""}, subject=MARKUP)
+        kafka.produce("decoded", b"\0\0\0\0\2" + MARKUP.encode())
+        page.goto(f"{kafka.console_url}records?topic=decoded")
+        expect(page.locator("td.value").first).to_contain_text("Not decoded: it does not fit schema 2")
+        audit(page, "decoded-records")
+        page.get_by_label("Value contains").fill('"text":"\\"')
+        page.get_by_role("button", name="Show").click()
+        expect(page.locator("td.value pre")).to_have_text([f'{{"text":{quoted},"more":{quoted}}}'])
+        page.get_by_role("link", name="Schema 2").click()
+        expect(page.get_by_role("heading", level=1)).to_have_text(MARKUP)
+        expect(page.get_by_label("Schema", exact=True)).to_contain_text(f'"doc": {quoted}')
+        expect(page.locator("ins", has_text="default")).to_contain_text(quoted)
+        assert page.locator("del").count() == 0
+        audit(page, "subject")
+        page.get_by_role("link", name="Schemas").click()
+        expect(page.get_by_role("link", name=MARKUP)).to_be_visible()
+        audit(page, "schemas")

@@ -1,0 +1,83 @@
+"""Startup of a test broker with a schema registry relative to `barnabas serve`, and lookups by id.
+
+python -m benchmarks.schema_registry [--rounds 15] [--schemas 10000]
+"""
+
+import argparse
+import http.client
+import json
+import random
+import tempfile
+import time
+from contextlib import closing
+from pathlib import Path
+from statistics import median
+
+from barnabas.testing import KafkaBroker
+from benchmarks.testing_kit import startup_ms
+from harness.broker import BarnabasBroker
+
+FEW = 100
+LOOKUPS = 2000
+
+
+def connect(kafka):
+    return closing(http.client.HTTPConnection(kafka.schema_registry_url.removeprefix("http://")))
+
+
+def request_ms(connection, path, body=None):
+    began = time.perf_counter()
+    connection.request("GET" if body is None else "POST", path, body)
+    response = connection.getresponse()
+    content = response.read()
+    assert response.status == 200, content
+    return (time.perf_counter() - began) * 1000
+
+
+def registry_startup_ms():
+    """Return the time until the registry has responded, for which it has to ask the broker."""
+    began = time.perf_counter()
+    with KafkaBroker(schema_registry=True) as kafka, connect(kafka) as connection:
+        request_ms(connection, "/subjects")
+        return (time.perf_counter() - began) * 1000
+
+
+def register(kafka, count):
+    fields = [{"name": f"field{at}", "type": "long"} for at in range(10)]
+    schemas = (json.dumps({"type": "record", "name": f"R{at}", "fields": fields}) for at in range(count))
+    with connect(kafka) as connection:
+        return median(
+            request_ms(connection, f"/subjects/s{at}/versions", json.dumps({"schema": one}).encode())
+            for at, one in enumerate(schemas)
+        )
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--schemas", type=int, default=10_000)
+    options = parser.parse_args()
+    registry_startup_ms()  # starts the helper process that forks test brokers
+    serve, tested = [], []
+    for _ in range(options.rounds):
+        with tempfile.TemporaryDirectory() as directory:
+            serve.append(startup_ms(BarnabasBroker(Path(directory))))
+        tested.append(registry_startup_ms())
+    ratio = median(tested) / median(serve)
+    print(f"barnabas serve               {median(serve):7.1f} ms")
+    print(f"test broker with a registry  {median(tested):7.1f} ms  {ratio:.2f} x serve (target: under 2)")
+    with KafkaBroker(schema_registry=True) as large, KafkaBroker(schema_registry=True) as small:
+        print(f"register a schema            {register(large, options.schemas):7.2f} ms")
+        register(small, FEW)
+        generator, times = random.Random(1), {FEW: [], options.schemas: []}
+        with connect(small) as few, connect(large) as many:
+            for _ in range(LOOKUPS):
+                for count, connection in ((FEW, few), (options.schemas, many)):
+                    times[count].append(request_ms(connection, f"/schemas/ids/{generator.randint(1, count)}"))
+    for count, measured in times.items():
+        ratio = median(measured) / median(times[FEW])
+        print(f"lookup by id among {count:<9,} {median(measured):7.2f} ms  {ratio:.2f} x")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,82 @@
+"""A registry without a broker: the API over a list of records."""
+
+import json
+
+from barnabas.registry import api, records
+from barnabas.registry.changes import Context
+from barnabas.registry.errors import RegistryError
+from barnabas.registry.formats import Parser
+from barnabas.registry.model import Bundle, Schema
+from barnabas.registry.state import State
+
+PARSER = Parser()
+
+
+def text(schema):
+    return schema if isinstance(schema, str) else json.dumps(schema)
+
+
+def record(name="R", /, **fields):
+    """An Avro record; a field is a type, or a tuple of type and default."""
+    described = [
+        {
+            "name": key,
+            **dict(zip(("type", "default"), one if isinstance(one, tuple) else (one,), strict=False)),
+        }
+        for key, one in fields.items()
+    ]
+    return {"type": "record", "name": name, "fields": described}
+
+
+def parse(kind, schema, imports=None):
+    referenced = {name: Schema(type=kind, text=text(one)) for name, one in (imports or {}).items()}
+    return PARSER.parse(Bundle(Schema(type=kind, text=text(schema)), referenced))
+
+
+def replay(log):
+    state = State()
+    for key, value in log:
+        if (change := records.decode(key, value)) is not None:
+            state.apply(change)
+    return state
+
+
+def compacted(log):
+    """What the log cleaner leaves once the tombstones have expired."""
+    last = {key: at for at, (key, _) in enumerate(log)}
+    return [(key, value) for at, (key, value) in enumerate(log) if last[key] == at and value is not None]
+
+
+class Memory:
+    def __init__(self, log=()):
+        self.log = list(log)
+        self.state = replay(self.log)
+
+    def __call__(self, method, url, body=None):
+        """Return the response, or the error code with the text in `message`."""
+        path, _, query = url.partition("?")
+        try:
+            call = api.route(
+                method, path, query, body if isinstance(body, bytes) else json.dumps(body).encode()
+            )
+            result, changes = call.run(Context(state=self.state, parser=PARSER))
+        except RegistryError as error:
+            self.message = str(error)
+            return error.code
+        for change in changes:
+            self.log.append(records.encode(change))
+            self.state.apply(records.decode(*self.log[-1]))
+        return json.loads(json.dumps(result))
+
+    def add(self, subject, schema, query="", **fields):
+        """Return the id, or the error code."""
+        found = self("POST", f"/subjects/{subject}/versions?{query}", {"schema": text(schema), **fields})
+        return found["id"] if isinstance(found, dict) else found
+
+    def purge(self, subject):
+        self("DELETE", f"/subjects/{subject}")
+        return self("DELETE", f"/subjects/{subject}?permanent=true")
+
+
+def reference(name, subject, version=1):
+    return {"name": name, "subject": subject, "version": version}

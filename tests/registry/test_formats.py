@@ -1,0 +1,431 @@
+"""Parsing, compatibility, encoding and decoding in the three formats."""
+
+import base64
+import contextlib
+import copy
+import io
+import json
+import random
+import socket
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import fastavro
+import jsonschema
+import pytest
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
+from barnabas.registry import records
+from barnabas.registry.errors import DataError, InvalidSchemaError
+from tests.registry import evolution
+from tests.registry.memory import Memory, parse, record
+
+ROUNDS = [100, pytest.param(5000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
+MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
+ENUM = {"type": "enum", "name": "E", "symbols": ["A", "B"]}
+ORDER = record(
+    "Order",
+    id="long",
+    price=MONEY,
+    day={"type": "int", "logicalType": "date"},
+    at={"type": "long", "logicalType": "timestamp-millis"},
+    note=(["null", "string"], None),
+    ratio="float",
+    tags={"type": "map", "values": {"type": "array", "items": ENUM}},
+    raw="bytes",
+    next=(["null", "Order"], None),
+)
+ORDER_JSON = {
+    "id": 2**62,
+    "price": "-12.50",
+    "day": "2026-01-31",
+    "at": "2026-01-31T10:00:00.123Z",
+    "note": "é",
+    "ratio": 0.1,
+    "tags": {"k": ["B"]},
+    "raw": "\x00\xff",
+    "next": None,
+}
+RICH_PROTO2 = r"""
+syntax = "proto2"; package a.b;
+import "google/protobuf/descriptor.proto"; import public "google/type/money.proto";
+import "confluent/meta.proto";
+option java_package = "x\"y"; option optimize_for = CODE_SIZE;
+message M {
+  option deprecated = true;
+  message First { optional bytes b = 1 [default = "\000\"\377"]; }
+  map<string, First> by_name = 7;
+  message Second {}
+  oneof pick { string s = 2 [json_name = "S", default = "é\n"];
+    group Inner = 3 { required double d = 1 [default = -inf]; } }
+  repeated int32 n = 1 [packed = true, (unit) = "kg",
+    (confluent.field_meta) = { tags: ["PII"] params { key: "k" value: "v" } }];
+  optional google.type.Money money = 4;
+  enum Kind { option allow_alias = true; A = 0; B = 0 [deprecated = true]; C = -1; reserved 5 to max; reserved "D"; }
+  extensions 100 to 199; reserved 8, 1000 to max; reserved "old";
+}
+extend google.protobuf.FieldOptions { optional string unit = 50000; }
+service S { rpc Call(stream M) returns (M) { option deprecated = true; } }
+"""
+RICH_PROTO3 = """syntax = "proto3"; package p; import "google/protobuf/timestamp.proto";
+message A { optional int32 x = 1; map<int32, string> m = 2; message B { google.protobuf.Timestamp at_time = 1; } }
+message C { repeated string s = 1; int64 n = 2; }"""
+EDITION = 'edition = "2023"; message A { int32 x = 1 [features.field_presence = IMPLICIT]; reserved y; }'
+
+
+def proto(body, syntax="proto3"):
+    return f'syntax = "{syntax}"; message M {{ {body} }}'
+
+
+def closed(**properties):
+    return {"type": "object", "properties": properties, "additionalProperties": False}
+
+
+def tree(kind):
+    return {"$ref": "#/$defs/n", "$defs": {"n": closed(value={"type": kind}, next={"$ref": "#/$defs/n"})}}
+
+
+INT, STRING = {"type": "integer"}, {"type": "string"}
+PART = {"properties": {"a": INT}, "required": ["a"]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "writer", "reader", "words"),
+    [
+        (
+            "AVRO",
+            record(x=["null", record("I", y="long")]),
+            record(x=["null", record("I", y="int")]),
+            "field I.y: long cannot be read as int",
+        ),
+        (
+            "AVRO",
+            record(x=ENUM),
+            record(x=ENUM | {"symbols": ["A"]}),
+            "field R.x: the reader's enum E has no default and lacks B",
+        ),
+        ("AVRO", record(), record(x=ENUM | {"default": "A"}), "field R.x: the writer lacks it"),
+        ("AVRO", record(), record(x=("int", "one")), "default does not fit"),
+        ("AVRO", record(x=MONEY), record(x=MONEY | {"scale": 3}), "field R.x: the decimal scale is 3"),
+        ("AVRO", record(x=["null", "int"]), record(x="long"), "field R.x: null cannot be read as long"),
+        ("AVRO", record("a.R"), record("a.S") | {"aliases": ["R"]}, None),
+        ("AVRO", record(x="int", n=["null", "R"]), record(x=["null", "double"], n=["null", "R"]), None),
+        ("JSON", {"type": "object"}, {"properties": {"a": INT}}, "$.a: the writer allows any value"),
+        ("JSON", closed(a=INT), closed(a={"type": "number"}, b=STRING), None),
+        ("JSON", closed(a=INT, b=INT), closed(a=INT), "$.b: the reader does not allow it"),
+        ("JSON", closed(a=INT), closed(a=INT) | {"required": ["a"]}, "$.a: the reader requires it"),
+        ("JSON", closed(), closed(a=INT | {"default": 1}) | {"required": ["a"]}, None),
+        ("JSON", tree("integer"), tree("number"), None),
+        ("JSON", tree("number"), tree("integer"), "$.value: the writer allows the type number"),
+        ("JSON", {"type": ["string", "null"]}, {"oneOf": [{"type": "null"}, STRING]}, None),
+        ("JSON", {"oneOf": [INT, STRING]}, {"oneOf": [INT]}, "oneOf lacks string"),
+        ("JSON", {"allOf": [PART, {"required": ["b"]}]}, PART | {"required": ["a", "b"]}, None),
+        ("JSON", {"allOf": [PART]}, {"allOf": [PART, {"required": ["b"]}]}, "$.b"),
+        ("JSON", closed(x1=INT), closed() | {"patternProperties": {"^x": INT}}, None),
+        ("JSON", closed(x1=INT), closed() | {"patternProperties": {"^x": STRING}}, "$.x1"),
+        ("JSON", {"items": [INT]}, {"items": [INT, INT]}, "$[1]"),
+        ("JSON", {"if": INT, "then": {"minimum": 0}}, {"if": INT, "then": {"minimum": 1}}, "changes if"),
+        ("JSON", {"not": {"type": "number"}}, {"not": INT}, None),
+        ("JSON", {"allOf": [PART], "unevaluatedProperties": False}, {"properties": {"a": STRING}}, "$.a"),
+        ("JSON", {"const": 1}, {"enum": [True]}, "enum lacks 1"),
+        (
+            "PROTOBUF",
+            proto("int32 a = 1; string b = 2;"),
+            proto("int64 c = 1; repeated bytes b = 2; bool d = 3;"),
+            None,
+        ),
+        (
+            "PROTOBUF",
+            proto("int32 a = 1;"),
+            proto("string a = 1;"),
+            "field M.a (1): int32 cannot be read as string",
+        ),
+        ("PROTOBUF", proto("repeated int32 a = 1;"), proto("int32 a = 1;"), "packed"),
+        (
+            "PROTOBUF",
+            proto("map<string, int32> a = 1;"),
+            proto("map<string, double> b = 1;"),
+            "int32 cannot be read as double",
+        ),
+        (
+            "PROTOBUF",
+            proto("int32 a = 1; int32 b = 2;"),
+            proto("oneof o { int32 a = 1; int32 b = 2; }"),
+            "keeps only one",
+        ),
+        (
+            "PROTOBUF",
+            proto("oneof o { int32 a = 1; int32 b = 2; }"),
+            proto("oneof o { int32 a = 1; }"),
+            "field M.b (2)",
+        ),
+        ("PROTOBUF", proto("message N {}"), proto(""), "message M.N: the reader lacks it"),
+        ("PROTOBUF", proto(""), proto("required int32 a = 1;", "proto2"), "the reader requires it"),
+    ],
+)
+def test_a_rejection_names_the_field_and_the_reason(kind, writer, reader, words):
+    problems = parse(kind, reader).problems(parse(kind, writer))
+    assert words in " ".join(problems) if words else problems == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "schema", "name", "old", "new"),
+    [
+        ("AVRO", record(x="I"), "I", record("I", y="int"), record("I", y="string")),
+        ("JSON", closed(x={"$ref": "i.json"}), "i.json", closed(y=INT), closed(y=STRING)),
+        (
+            "PROTOBUF",
+            'syntax = "proto3"; import "i.proto"; message R { M x = 1; }',
+            "i.proto",
+            proto("int32 y = 1;"),
+            proto("string y = 1;"),
+        ),
+    ],
+)
+def test_a_change_inside_a_reference_is_found(kind, schema, name, old, new):
+    (problem,) = parse(kind, schema, {name: new}).problems(parse(kind, schema, {name: old}))
+    assert ".y" in problem
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_avro_data_written_under_an_accepted_change_is_read_by_another_library(rounds):
+    generator, accepted = random.Random(1), 0
+    for _ in range(rounds):
+        _, old, new = evolution.avro_pair(generator)
+        for writer, reader in ((old, new), (new, old)):
+            if parse("AVRO", reader).problems(parse("AVRO", writer)):
+                continue
+            accepted += 1
+            writing, reading = (
+                fastavro.parse_schema(one, _ignore_default_error=True) for one in (writer, reader)
+            )
+            for _ in range(5):
+                fastavro.schemaless_writer(
+                    out := io.BytesIO(), writing, evolution.avro_value(generator, writer)
+                )
+                value = fastavro.schemaless_reader(io.BytesIO(out.getvalue()), writing, reading)
+                assert fastavro.validate(value, reading)
+                ours = parse("AVRO", writer)
+                assert ours.decode(ours.encode(ours.decode(out.getvalue()))) == ours.decode(out.getvalue())
+    assert rounds / 2 < accepted < rounds * 1.5
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_json_that_fits_the_writer_fits_an_accepted_reader(rounds):
+    generator, checked = random.Random(1), 0
+    for _ in range(rounds):
+        _, old, new = evolution.json_pair(generator)
+        for writer, reader in ((old, new), (new, old)):
+            if not parse("JSON", reader).problems(parse("JSON", writer)):
+                values = (evolution.json_value(generator, writer) for _ in range(20))
+                for value in filter(jsonschema.Draft7Validator(writer).is_valid, values):
+                    jsonschema.Draft7Validator(reader).validate(value)
+                    checked += 1
+    assert checked > rounds
+
+
+def test_avro_as_json_means_the_same_to_another_library():
+    order = parse("AVRO", ORDER)
+    data = order.encode(json.dumps(ORDER_JSON))
+    theirs = fastavro.schemaless_reader(io.BytesIO(data), ORDER)
+    assert (theirs["price"], theirs["day"], theirs["raw"]) == (
+        Decimal("-12.50"),
+        date(2026, 1, 31),
+        b"\x00\xff",
+    )
+    assert theirs["at"] == datetime(2026, 1, 31, 10, 0, 0, 123000, UTC)
+    assert json.loads(order.decode(data)) == ORDER_JSON
+    spelled = {"note": {"string": "é"}, "price": -12.5, "at": "2026-01-31T11:00:00.123+01:00", "day": 20484}
+    assert (
+        order.encode(json.dumps({key: one for key, one in (ORDER_JSON | spelled).items() if key != "next"}))
+        == data
+    )
+
+
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        ({"id": "1"}, r'\$.id: expected long, not "1"'),
+        ({"id": True}, "expected long"),
+        ({"id": 2**63}, "expected long"),
+        ({"price": "1.234"}, "scale 2"),
+        ({"price": "1e999999999"}, "scale 2"),
+        ({"price": "12345.67"}, "precision 6"),
+        ({"nope": 1}, "no field nope"),
+        ({"next": {"id": 1}}, r"\$.next: the field price is missing"),
+        ({"tags": {"k": ["C"]}}, "expected enum E"),
+        ({"at": "2026-01-31T10:00:00.1234Z"}, "more precise"),
+    ],
+)
+def test_json_that_does_not_fit_avro_is_refused_by_its_path(change, words):
+    with pytest.raises(DataError, match=words):
+        parse("AVRO", ORDER).encode(json.dumps(ORDER_JSON | change))
+
+
+@pytest.mark.parametrize("source", [RICH_PROTO2, RICH_PROTO3, EDITION], ids=["proto2", "proto3", "edition"])
+def test_a_descriptor_survives_being_stored_as_text(source):
+    given = parse("PROTOBUF", source)
+    stored = parse("PROTOBUF", given.formatted())
+    assert stored.text == given.canonical
+    assert stored.file == given.file
+
+
+def test_protobuf_records_name_their_message():
+    schema = parse("PROTOBUF", RICH_PROTO3)
+    assert schema.encode('{"x": 1}') == b"\x00\x08\x01"
+    assert schema.encode('{"n": 1}', "p.C") == b"\x02\x02\x10\x01"
+    nested = schema.encode('{"atTime": "1970-01-01T00:00:01Z"}', "A.B")
+    assert nested[:3] == b"\x04\x00\x02"
+    assert (
+        schema.decode(nested)
+        == schema.decode(b"\x04\x00\x00" + nested[3:])
+        == '{"at_time":"1970-01-01T00:00:01Z"}'
+    )
+    with pytest.raises(DataError, match='no field named "y"'):
+        schema.encode('{"y": 1}')
+    swapped = [
+        parse("PROTOBUF", proto(body)) for body in ("int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;")
+    ]
+    assert swapped[0].normalized == swapped[1].normalized != swapped[1].canonical
+
+
+def test_a_schema_opens_no_url_and_no_file(tmp_path):
+    (tmp_path / "own.json").write_text("{}")
+    (tmp_path / "own.proto").write_text('syntax = "proto3";')
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/own.json"
+        for schema in (
+            {"$ref": url},
+            {"$id": url, "items": {"$ref": "b.json"}},
+            {"$ref": (tmp_path / "own.json").as_uri()},
+        ):
+            with pytest.raises(InvalidSchemaError, match="URLs are not fetched"):
+                parse("JSON", schema)
+        assert parse("JSON", {"$schema": url}).encode("1") == b"1"
+        with pytest.raises(DataError, match="integer"):
+            parse("JSON", {"$ref": url}, {url: INT}).encode('"text"')
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+    for name in (
+        f"{tmp_path}/own.proto",
+        f"../..{tmp_path}/own.proto",
+        f"{str(tmp_path)[1:]}/own.proto",
+        "0.in",
+    ):
+        with pytest.raises(InvalidSchemaError, match="not found"):
+            parse("PROTOBUF", f'syntax = "proto3"; import "{name}";')
+    for name in (f"{tmp_path}/new.proto", "../new.proto", f"x={tmp_path}", f"x:{tmp_path}"):
+        with pytest.raises(InvalidSchemaError, match="plain relative path"):
+            parse("PROTOBUF", proto(""), {name: proto("")})
+
+
+def test_exponential_work_is_refused():
+    doubled = record("D0")
+    for depth in range(1, 30):
+        doubled = record(f"D{depth}", a=doubled, b=f"D{depth - 1}")
+    for schema, data in (
+        (doubled, b""),
+        ({"type": "array", "items": "null"}, b"\xfe" + b"\xff" * 7 + b"\x01"),
+    ):
+        with pytest.raises(DataError, match="steps"):
+            parse("AVRO", schema).decode(data)
+    with pytest.raises(DataError, match="recursion"):
+        parse("AVRO", record(x="R")).decode(b"")
+
+    def choices(leaf):
+        levels = {str(at): {"anyOf": [{"$ref": f"#/$defs/{at + 1}"}] * 2} for at in range(30)}
+        return parse("JSON", {"$ref": "#/$defs/0", "$defs": levels | {"30": leaf}})
+
+    with pytest.raises(InvalidSchemaError, match="steps"):
+        choices(INT).problems(parse("JSON", STRING))
+    with pytest.raises(DataError, match="steps"):
+        choices(INT).encode('"x"')
+
+
+def test_long_names_are_not_multiplied():
+    long = "n" * 200_000
+    for kind, schema in (
+        ("AVRO", record(f"{long}.R", **{f"f{at}": "R" for at in range(5000)})),
+        ("JSON", {"$id": f"http://a.test/{long}/", "anyOf": [{"$id": str(at)} for at in range(5000)]}),
+    ):
+        with pytest.raises(InvalidSchemaError, match="steps"):
+            parse(kind, schema)
+    fields = "".join(f"N f{at} = {at};" for at in range(1, 200))
+    with pytest.raises(InvalidSchemaError):
+        parse("PROTOBUF", proto(f"message {long} {{ message N {{}} {fields} }}"))
+    wide = parse("PROTOBUF", proto(f"repeated M {long[:5000]} = 1;"))
+    with pytest.raises(DataError, match="too large as JSON"):
+        wide.decode(b"\0" + b"\x0a\x02\x0a\x00" * 1000)
+
+
+JUNK = [
+    None,
+    True,
+    -1,
+    1.5,
+    "",
+    "R",
+    "int",
+    "#",
+    "#/x",
+    "[",
+    [],
+    [[]],
+    [1],
+    {},
+    {"type": {}},
+    {"$ref": "#"},
+    "\ud800",
+]
+KEYWORDS = [
+    "type", "name", "namespace", "aliases", "default", "logicalType", "scale", "size", "symbols", "items", "fields",
+    "$ref", "$id", "id", "$schema", "$defs", "prefixItems", "dependentRequired", "allOf", "not", "enum",
+    "patternProperties", "unevaluatedProperties", "exclusiveMinimum", "$anchor", "$dynamicRef",
+]  # fmt: skip
+
+
+def mutated(generator, data):
+    at = generator.randrange(len(data))
+    return data[:at] + generator.randbytes(generator.randrange(3)) + data[at + generator.randrange(3) :]
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_mutated_schemas_and_records_give_only_clear_errors(rounds):
+    generator, api = random.Random(2), Memory()
+    drafts = ["http://json-schema.org/draft-04/schema#", "https://json-schema.org/draft/2020-12/schema", ""]
+    order, message = parse("AVRO", ORDER), parse("PROTOBUF", RICH_PROTO3)
+    samples = [(order, order.encode(json.dumps(ORDER_JSON))), (message, message.encode('{"m": {"1": "x"}}'))]
+    api.add("s", ORDER)
+    outcomes = set()
+    for turn in range(rounds):
+        other = evolution.json_pair(generator)[1] | {"$schema": generator.choice(drafts)}
+        for kind, original, value in (("AVRO", ORDER, ORDER_JSON), ("JSON", other, {"a": [1], "b": {}})):
+            schema = copy.deepcopy(original)
+            generator.choice(list(evolution.walk(schema)))[generator.choice(KEYWORDS)] = generator.choice(
+                JUNK
+            )
+            with contextlib.suppress(InvalidSchemaError, DataError):
+                parsed = parse(kind, schema)
+                outcomes.add(
+                    (
+                        kind,
+                        bool(parsed.problems(parse(kind, original)) + parse(kind, original).problems(parsed)),
+                    )
+                )
+                parsed.formatted()
+                parsed.decode(parsed.encode(json.dumps(value)))
+        for parsed, data in samples:
+            with contextlib.suppress(DataError):
+                json.loads(parsed.decode(mutated(generator, data)))
+        with contextlib.suppress(ValueError):
+            records.decode(
+                *(mutated(generator, part) if generator.random() < 0.5 else part for part in api.log[0])
+            )
+        if turn % 25 == 0:
+            descriptor = mutated(
+                generator, FileDescriptorProto.SerializeToString(parse("PROTOBUF", RICH_PROTO2).file)
+            )
+            with contextlib.suppress(InvalidSchemaError):
+                parse("PROTOBUF", base64.b64encode(descriptor).decode())
+    assert len(outcomes) == 4

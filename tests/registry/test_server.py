@@ -1,0 +1,242 @@
+"""The registry of running brokers: HTTP, logins, the topic, and several registries at once."""
+
+import base64
+import json
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from barnabas.client import security
+from barnabas.client.errors import ClientError
+from barnabas.registry import changes, records, store
+from barnabas.registry.client import RegistryClient
+from barnabas.registry.errors import RegistryError
+from barnabas.registry.formats import Parser
+from barnabas.registry.model import Schema
+from barnabas.testing import KafkaBroker, KafkaCluster
+from harness.console import Visitor
+from tests.registry.memory import record, text
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(600)
+JSON = {"Content-Type": "application/json", "Origin": ""}
+
+
+def numbered(number):
+    return Schema(type="AVRO", text=json.dumps(record(f"R{number}"), separators=(",", ":")))
+
+
+def body(number):
+    return json.dumps(numbered(number).to_json()).encode()
+
+
+def registering(number):
+    def decide(state):
+        context = changes.Context(state=state, parser=Parser())
+        return changes.register(
+            context, f"s{number}", numbered(number), normalize=False, schema_id=0, number=0
+        )
+
+    return decide
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with KafkaBroker(schema_registry=True) as broker:
+        yield broker
+        assert "Traceback" not in broker.brokers[0].log
+
+
+def test_web_pages_and_oversized_requests_change_nothing(kafka):
+    http, path = Visitor(kafka.schema_registry_url), "/subjects/guarded/versions"
+    for headers, status in (
+        ({"Origin": "http://other.test"}, 403),
+        ({"Origin": kafka.schema_registry_url}, 403),
+        ({"Host": "rebound.test"}, 421),
+        ({"Content-Type": "text/plain"}, 415),
+        ({"Content-Length": str(5 << 20)}, 413),
+    ):
+        assert http(path, body(0), **JSON | headers)[0] == status
+    assert http(path) == (404, '{"error_code":40401,"message":"Subject \'guarded\' not found."}')
+    assert http(path, body(0), **JSON)[0] == 200
+    assert http.headers["Content-Type"] == "application/vnd.schemaregistry.v1+json"
+
+
+@pytest.mark.parametrize("others", [1, 2])
+def test_a_writer_that_missed_records_loses_and_leaves_nothing_in_the_log(kafka, monkeypatch, others):
+    """One missed batch makes its batch a duplicate; two make its epoch too old."""
+    append, rivals = store._append, [100 * others + at for at in range(others)]
+    ids = []
+
+    def late_append(*arguments):
+        while rivals:
+            number = rivals.pop()
+            ids.append(RegistryClient(kafka.schema_registry_url).register(f"s{number}", numbered(number)))
+        return append(*arguments)
+
+    monkeypatch.setattr(store, "_append", late_append)
+    with kafka._client() as client:
+        ids.append(store.Store().write(client, registering(others))["id"])
+    assert len(set(ids)) == others + 1
+    assert [json.loads(one.value)["id"] for one in kafka.records("_schemas")[-others - 1 :]] == ids
+
+
+def test_a_writer_never_sees_an_offset_inside_a_batch(kafka, monkeypatch):
+    """No batch has the epoch of such an offset, so nothing would fence a write there."""
+    own, decode, seen = store.Store(), records.decode, set()
+    with kafka._client() as client:
+        own.write(client, registering(5))
+        before = own.state.next_offset
+        monkeypatch.setattr(records, "decode", lambda *one: seen.add(own.state.next_offset) or decode(*one))
+        own.write(client, lambda _: (None, [records.SetMode(name, None) for name in "abc"]))
+    assert (seen, own.state.next_offset) == ({before}, before + 3)
+
+
+def test_a_full_registry_refuses_schemas_but_not_deletions(kafka, monkeypatch):
+    own = store.Store()
+    with kafka._client() as client:
+        own.write(client, registering(7))
+        monkeypatch.setattr(store, "STATE_BYTES_MAX", own.state.size_bytes)
+        with pytest.raises(RegistryError, match="full"):
+            own.write(client, registering(8))
+        for permanent in (False, True):
+            assert own.write(
+                client, lambda state: changes.delete_subject(state, "s7", permanent=permanent)
+            ) == [1]
+
+
+def test_the_topic_must_be_compacted_and_its_corrupt_records_are_skipped():
+    with KafkaBroker(schema_registry=True, topics=["_schemas"]) as kafka:
+        registry = RegistryClient(kafka.schema_registry_url)
+        with pytest.raises(RegistryError, match="policy=compact"):
+            registry.register("s", numbered(1))
+        kafka.delete_topic("_schemas")
+        assert registry.register("s", numbered(1)) == 1
+        kafka.produce("_schemas", "junk", key="junk")
+        assert registry.register("t", numbered(2)) == 2
+        assert "skipping the record at offset 1" in kafka.brokers[0].log
+        kafka.delete_topic("_schemas")
+        assert registry.request("GET", "/subjects") == []
+
+
+def test_a_secured_broker_needs_a_login_and_applies_acls():
+    writing = ["read", "write", "create", "describe-configs"]
+    users = {
+        name: {"password": "p:é", "acls": [{"topic": "_schemas", "operations": operations}]}
+        for name, operations in (("writer", writing), ("reader", ["read"]), ("other", ["describe", "write"]))
+    }
+    with KafkaBroker(
+        schema_registry=True, console=True, users=users, sasl_mechanism="SCRAM-SHA-256"
+    ) as kafka:
+        http = Visitor(kafka.schema_registry_url)
+
+        def status(user, path, content=None, password="p:é"):
+            login = base64.b64encode(f"{user}:{password}".encode()).decode()
+            return http(path, content, **JSON, Authorization=f"Basic {login}")[0]
+
+        assert http("/subjects")[0] == 401
+        assert http.headers["WWW-Authenticate"].startswith("Basic")
+        assert [status(user, "/subjects/s/versions", body(1)) for user in ("reader", "writer")] == [403, 200]
+        assert [status(user, "/subjects/t/versions", body(2)) for user in ("reader", "other")] == [403, 403]
+        assert [status(user, "/schemas/ids/1") for user in ("reader", "other", "nobody")] == [200, 403, 401]
+        assert status("reader", "/schemas/ids/1", password="wrong") == 401
+        assert len(kafka.records("_schemas")) == 1
+        for user, expected in (("reader", 200), ("other", 403)):
+            console = Visitor(kafka.console_url)
+            console("/login", {"user": user, "password": "p:é"})
+            assert console("/subject?subject=s")[0] == expected
+        with kafka._client() as client:
+            security.delete_credential(client, "reader", "SCRAM-SHA-256")
+        wait_until(lambda: status("reader", "/schemas/ids/1") == 401, "the password is revoked")
+
+
+@pytest.mark.parametrize(
+    ("address", "setting", "words"),
+    [
+        (
+            "0",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "needs a SASL listener",
+        ),
+        ("0.0.0.0:0", "listeners=SASL_PLAINTEXT://127.0.0.1:0", "must be a loopback address"),
+    ],
+)
+def test_it_refuses_to_start_where_it_cannot_be_secured(address, setting, words):
+    overrides = ["listeners=PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256", setting]
+    command = [sys.executable, "-m", "barnabas", "serve", "--ephemeral", "--schema-registry", address]
+    command += [f"--override={one}" for one in overrides]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert done.returncode == 2
+    assert f"schema.registry.listener {words}" in done.stderr
+
+
+def test_a_broker_without_a_registry_imports_none_of_it():
+    modules = "barnabas.cli.serve, barnabas.server.broker, barnabas.web.startup, barnabas.cli.consume"
+    program = f"import sys, {modules}; print([one for one in sys.modules if 'barnabas.registry' in one])"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+
+
+def test_without_enough_replicas_known_ids_are_served_and_none_is_given():
+    with KafkaCluster(3, schema_registry=True) as cluster:
+        assert cluster.schemas.register("s", text(record())) == 1
+        leader = cluster.leader("_schemas")
+        registry = RegistryClient(leader.schema_registry_url, 120)
+        assert registry.request("GET", "/subjects") == ["s"]
+        for node in cluster.brokers:
+            if node is not leader:
+                node.kill()
+        cluster.wait_until_in_sync()
+        assert json.loads(registry.request("GET", "/schemas/ids/1")["schema"]) == record()
+        with cluster._client(timeout_s=1) as client, pytest.raises(ClientError):
+            store.Store().write(client, registering(2))
+
+
+@pytest.mark.parametrize("kills", [1, pytest.param(30, marks=pytest.mark.slow)])
+def test_three_registries_never_share_an_id_across_kills(kills):
+    given, stop = {}, threading.Event()
+
+    def write(url, first):
+        for number in range(first, 10**9, 6):
+            if stop.is_set():
+                return
+            try:
+                given[number] = RegistryClient(url).register(f"s{number}", numbered(number))
+            except RegistryError as error:
+                assert error.status >= 500, error
+                stop.wait(0.05)
+
+    def wait_for_more():
+        wanted = len(given) + 15
+        wait_until(
+            lambda: len(given) >= wanted or [one.result() for one in writers if one.done()],
+            "more ids",
+            timeout_s=200,
+        )
+
+    with KafkaCluster(3, schema_registry=True) as cluster, ThreadPoolExecutor(6) as pool:
+        urls = [node.schema_registry_url for node in cluster.brokers]
+        writers = [pool.submit(write, url, first) for first, url in enumerate(urls * 2)]
+        try:
+            for _ in range(kills):
+                wait_for_more()
+                cluster.wait_until_in_sync(timeout=200)
+                (leader := cluster.leader("_schemas")).kill()
+                wait_for_more()
+                leader.restart()
+        finally:
+            stop.set()
+        assert [one.result() for one in writers] == [None] * 6
+        stored = [records.decode(one.key, one.value) for one in cluster.records("_schemas")]
+        assert [one.id for one in stored] == list(range(1, len(stored) + 1))
+        for url in urls:
+            served = {
+                one["subject"]: (one["id"], one["schema"])
+                for one in RegistryClient(url).request("GET", "/schemas")
+            }
+            assert all(
+                served[f"s{number}"] == (found, numbered(number).text) for number, found in given.items()
+            )
+        print(f"{len(given)} ids returned, {len(stored)} stored")
