@@ -13,6 +13,9 @@ from contextlib import closing
 from pathlib import Path
 from statistics import median
 
+from barnabas.client.cluster import Cluster
+from barnabas.registry.model import Schema, Version
+from barnabas.registry.store import Store
 from barnabas.testing import KafkaBroker
 from benchmarks.testing_kit import startup_ms
 from harness.broker import BarnabasBroker
@@ -42,13 +45,27 @@ def registry_startup_ms():
         return (time.perf_counter() - began) * 1000
 
 
-def register(kafka, count):
+def schema_text(number):
     fields = [{"name": f"field{at}", "type": "long"} for at in range(10)]
-    schemas = (json.dumps({"type": "record", "name": f"R{at}", "fields": fields}) for at in range(count))
+    return json.dumps({"type": "record", "name": f"R{number}", "fields": fields})
+
+
+def fill(kafka, count):
+    """Register the last schemas over HTTP, and return the median time. The others are written in bulk."""
+    bulk = [
+        Version(subject=f"s{at}", version=1, id=at + 1, schema=Schema(type="AVRO", text=schema_text(at)))
+        for at in range(count - FEW)
+    ]
+    store = Store()
+    with Cluster([("127.0.0.1", kafka.brokers[0].port)]) as cluster:
+        for at in range(0, len(bulk), 1000):
+            store.write(cluster, lambda _, at=at: (None, bulk[at : at + 1000]))
     with connect(kafka) as connection:
         return median(
-            request_ms(connection, f"/subjects/s{at}/versions", json.dumps({"schema": one}).encode())
-            for at, one in enumerate(schemas)
+            request_ms(
+                connection, f"/subjects/s{at}/versions", json.dumps({"schema": schema_text(at)}).encode()
+            )
+            for at in range(len(bulk), count)
         )
 
 
@@ -67,8 +84,8 @@ def main():
     print(f"barnabas serve               {median(serve):7.1f} ms")
     print(f"test broker with a registry  {median(tested):7.1f} ms  {ratio:.2f} x serve (target: under 2)")
     with KafkaBroker(schema_registry=True) as large, KafkaBroker(schema_registry=True) as small:
-        print(f"register a schema            {register(large, options.schemas):7.2f} ms")
-        register(small, FEW)
+        print(f"register a schema            {fill(large, options.schemas):7.2f} ms")
+        fill(small, FEW)
         generator, times = random.Random(1), {FEW: [], options.schemas: []}
         with connect(small) as few, connect(large) as many:
             for _ in range(LOOKUPS):

@@ -61,14 +61,16 @@ message M {
   repeated int32 n = 1 [packed = true, (unit) = "kg",
     (confluent.field_meta) = { tags: ["PII"] params { key: "k" value: "v" } }];
   optional google.type.Money money = 4;
-  enum Kind { option allow_alias = true; A = 0; B = 0 [deprecated = true]; C = -1; reserved 5 to max; reserved "D"; }
+  enum Kind { option allow_alias = true; A = 0; B = 0 [deprecated = true]; C = -1;
+    reserved 5 to max; reserved "D"; }
   extensions 100 to 199; reserved 8, 1000 to max; reserved "old";
 }
 extend google.protobuf.FieldOptions { optional string unit = 50000; }
 service S { rpc Call(stream M) returns (M) { option deprecated = true; } }
 """
 RICH_PROTO3 = """syntax = "proto3"; package p; import "google/protobuf/timestamp.proto";
-message A { optional int32 x = 1; map<int32, string> m = 2; message B { google.protobuf.Timestamp at_time = 1; } }
+message A { optional int32 x = 1; map<int32, string> m = 2;
+  message B { google.protobuf.Timestamp at_time = 1; } }
 message C { repeated string s = 1; int64 n = 2; }"""
 EDITION = 'edition = "2023"; message A { int32 x = 1 [features.field_presence = IMPLICIT]; reserved y; }'
 
@@ -379,7 +381,8 @@ JUNK = [
     "\ud800",
 ]
 KEYWORDS = [
-    "type", "name", "namespace", "aliases", "default", "logicalType", "scale", "size", "symbols", "items", "fields",
+    "type", "name", "namespace", "aliases", "default", "logicalType", "scale", "size", "symbols", "items",
+    "fields",
     "$ref", "$id", "id", "$schema", "$defs", "prefixItems", "dependentRequired", "allOf", "not", "enum",
     "patternProperties", "unevaluatedProperties", "exclusiveMinimum", "$anchor", "$dynamicRef",
 ]  # fmt: skip

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -103,9 +104,9 @@ def test_a_full_registry_refuses_schemas_but_not_deletions(kafka, monkeypatch):
         with pytest.raises(RegistryError, match="full"):
             own.write(client, registering(8))
         for permanent in (False, True):
-            assert own.write(
-                client, lambda state: changes.delete_subject(state, "s7", permanent=permanent)
-            ) == [1]
+            assert own.write(client, partial(changes.delete_subject, subject="s7", permanent=permanent)) == [
+                1
+            ]
 
 
 def test_the_topic_must_be_compacted_and_its_corrupt_records_are_skipped():
@@ -205,7 +206,8 @@ def test_three_registries_never_share_an_id_across_kills(kills):
             try:
                 given[number] = RegistryClient(url).register(f"s{number}", numbered(number))
             except RegistryError as error:
-                assert error.status >= 500, error
+                if error.status < 500:
+                    raise
                 stop.wait(0.05)
 
     def wait_for_more():
