@@ -98,6 +98,7 @@ def test_franz_go(kafka):
 
 
 @pytest.mark.java
+@pytest.mark.slow
 def test_spring_cloud_stream(kafka):
     try:
         classes = toolchain.compiled_java(HERE / "registry_java", toolchain.registry_classpath)

@@ -79,6 +79,7 @@ def test_lookups(api):
         ("PUT", "/mode", {"mode": "x"}, 42204, "Invalid mode"),
         ("PUT", "/mode", {"mode": "IMPORT"}, 42205, "force=true"),
         ("GET", "/schemas?ruleType=X", None, 422, "ruleType"),
+        ("GET", "/schemas/ids/1?subject=:.ctx:s", None, 42208, "contexts"),
         ("GET", "/exporters", None, 404, "/exporters is not supported"),
         ("PUT", "/subjects", {}, 405, "PUT /subjects"),
     ],

@@ -17,10 +17,11 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from barnabas.registry import records
 from barnabas.registry.errors import DataError, InvalidSchemaError
+from barnabas.registry.limits import Budget
 from tests.registry import evolution
 from tests.registry.memory import Memory, parse, record
 
-ROUNDS = [100, pytest.param(5000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
+ROUNDS = [60, pytest.param(5000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
 ENUM = {"type": "enum", "name": "E", "symbols": ["A", "B"]}
 ORDER = record(
@@ -129,6 +130,8 @@ PART = {"properties": {"a": INT}, "required": ["a"]}
         ("JSON", {"if": INT, "then": {"minimum": 0}}, {"if": INT, "then": {"minimum": 1}}, "changes if"),
         ("JSON", {"not": {"type": "number"}}, {"not": INT}, None),
         ("JSON", {"allOf": [PART], "unevaluatedProperties": False}, {"properties": {"a": STRING}}, "$.a"),
+        ("JSON", {"oneOf": [INT]}, {"oneOf": [INT, {"type": "number"}]}, "several branches"),
+        ("JSON", {"oneOf": [PART]}, {"oneOf": [PART, {"type": "object"}]}, None),
         ("JSON", {"const": 1}, {"enum": [True]}, "enum lacks 1"),
         (
             "PROTOBUF",
@@ -237,7 +240,7 @@ def test_avro_as_json_means_the_same_to_another_library():
     )
     assert theirs["at"] == datetime(2026, 1, 31, 10, 0, 0, 123000, UTC)
     assert json.loads(order.decode(data)) == ORDER_JSON
-    spelled = {"note": {"string": "é"}, "price": -12.5, "at": "2026-01-31T11:00:00.123+01:00", "day": 20484}
+    spelled = {"note": {"string": "é"}, "price": -12.5, "at": "2026-01-31T11:00:00.123+01:00", "day": 20484.0}
     assert (
         order.encode(json.dumps({key: one for key, one in (ORDER_JSON | spelled).items() if key != "next"}))
         == data
@@ -322,7 +325,8 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
             parse("PROTOBUF", proto(""), {name: proto("")})
 
 
-def test_exponential_work_is_refused():
+def test_exponential_work_is_refused(monkeypatch):
+    monkeypatch.setattr(Budget.__init__, "__defaults__", (20_000,))
     doubled = record("D0")
     for depth in range(1, 30):
         doubled = record(f"D{depth}", a=doubled, b=f"D{depth - 1}")

@@ -18,7 +18,9 @@ from barnabas.registry.errors import RegistryError
 from barnabas.registry.formats import Parser
 from barnabas.registry.model import Schema
 from barnabas.testing import KafkaBroker, KafkaCluster
-from harness.console import Visitor
+from harness.broker import LONG_RUNNING, BarnabasBroker
+from harness.console import Visitor, reserved_port
+from harness.security import PASSWORD, IdentityProvider, sasl_listener
 from tests.registry.memory import record, text
 from tests.support.waiting import wait_until
 
@@ -61,6 +63,7 @@ def test_web_pages_and_oversized_requests_change_nothing(kafka):
         ({"Content-Length": str(5 << 20)}, 413),
     ):
         assert http(path, body(0), **JSON | headers)[0] == status
+    assert http(path, b" " * (5 << 20), **JSON)[0] == 413
     assert http(path) == (404, '{"error_code":40401,"message":"Subject \'guarded\' not found."}')
     assert http(path, body(0), **JSON)[0] == 200
     assert http.headers["Content-Type"] == "application/vnd.schemaregistry.v1+json"
@@ -117,8 +120,10 @@ def test_the_topic_must_be_compacted_and_its_corrupt_records_are_skipped():
         kafka.delete_topic("_schemas")
         assert registry.register("s", numbered(1)) == 1
         kafka.produce("_schemas", "junk", key="junk")
+        kafka.produce("_schemas", '{"alias":"t"}', key='{"keytype":"CONFIG","subject":"s","magic":0}')
         assert registry.register("t", numbered(2)) == 2
         assert "skipping the record at offset 1" in kafka.brokers[0].log
+        assert "ignoring alias in the config" in kafka.brokers[0].log
         kafka.delete_topic("_schemas")
         assert registry.request("GET", "/subjects") == []
 
@@ -152,6 +157,27 @@ def test_a_secured_broker_needs_a_login_and_applies_acls():
         with kafka._client() as client:
             security.delete_credential(client, "reader", "SCRAM-SHA-256")
         wait_until(lambda: status("reader", "/schemas/ids/1") == 401, "the password is revoked")
+
+
+def test_a_token_or_a_password_of_any_mechanism_logs_in(tmp_path):
+    provider = IdentityProvider(tmp_path)
+    settings = sasl_listener("SASL_PLAINTEXT", "reader", provider=provider)
+    with reserved_port() as port:
+        settings |= {
+            "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
+            "schema.registry.listener": f"127.0.0.1:{port}",
+        }
+        with BarnabasBroker(tmp_path / "broker", overrides=LONG_RUNNING | settings):
+            basic = base64.b64encode(f"reader:{PASSWORD}".encode()).decode()
+            headers = (
+                f"Bearer {provider.token('reader')}",
+                f"Basic {basic}",
+                "Bearer x",
+                "Bearer",
+                "Basic é",
+            )
+            http = Visitor(f"http://127.0.0.1:{port}")
+            assert [http("/subjects", Authorization=one)[0] for one in headers] == [200, 200, 401, 401, 401]
 
 
 @pytest.mark.parametrize(

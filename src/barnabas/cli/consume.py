@@ -214,9 +214,7 @@ def command(
         raise click.UsageError("--template and --output json are mutually exclusive")
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
-    render = _renderer(output, template, null)
-    if schema_registry is not None:
-        render = decoding_renderer(schema_registry, timeout, None if output == "json" else render)
+    render = _renderer(output, template, null, schema_registry, timeout)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
@@ -256,13 +254,16 @@ def command(
             cluster.forget_topic(topic)
 
 
-def _renderer(output: str, template: str | None, null: bytes) -> Callable[[ConsumedRecord], bytes]:
+def _renderer(
+    output: str, template: str | None, null: bytes, registry: str | None, timeout_s: float
+) -> Callable[[ConsumedRecord], bytes]:
     if output == "json":
-        return record_to_json
+        return record_to_json if registry is None else decoding_renderer(registry, timeout_s, None)
     try:
-        return compile_template(_PLAIN_TEMPLATE if template is None else template, null)
+        render = compile_template(_PLAIN_TEMPLATE if template is None else template, null)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--template") from error
+    return render if registry is None else decoding_renderer(registry, timeout_s, render)
 
 
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:

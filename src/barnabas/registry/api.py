@@ -47,9 +47,7 @@ class Request:
 
     @property
     def subject(self) -> str:
-        name = self.names["subject"].removeprefix(":.:")
-        if name.startswith((":.", ":*:")):
-            raise RegistryError(Code.INVALID_SUBJECT, f"Schema contexts are not supported: {name}")
+        name = _plain_subject(self.names["subject"])
         if not 0 < len(name) <= SUBJECT_CHARS_MAX or not name.isprintable():
             raise RegistryError(
                 Code.INVALID_SUBJECT, f"A subject has 1 to {SUBJECT_CHARS_MAX} printable characters"
@@ -70,6 +68,7 @@ class Request:
 
     @property
     def id(self) -> int:
+        _plain_subject(self.text("subject"))  # in a context, the id would mean another schema
         if (number := _natural(self.names["id"])) is None:
             raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {self.names['id']} not found")
         return number
@@ -97,6 +96,12 @@ class Request:
         if max(text_bytes, len(json_text.dump({**self.body, "schema": ""}))) > SCHEMA_BYTES_MAX:
             raise InvalidSchemaError(f"it is larger than {SCHEMA_BYTES_MAX >> 20} MiB")
         return schema
+
+
+def _plain_subject(text: str) -> str:
+    if (name := text.removeprefix(":.:")).startswith((":.", ":*:")):
+        raise RegistryError(Code.INVALID_SUBJECT, f"Schema contexts are not supported: {name}")
+    return name
 
 
 def _natural(text: str) -> int | None:

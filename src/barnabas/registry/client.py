@@ -118,4 +118,4 @@ def read_schema(path: Path) -> Schema:
         raise ValueError("the name of a schema file must end in .avsc, .proto or .json")
     data = path.read_bytes()
     text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
-    return Schema(type=_SUFFIXES[path.suffix.lower()], text=text.replace("\r\n", "\n"))
+    return Schema(type=_SUFFIXES[path.suffix.lower()], text=text.replace("\r\n", "\n").replace("\r", "\n"))

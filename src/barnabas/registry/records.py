@@ -38,6 +38,8 @@ class SetConfig:
 
     subject: str | None
     config: dict[str, Any] | None
+    ignored: str = ""
+    """The settings of a stored record that this registry lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +114,7 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None) -> Change | None:
             version = None if value is None else member(value, "version", int)
             return DeleteSubject(member(key, "subject", str), version)
         case "CONFIG":
-            return SetConfig(subject, None if value is None else _config(value))
+            return SetConfig(subject, None) if value is None else _config(subject, value)
         case "MODE":
             return SetMode(subject, None if value is None else member(value, "mode", str))
     raise ValueError(f"the key type {kind[:40]!r} is not supported")
@@ -124,12 +126,15 @@ def _number(document: object, name: str) -> int:
     return number
 
 
-def _config(value: object) -> dict[str, Any]:
+def _config(subject: str | None, value: Any) -> SetConfig:
+    if not isinstance(value, dict):
+        raise ValueError("its value is not an object")
     config = {
         name: member(value, name, kind)
         for name, kind in (("compatibilityLevel", str), ("normalize", bool), ("compatibilityGroup", str))
-        if isinstance(value, dict) and value.get(name) is not None
+        if value.get(name) is not None
     }
     if config.get("compatibilityLevel", "NONE") not in LEVELS:
         raise ValueError("its compatibility level is unknown")
-    return config
+    ignored = (name for name in value if value[name] and name not in (*config, "subject", "offset", "ts"))
+    return SetConfig(subject, config, ", ".join(ignored)[:200])

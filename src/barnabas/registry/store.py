@@ -28,7 +28,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.registry import records
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.limits import STATE_BYTES_MAX
-from barnabas.registry.records import TOPIC, Change, Record
+from barnabas.registry.records import TOPIC, Change, Record, SetConfig
 from barnabas.registry.state import State, size_bytes
 from barnabas.security.resources import Operation
 
@@ -44,7 +44,7 @@ _RELOAD_AFTER_S: Final = 3600.0
 
 _WARNINGS_MAX: Final = 20
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("barnabas.web.metrics_process")  # the one logger of the web process
 
 Result = TypeVar("Result")
 
@@ -118,12 +118,17 @@ class Store:
             try:
                 if (change := records.decode(key, value)) is not None:
                     state.apply(change)
+                if isinstance(change, SetConfig) and change.ignored:
+                    self._warn(f"ignoring {change.ignored} in the config at offset {offset} of {TOPIC}")
             except (ValueError, RecursionError) as error:
-                self._warnings += 1
-                if self._warnings <= _WARNINGS_MAX:
-                    _log.warning("skipping the record at offset %d of %s: %s", offset, TOPIC, error)
+                self._warn(f"skipping the record at offset {offset} of {TOPIC}: {error}")
         state.next_offset = end  # not earlier: a writer must never see an offset inside a batch
         self.state, self._source, self._read_s = state, source, now_s
+
+    def _warn(self, text: str) -> None:
+        self._warnings += 1
+        if self._warnings <= _WARNINGS_MAX:
+            _log.warning("%s", text)
 
     def write(self, cluster: Cluster, decide: Callable[[State], tuple[Result, Sequence[Change]]]) -> Result:
         """Append the changes that `decide` returns, and return its result once they are acknowledged.

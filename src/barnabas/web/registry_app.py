@@ -36,7 +36,7 @@ _PIECE_BYTES: Final = 64 << 10
 _THREADS_MAX: Final = 4
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("barnabas.web.metrics_process")  # the one logger of the web process
 
 Message = dict[str, Any]
 

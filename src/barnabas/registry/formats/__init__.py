@@ -93,6 +93,8 @@ class Parser:
     def _add(self, bundle: Bundle) -> Parsed | str:
         if bundle.schema.type not in TYPES:
             raise InvalidSchemaError(f"the schema type {bundle.schema.type} is not one of {', '.join(TYPES)}")
+        if not bundle.schema.text.strip():
+            raise InvalidSchemaError("it is empty")
         found: Parsed | str
         size_bytes = bundle.size_bytes + _ENTRY_BYTES
         try:

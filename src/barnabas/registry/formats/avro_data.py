@@ -144,7 +144,9 @@ def write(schema: Any, text: str) -> bytes:
     try:
         value = json.loads(text, parse_float=Decimal)
         return _Writer(Budget("encoding the record", 100_000 + 100 * len(text))).encoded(schema, value, "$")
-    except (RegistryError, ValueError, RecursionError) as error:
+    except json.JSONDecodeError as error:
+        raise DataError(f"it is not JSON: {error}") from None
+    except (RegistryError, ValueError, ArithmeticError, RecursionError) as error:
         raise DataError(str(error)) from None
 
 
@@ -236,6 +238,8 @@ class _Writer:
         is_number = type(value) in (int, float, Decimal)
         if kind in _BITS and isinstance(value, str) and isinstance(logical, str) and logical in _UNITS_US:
             value = _number_of_moment(value, logical)
+        if kind in _BITS and type(value) is Decimal and value.adjusted() < 20 and value == int(value):
+            value = int(value)  # as pandas writes a column with missing values
         if kind in _BITS and type(value) is int and -(1 << _BITS[kind]) <= value < 1 << _BITS[kind]:
             encoder.write_long(value)
         elif kind in ("float", "double") and (is_number or value in ("NaN", "Infinity", "-Infinity")):

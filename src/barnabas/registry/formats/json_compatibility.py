@@ -181,10 +181,13 @@ class _Comparison:
         if len(types := _types(writer.schema)) > 1 and types != {"integer", "number"}:
             singles = (Node(writer.schema | {"type": one}, writer.resolver) for one in sorted(types))
             return [text for one in singles for text in self._choice(reader, keyword, one, path)]
+        outcomes = (self.compare(reader.child(one), writer, path) for one in reader.schema[keyword])
         failures = []
-        for branch in reader.schema[keyword]:
-            if not (found := self.compare(reader.child(branch), writer, path)):
-                return []
+        for found in outcomes:
+            if not found:
+                # Open objects nearly always overlap in theory, as in a oneOf of event types.
+                overlaps = keyword == "oneOf" and types and "object" not in types and not all(outcomes)
+                return [f"{path}: it fits several branches of the reader's oneOf"] if overlaps else []
             failures.append(found)
         near = [found for found in failures if not found[0].startswith(f"{path}: the writer allows the type")]
         return (

@@ -24,8 +24,6 @@ class ProtobufSchema(Parsed):
     def __init__(self, bundle: Bundle) -> None:
         text = bundle.schema.text
         imports = {name: one.text for name, one in bundle.imports.items()}
-        if not text.strip():
-            raise ValueError("it is empty")
         if _BASE64.fullmatch(text.strip()):
             text = _text_of_descriptor(text.strip(), imports)
         compiled = protoc.compile_text(text.removeprefix("\ufeff"), imports)
