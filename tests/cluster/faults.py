@@ -124,7 +124,7 @@ class Faults:
     def old_snapshot(self, victim, _duration_s):
         """As `old_backup`, with a copy that was taken while the broker ran."""
         snapshot = victim.directory / "snapshot"
-        _snapshot([victim], "snapshot")
+        copy_running([victim], "snapshot")
         self.workload.wait_for_progress()
         victim.kill()
         self._start_on(victim, snapshot)
@@ -175,7 +175,7 @@ class Faults:
         self._run_controllers_on(None)
 
     def restored_controllers(self, _victim, duration_s):
-        _snapshot(self.cluster.controllers, "snapshot")
+        copy_running(self.cluster.controllers, "snapshot")
         change = requests.set_config(TOPIC_RESOURCE, TOPIC, "flush.ms", str(time.time_ns()))
         eventually(lambda: not requests.result(self.cluster.live[0].ask(change)).error_code, "a change")
         self.kill(self._brokers[0], duration_s)  # so leaders and epochs are newer than the backup as well
@@ -275,7 +275,7 @@ def _copy(source, target):
     shutil.copytree(source, target, ignore=lambda at, names: [n for n in names if Path(at, n).is_socket()])
 
 
-def _snapshot(nodes, name):
+def copy_running(nodes, name):
     """Copy the directories of running nodes as they are at one instant."""
     for node in nodes:
         node.pause()

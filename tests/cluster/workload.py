@@ -190,7 +190,9 @@ class Workload:
             ]
             logs.update({name: [node.log_bytes(*name) for node in self.cluster.live] for name in names})
             for name in names[PARTITIONS:]:
-                if len(set(logs[name])) > 1:  # replicas roll segments, and so compact, at different offsets
+                # Replicas roll, and so compact, at different offsets. Without a roll they must be identical.
+                segments = files(self.cluster.directory, "node-*/data/{}-{}/*.log".format(*name))
+                if len(set(logs[name])) > 1 and any(int(path.stem) for path in segments):
                     logs[name] = equally_compacted(logs[name])
             for name in self._partitions[PARTITIONS:]:
                 logs[name] = [self._fetch_rest(node, name, fetched) for node in self.cluster.live]

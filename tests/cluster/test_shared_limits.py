@@ -1,0 +1,217 @@
+"""What the checker excuses and the manual does not guarantee: each experiment runs on Apache Kafka too."""
+
+import shutil
+import socket
+import socketserver
+import threading
+from contextlib import closing, contextmanager, suppress
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol import messages as m
+from harness.batches import build_batch
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, start_together
+from tests.cluster import requests
+from tests.cluster.faults import TOPIC_RESOURCE, copy_running
+from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History, ViolationError, equally_compacted
+from tests.cluster.stage import values_of
+from tests.cluster.workload import RefusalLog
+from tests.support.globbing import files
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.interop,
+    pytest.mark.timeout(900),
+    pytest.mark.parametrize("kind", [KAFKA, BARNABAS]),
+]
+
+OFFSETS, TRANSACTIONS = "__consumer_offsets", "__transaction_state"
+
+
+def result(node, request):
+    return requests.result(node.ask(request))
+
+
+def insist(node, request):
+    return eventually(lambda: not (found := result(node, request)).error_code and found, str(request))
+
+
+@contextmanager
+def relay(node, delivers):
+    """Put a network before a broker that passes one request at a time.
+
+    Args:
+        delivers: called with a request and the client's socket; returns whether the response arrives.
+    """
+
+    def read_frame(peer):
+        size = peer.recv(4, socket.MSG_WAITALL)
+        return size and size + peer.recv(int.from_bytes(size, "big"), socket.MSG_WAITALL)
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            with suppress(ConnectionError), socket.create_connection((node.host, node.port)) as broker:
+                while request := read_frame(self.request):
+                    is_delivered = delivers(request, self.request)
+                    broker.sendall(request)
+                    if not ((response := read_frame(broker)) and is_delivered):
+                        return
+                    self.request.sendall(response)
+
+    with socketserver.ThreadingTCPServer((node.host, 0), Handler) as server:
+        server.daemon_threads = True
+        node.properties["advertised.listeners"] = "PLAINTEXT://{}:{}".format(*server.server_address)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def test_librdkafka_stores_a_duplicate_when_a_gap_makes_it_bump_its_epoch(tmp_path, kind):
+    """Record 1 is stored but its response lost. Its retry and record 2 are refused, so 3 leaves a gap."""
+    cluster, history, seen = Cluster(tmp_path, [kind] * 2, [KAFKA]), History(), []
+    leader, follower = cluster.brokers.values()
+
+    def set_min_isr(count):
+        insist(leader, requests.set_config(TOPIC_RESOURCE, TOPIC, "min.insync.replicas", str(count)))
+        corrupt = requests.produce(topic_id, 0, build_batch([b"probe"])[:-1] + b"\1")
+        expected = E.NOT_ENOUGH_REPLICAS if count == 2 else E.CORRUPT_MESSAGE
+        eventually(lambda: result(leader, corrupt).error_code == expected, "the new setting")
+
+    def delivers(request, client):
+        if b"plain:" not in request:
+            return True
+        seen.append(request)
+        if len(seen) == 3:
+            set_min_isr(2)
+            for value in (b"plain:2", b"plain:3"):
+                produce(value)
+                eventually(lambda v=value: v in client.recv(1 << 20, socket.MSG_PEEK), "the next request")
+        elif len(seen) == 5:
+            set_min_isr(1)
+        return len(seen) != 2
+
+    def delivered(error, message):
+        history.acknowledged.add((0, message.offset(), error or message.value()))
+
+    def produce(value):
+        producer.produce(TOPIC, value, partition=0, on_delivery=delivered)
+
+    with relay(leader, delivers), cluster:
+        topic_id = cluster.create_topic(TOPIC, [(1, 2)])
+        follower.stop()
+        cluster.wait_in_sync()
+        config = {"enable.idempotence": True, "debug": "eos", "logger": RefusalLog(history.refusals)}
+        producer = Producer({"bootstrap.servers": leader.bootstrap} | config)
+        for value in (b"plain:0", b"plain:1"):
+            produce(value)
+            assert producer.flush(180) == 0
+        producer.poll(0)
+        log = leader.log_bytes(TOPIC, 0)
+    assert values_of(log) == [b"plain:%d" % number for number in (0, 1, 1, 2, 3)]
+    logs = {name: [b""] for name in CHECKED[:PARTITIONS]} | {CHECKED[0]: [log]}
+    history.check(logs, None)
+    assert (len(history.acknowledged), history.excused) == (4, {(0, 2, b"plain:1")})
+    history.refusals.clear()
+    with pytest.raises(ViolationError, match="duplicated"):
+        history.check(logs, None)
+
+
+def test_one_replica_of_an_internal_topic_compacts_what_the_other_keeps(tmp_path, kind):
+    """A replica that has copied a compacted log rolls its next segment at another offset than the leader."""
+    overrides = {
+        "offsets.topic.num.partitions": "1",
+        "offsets.topic.replication.factor": "2",
+        "offsets.topic.segment.bytes": str(1 << 20),
+        "log.cleaner.backoff.ms": "100",
+    }
+
+    def active_segments():
+        return {max(one.name for one in files(node.data_dir, f"{OFFSETS}-0/*.log")) for node in cluster.live}
+
+    def commit_until(is_done):
+        while not is_done():
+            consumer.commit(offsets=[TopicPartition(TOPIC, 0, 1, "x" * 4000)], asynchronous=False)
+
+    def logs():
+        with suppress(FileNotFoundError):  # the cleaner has replaced a segment
+            return [node.log_bytes(OFFSETS, 0) for node in cluster.live]
+        return []
+
+    def compacted_count():
+        return sum(0 < len(log) < 20_000 for log in logs())
+
+    with (
+        Cluster(tmp_path, [kind] * 2, [KAFKA], overrides=overrides) as cluster,
+        closing(Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "group"})) as consumer,
+    ):
+        cluster.create_topic(TOPIC, [(1, 2)])
+        consumer.committed([TopicPartition(TOPIC, 0)], 180)
+        cluster.wait_in_sync()
+        commit_until(lambda: f"{0:020}.log" not in active_segments())
+        eventually(lambda: compacted_count() == 2, "compaction of both replicas")
+        (follower,) = set(cluster.live) - {cluster.leader(OFFSETS)}
+        follower.wipe()
+        follower.start()
+        cluster.wait_in_sync()
+        commit_until(lambda: len(follower.log_bytes(OFFSETS, 0)) > 500_000)
+        before = active_segments()
+        commit_until(lambda: active_segments() != before)
+        eventually(lambda: compacted_count() == 1, "compaction of one replica")
+        found = eventually(logs, "the logs")
+    assert max(map(len, found)) > 1_000_000
+    assert len(set(equally_compacted(found))) == 1
+
+
+@pytest.mark.parametrize("is_checkpointed", [False, True], ids=["after the checkpoint", "before it"])
+def test_all_brokers_crash_and_the_last_leader_lacks_an_acknowledged_record(tmp_path, kind, is_checkpointed):
+    """Kafka's followers always discard the record. Ours keep it if their checkpoint shows it as committed."""
+    interval_ms = "200" if is_checkpointed else "3600000"
+    overrides = {"replica.high.watermark.checkpoint.interval.ms": interval_ms}
+
+    def has_checkpoint(node):
+        paths = files(node.data_dir, "replication-offset-checkpoint")
+        return any(f"{TOPIC} 0 2" in path.read_text() for path in paths)
+
+    with Cluster(tmp_path, [kind] * 2, [KAFKA], overrides=overrides) as cluster:
+        leader, follower = cluster.brokers.values()
+        topic_id = cluster.create_topic(TOPIC, [(1, 2)], min_insync_replicas="2")
+        insist(leader, requests.produce(topic_id, 0, build_batch([b"a"]), timeout_ms=30_000))
+        copy_running([leader], "copy")
+        insist(leader, requests.produce(topic_id, 0, build_batch([b"b"]), timeout_ms=30_000))
+        eventually(lambda: has_checkpoint(follower) == is_checkpointed, "the checkpoint")
+        follower.kill()
+        cluster.wait_in_sync()
+        leader.wipe()
+        shutil.move(leader.directory / "copy", leader.data_dir)
+        assert values_of(follower.log_bytes(TOPIC, 0)) == [b"a", b"b"]
+        start_together([follower, leader])
+        assert cluster.leader(TOPIC) is leader
+        keeps = kind == BARNABAS and is_checkpointed
+        if keeps:
+            eventually(lambda: "lacks the committed offsets 1 to 1" in follower.log_tail(), "the report")
+        else:
+            cluster.wait_in_sync()
+        assert values_of(follower.log_bytes(TOPIC, 0)) == [b"a", b"b"][: 1 + keeps]
+
+
+def test_a_coordinator_that_has_not_seen_its_replacement_rejects_a_newer_producer(tmp_path, kind):
+    overrides = {"transaction.state.log.num.partitions": "1"}
+    with Cluster(tmp_path, [kind] * 3, [KAFKA], overrides=overrides) as cluster:
+        insist(cluster.live[0], requests.find_coordinator("txn", 1))
+        cluster.wait_in_sync()
+        old = cluster.leader(TRANSACTIONS)
+        insist(old, m.InitProducerIdRequest(transactional_id="earlier", transaction_timeout_ms=60_000))
+        old.pause()
+        init = m.InitProducerIdRequest(transactional_id="txn", transaction_timeout_ms=60_000)
+        producer = insist(cluster.leader(TRANSACTIONS), init)
+        for node in (*cluster.live, *cluster.controllers):
+            node.pause()
+        old.resume()
+        end = m.EndTxnRequest(
+            transactional_id="txn", producer_id=producer.producer_id, producer_epoch=producer.producer_epoch
+        )
+        assert result(old, end).error_code == E.INVALID_PRODUCER_ID_MAPPING
