@@ -1,6 +1,7 @@
 """A replica that cannot work is reported and gives up its leadership (R23). Truncation stalls nobody."""
 
 import sys
+from contextlib import contextmanager
 from unittest import mock
 from urllib.request import urlopen
 
@@ -122,32 +123,51 @@ def test_r23_an_error_that_is_normal_for_a_moment_is_reported_when_it_lasts(stag
     assert "orders-0 cannot be replicated from broker 1: FENCED_LEADER_EPOCH" in caplog.text
 
 
-@pytest.mark.parametrize("diverged", [1, 7], ids=["one segment", "several"])
-def test_truncation_syncs_only_on_worker_threads(stage, diverged):
-    synced, operation = [], MemoryDisk.operation
+@contextmanager
+def syncs_on_worker_threads(stage):
+    """Yield the paths that broker 1 syncs, and fail if it syncs one on the event loop."""
+    on_loop, synced, operation = [], [], MemoryDisk.operation
 
     def record(disk, what, path):
         callers, frame = set(), sys._getframe()
         while frame := frame.f_back:
             callers.add(frame.f_code.co_name)
         if "sync" in what and disk is stage.disks[1] and "last-run" not in path:
-            synced.append((path, "run_inline" in callers))
+            (synced if "run_inline" in callers else on_loop).append(path)
         operation(disk, what, path)
 
+    with mock.patch.object(MemoryDisk, "operation", record):
+        yield synced
+    assert on_loop == []
+
+
+@pytest.mark.parametrize("diverged", [1, 7], ids=["one segment", "several"])
+def test_truncation_syncs_only_on_worker_threads(stage, diverged):
     with stage.isolated(1):
         for _ in range(diverged):
             stage.produce(b"diverged", acks=1)
         stage.replica(1).log.flush()
         stage.services(1).logs.registry.checkpoints.write_recovery_points()
         stage.run_until(lambda: stage.state.leader == 2)
-    with mock.patch.object(MemoryDisk, "operation", record):
+    with syncs_on_worker_threads(stage) as synced:
         stage.wait_for_isr(1, 2, 3)
     assert stage.values(1) == [b"a"]
-    assert {path for path, _ in synced} >= {
-        f"/data/{TOPIC}-0/{0:020d}.log",
-        "/data/recovery-point-offset-checkpoint.tmp",
-    }
-    assert [path for path, on_worker in synced if not on_worker] == []
+    assert set(synced) >= {f"/data/{TOPIC}-0/{0:020d}.log", "/data/recovery-point-offset-checkpoint.tmp"}
+
+
+@pytest.mark.parametrize("start", [2, 3], ids=["between batches", "inside one"])
+def test_restarting_at_the_leaders_start_syncs_only_on_worker_threads(stage, start):
+    with stage.isolated(1):
+        stage.replica(1).log.flush()
+        stage.services(1).logs.registry.checkpoints.write_recovery_points()
+        stage.run_until(lambda: stage.state.leader == 2)
+        stage.run_for(100)
+        assert stage.produce(b"b", to=2) == stage.produce(b"c", b"d", to=2) == E.NONE
+        stage.ask(2, requests.delete_records(TOPIC, start))
+    with syncs_on_worker_threads(stage) as synced:
+        stage.wait_for_isr(1, 2, 3)
+    assert stage.values(1) == [b"c", b"d"]
+    assert f"/data/{TOPIC}-0" in synced
 
 
 @pytest.mark.timeout(400)

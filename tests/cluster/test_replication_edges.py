@@ -203,10 +203,13 @@ def test_r12_a_follower_with_an_unknown_epoch_cuts_to_the_leaders_end(stage):
 
 
 def test_r12_an_empty_follower_takes_a_batch_that_spans_its_start(stage):
-    follower = stage.replica(2)
-    follower.restart_at(3)
-    follower.append_as_follower(build_batch([b"x", b"y"], base_offset=2, partition_leader_epoch=0))
-    assert (follower.log.log_start_offset, follower.log.log_end_offset) == (2, 4)
+    stage.stop(2)
+    stage.produce(b"b")
+    stage.produce(b"x", b"y")
+    stage.ask(1, requests.delete_records(TOPIC, 3))
+    stage.start(2)
+    stage.wait_for_isr(1, 2, 3)
+    assert (stage.replica(2).log.segments.base_offsets, stage.values(2)) == ([2], [b"x", b"y"])
 
 
 def test_r14_nobody_is_sent_to_a_replica_that_lacks_the_offset(stage):

@@ -7,6 +7,7 @@ must agree with its batches, and appending must go on. A failing seed is in the 
 """
 
 from dataclasses import dataclass, field
+from functools import partial
 
 import pytest
 
@@ -190,6 +191,33 @@ def test_after_power_loss_the_log_is_a_prefix_with_all_that_was_flushed(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run(seed, monkeypatch)
+
+
+@pytest.mark.parametrize("new_start", [50, 200])
+def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int) -> None:
+    def restart_and_append(log: Log) -> None:
+        log.restart_step(new_start)
+        for _ in range(3):
+            log.append([batch()], leader_epoch=3)
+
+    outcomes = set()
+    for seed in range(200):
+        machine = Machine(seed)
+        manager = machine.start()
+        log = manager.registry.get_or_create(TOPIC, 0, TOPIC_ID, machine.config)
+        log.truncate_fully(100)
+        for _ in range(3):
+            log.append([batch()], leader_epoch=7)
+        log.flush()
+        manager.registry.checkpoints.write_recovery_points()
+        machine.live_once(partial(restart_and_append, log), 40)
+        log = machine.start().logs[TopicPartition(TOPIC, 0)]
+        stored = b"".join(one.leased.file.read_at(0, one.size) for one in log.segments)
+        found = [(head.base_offset, head.partition_leader_epoch) for _, head in iter_batches(stored)]
+        assert found in ([(100 + n, 7) for n in range(3)], [(new_start + n, 3) for n in range(len(found))])
+        assert all(log.leader_epochs.epoch_for(offset) == epoch for offset, epoch in found), seed
+        outcomes.add(found[0][1] if found else None)
+    assert outcomes == {7, 3, None}
 
 
 @pytest.mark.slow

@@ -21,9 +21,10 @@ from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
 from barnabas.fetch.session import INITIAL_EPOCH, next_session_epoch
 from barnabas.protocol import messages as m
+from barnabas.protocol.record_batch import HEADER_BYTES, parse_header
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
-from barnabas.replica.truncation import truncate
+from barnabas.replica.truncation import restart, truncate
 from barnabas.storage.offset_lookup import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from barnabas.timing.steps import Steps, wait_for
 
@@ -251,6 +252,8 @@ class ReplicaFetcher:
                         offset = one.partition.divergence(diverging.epoch, diverging.end_offset)
                         yield from self._truncate(one, offset, diverging.end_offset)
                     else:
+                        if (start := _earlier_start(one.partition, data.records)) is not None:
+                            yield from self._restart(one, start)
                         self._apply(one, data)
                 except Exception as error:
                     self._pause(one, error)
@@ -297,6 +300,14 @@ class ReplicaFetcher:
         )
         self._truncated(one)
 
+    def _restart(self, one: Following, offset: int) -> Steps[None]:
+        def is_wanted() -> bool:
+            return self.following.get(one.key) is one
+
+        yield from restart(one.partition, offset, self._replicas.logs, is_wanted)
+        if not is_wanted():
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
     def _truncated(self, one: Following) -> None:
         log = one.partition.log
         if log.log_end_offset != one.requested:
@@ -322,7 +333,7 @@ class ReplicaFetcher:
         if (end := (yield from self._leader_offset(one, LATEST_TIMESTAMP))) < one.requested:
             yield from self._truncate(one, end, end)
         elif (start := (yield from self._leader_offset(one, EARLIEST_TIMESTAMP))) > one.requested:
-            one.partition.restart_at(start)
+            yield from self._restart(one, start)
             self._truncated(one)
         else:
             raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE)
@@ -367,3 +378,13 @@ class ReplicaFetcher:
                 "%s cannot be replicated from broker %d: %s",
                 one.partition.log.name, self._leader_id, error, exc_info=code is None,
             )  # fmt: skip
+
+
+def _earlier_start(partition: Partition, records: Any) -> int | None:
+    """Return where an empty log must restart if the leader's log starts inside its first batch (R12)."""
+    log = partition.log
+    if log.log_start_offset == log.log_end_offset and records and len(records) >= HEADER_BYTES:
+        base_offset = parse_header(records).base_offset
+        if 0 <= base_offset < log.log_start_offset:
+            return base_offset
+    return None

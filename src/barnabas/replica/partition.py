@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.protocol.record_batch import HEADER_BYTES, parse_header
 from barnabas.replica.fetch import (
     NO_LEADER_EPOCH,
     FetchIsolation,
@@ -280,8 +279,8 @@ class Partition:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
-        while self.truncate_step(offset):
-            self.log.sync_cut()
+        self.log.truncate_to(offset)
+        self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
 
     def truncate_step(self, offset: int) -> bool:
         """As `Log.truncate_step`."""
@@ -485,12 +484,7 @@ class Partition:
 
     def append_as_follower(self, records: Buffer) -> int:
         """Append what the leader of this epoch sent and return the bytes taken; see `Log.append_fetched`."""
-        log = self.log
-        if log.log_start_offset == log.log_end_offset and len(records) >= HEADER_BYTES:
-            base_offset = parse_header(records).base_offset
-            if 0 <= base_offset < log.log_start_offset:  # the leader's log starts inside this batch (R12)
-                self.restart_at(base_offset)
-        return log.append_fetched(records, self.leader_epoch)
+        return self.log.append_fetched(records, self.leader_epoch)
 
     def follow_watermarks(self, high_watermark: int, log_start_offset: int) -> bool:
         """Take the leader's watermarks as far as this log reaches; return whether the HW moved (R10)."""
@@ -509,8 +503,8 @@ class Partition:
         return leader_end_offset if own_end_offset < 0 else min(own_end_offset, leader_end_offset)
 
     def restart_at(self, offset: int) -> None:
-        """Drop all records and continue at `offset` (R12)."""
-        self.log.truncate_fully(offset)
+        """Drop all records and continue at `offset` (R12); see `Log.restart_step`."""
+        self.log.restart_step(offset)
         self._set_high_watermark(offset)
 
     # The leader's followers

@@ -21,7 +21,18 @@ def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Calla
             return
     while is_wanted():
         if offset < log.log_end_offset:
-            yield from wait_for(partial(logs.lower_recovery_point, log, offset))
+            is_emptied = offset < log.segments.first.base_offset
+            lowest = min(offset, log.log_start_offset) if is_emptied else offset
+            yield from wait_for(partial(logs.lower_recovery_point, log, lowest))
         if not is_wanted() or not partition.truncate_step(offset):
             return
         yield from wait_for(partial(logs.sync_cut, log))
+
+
+def restart(partition: Partition, offset: int, logs: LogStore, is_wanted: Callable[[], bool]) -> Steps[None]:
+    """Empty the log and continue at `offset`, in the manner of `truncate`."""
+    if offset < partition.log.log_end_offset:
+        yield from wait_for(partial(logs.lower_recovery_point, partition.log, offset))
+    if is_wanted():
+        partition.restart_at(offset)
+        yield from wait_for(partial(logs.sync_cut, partition.log))

@@ -152,6 +152,12 @@ class LeaderEpochs:
         self._entries = []
         self.latest_epoch = UNDEFINED_EPOCH
 
+    def delete(self, disk: Disk) -> None:
+        """Forget everything and unlink the file, which the next sync of its directory makes durable."""
+        self.clear()
+        if disk.exists(self._path):
+            disk.unlink(self._path)
+
 
 def _epoch_of(entry: EpochEntry) -> int:
     return entry.epoch

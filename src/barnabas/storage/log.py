@@ -671,8 +671,12 @@ class Log:
 
     def sync_cut(self) -> None:
         """Sync the last `truncate_step`, if no flush has. The recovery point stays. Raises as `flush`."""
-        if self.durability.is_cut_unsynced and (work := self.begin_flush(0, with_epochs=False)):
+        if work := self.begin_cut_sync():
             self.finish_flush(work, work.try_run())
+
+    def begin_cut_sync(self) -> FlushWork | None:
+        """As `begin_flush`, for `sync_cut`."""
+        return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
 
     def truncate_step(self, offset: int) -> bool:
         """Do the next part of `truncate_to` without syncing it; return False if nothing was left to cut.
@@ -693,7 +697,7 @@ class Log:
         last = self.segments.floor(offset)
         if last is None:
             # The log start must not rise: as a leader, this replica would delete the remote data below it.
-            self.truncate_fully(min(offset, self.log_start_offset))
+            self.restart_step(min(offset, self.log_start_offset))
             return True
         try:
             self._truncate(last, offset)
@@ -736,22 +740,25 @@ class Log:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
+        self.restart_step(new_start_offset)
+        self.sync_cut()
+
+    def restart_step(self, new_start_offset: int) -> None:
+        """As `truncate_fully`, leaving the sync to the caller as `truncate_step` does."""
         self.directory.check()
         self.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name
         self.end_cleaning()
         self.watch.tell()
         self.is_idle = False
         self.durability.lower(new_start_offset)
+        self.durability.names_unsynced = self.durability.is_cut_unsynced = True
         try:
             for segment in reversed(list(self.segments)):
                 self._take_away(segment, snapshot=True)
-            self.directory.disk.sync_dir(self.path)
+            self.leader_epochs.delete(self.directory.disk)
             self.segments.add(self._factory.new(new_start_offset, self.config))
-            self.durability.names_unsynced = True
             self.log_end_offset_metadata = LogOffsetMetadata(new_start_offset, new_start_offset, 0)
             self.log_start_offset = new_start_offset
-            self.leader_epochs.clear()
-            self.leader_epochs.persist(self.directory.disk, self.log_end_offset_metadata.message_offset)
             self._rebuild_producers()
         except OSError as error:
             raise self.directory.failed(error, f"truncating {self.name}") from error

@@ -230,7 +230,7 @@ class LogRegistry:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
-        work = changed.begin_flush(0, with_epochs=False)
+        work = changed.begin_cut_sync()
         if work is None:
             then(None)
             return
