@@ -34,6 +34,7 @@ class DirectoryAssignments:
         self._broker_epoch = broker_epoch
         self._unsent: dict[tuple[bytes, int], bytes] = {}
         self.is_busy = False
+        self._on_confirmed: list[Callable[[], None]] = []
         self.is_offline: Callable[[tuple[str, int]], bool] = lambda _: False
 
     def report(self, placed: Mapping[tuple[bytes, int], bytes]) -> None:
@@ -52,10 +53,18 @@ class DirectoryAssignments:
         if not self.is_busy:
             self._send()
 
+    def when_confirmed(self, then: Callable[[], None]) -> None:
+        """Call `then` once the controller has confirmed every report."""
+        self._on_confirmed.append(then)
+        if not self.is_busy:
+            self._send()
+
     def _send(self) -> None:
         sent = {key: self._unsent.pop(key) for key in list(islice(self._unsent, _PER_REQUEST_MAX))}
         self.is_busy = bool(sent)
         if not sent:
+            while self._on_confirmed:
+                self._on_confirmed.pop()()
             return
         nested: dict[bytes, dict[bytes, list[Any]]] = defaultdict(lambda: defaultdict(list))
         for (topic_id, number), directory in sent.items():

@@ -47,8 +47,6 @@ from barnabas.system.worker import RunBlocking, run_inline
 
 _log = logging.getLogger(__name__)
 
-_ASSIGNMENT_POLL_MS = 10
-
 
 class ClusterMember:
     """What `process.roles=broker` adds to a broker. The startup steps raise MetadataError.
@@ -152,9 +150,8 @@ class ClusterMember:
         self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
         self._last_run = LastRunWriter(logs.directories, self._run_blocking)
         self._note_run(admission.formatted)
+        logs.require_online_directory()
         online = [plan.log_dirs.directory_ids[one.path] for one in logs.directories if one.online]
-        if not online:
-            raise MetadataError(f"none of the log directories works: {logs.directories[0].failure}")
         node = replace(node, log_dirs=tuple(online))
         membership.register(
             node, self._incarnations[0], epochs.pop() if has_all_records and len(epochs) == 1 else -1
@@ -232,16 +229,10 @@ class ClusterMember:
         membership = self.controller.membership
         self._reactor.admit_connections(True)
         # The controller elects no replica whose directory it takes for offline, and would not try again.
-        self._reactor.call_soon(self._unfence_when_assigned)
+        self._reactor.call_soon(partial(self.controller.assignments.when_confirmed, membership.unfence))
         self._run_until(lambda: not membership.is_fenced)
         self._is_serving = True
         _log.info("broker %d joined cluster %s", self._settings.node_id, self.controller.observer.cluster_id)
-
-    def _unfence_when_assigned(self) -> None:
-        if self.controller.assignments.is_busy:
-            self._reactor.call_later(_ASSIGNMENT_POLL_MS, self._unfence_when_assigned)
-        else:
-            self.controller.membership.unfence()
 
     def leave(self, stop: Callable[[], None]) -> None:
         """Call `stop` after the controlled shutdown."""

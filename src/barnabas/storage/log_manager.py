@@ -152,8 +152,13 @@ class LogManager:
                     f"{directory.path} is in use by another process; stop it, or name another directory"
                 )
             self._locks[directory.path] = lock
-        if not self._locks:
-            raise LogManagerError(f"none of the log directories works: {_why(self.directories[0].failure)}")
+        self.require_online_directory()
+
+    def require_online_directory(self) -> None:
+        """Raise LogManagerError if every directory has failed."""
+        if not any(directory.online for directory in self.directories):
+            failure = self.directories[0].failure
+            raise LogManagerError(f"none of the log directories works: {_why(failure)}") from failure
 
     def start(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
         """Lock the directories and open every log in them.
@@ -185,9 +190,7 @@ class LogManager:
         for directory in self.directories:
             if directory.failure is not None:
                 self.registry.drop_logs_of(directory)
-        if not any(directory.online for directory in self.directories):
-            failure = self.directories[0].failure
-            raise LogManagerError(f"none of the log directories works: {_why(failure)}") from failure
+        self.require_online_directory()
         self._started = True
 
     def _load(self, directory: LogDirectory, step: Callable[[], None]) -> None:
