@@ -294,6 +294,46 @@ def test_the_partitions_of_finished_transactions_do_not_count(tmp_path):
         wait_until(lambda: limit.used_bytes < before + 100, "the completion")
 
 
+@pytest.mark.parametrize("group", ["existing", "new"])
+@pytest.mark.parametrize("ending", ["abort", "commit", "delete, then commit"])
+def test_offsets_of_a_transaction_count_only_while_they_exist(tmp_path, group, ending):
+    def used_bytes():
+        return secured.running.broker.services.groups._runtime.state_limit.used_bytes
+
+    def stable_offsets():
+        asked = [m.OffsetFetchRequestOffsetFetchRequestTopic(name="b", partition_indexes=[9])]
+        request = m.OffsetFetchRequest(group_id=group, topics=asked, require_stable=True)
+        return [one for t in wire.ask(request, 7).topics for one in t.partitions if not one.error_code]
+
+    def delete_groups():
+        wire.ask(m.DeleteGroupsRequest(groups_names=["existing", "new"]), 2)
+
+    with small_coordinators(tmp_path) as secured:
+        wire = secured.admin
+        wire.make_topic("b", 10)
+        assert commit(wire, "existing") == 0
+        producer = wire.ask(m.InitProducerIdRequest(transactional_id="b", transaction_timeout_ms=60_000), 4)
+        own = {"producer_id": producer.producer_id, "text": lambda _: "b"}
+        one_offset = used_bytes()
+        assert wire.ask(request_of(ApiKey.ADD_OFFSETS_TO_TXN, 3, group_id=group, **own), 3).error_code == 0
+        request = request_of(ApiKey.TXN_OFFSET_COMMIT, 3, 1, 10, group_id=group, member_id="", **own)
+        assert {one.error_code for one in wire.ask(request, 3).topics[0].partitions} == {0}
+        assert used_bytes() > 10 * one_offset
+        if "delete" in ending:
+            delete_groups()
+        assert wire.ask(request_of(ApiKey.END_TXN, 3, committed="commit" in ending, **own), 3).error_code == 0
+        wait_until(lambda: init_producer(wire, "b") == 0 and stable_offsets(), "the marker")
+        counted = used_bytes()
+        aborted = 1 + (group == "new")  # the group that it has created
+        assert round(counted / one_offset) == {"abort": aborted, "commit": 11}.get(ending, 0)
+    with small_coordinators(tmp_path) as secured:
+        wire = secured.admin
+        wait_until(stable_offsets, "the group")
+        assert used_bytes() == counted
+        delete_groups()
+        assert used_bytes() == 0
+
+
 def test_members_with_large_subscriptions_can_wait_for_a_rebalance_together(tmp_path):
     small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
     with Secured(tmp_path, small | {"group.initial.rebalance.delay.ms": "60000"}) as secured:

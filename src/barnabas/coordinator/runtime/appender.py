@@ -122,7 +122,7 @@ class Appender:
         )
 
         def replay(_offset: int) -> None:
-            hosted.size.end_transaction(marker.producer_id)
+            hosted.size.end_transaction(marker.producer_id, committed=marker.committed)
             hosted.shard.replay_transaction_end(marker.producer_id, committed=marker.committed)
 
         self._append(hosted, batch, replay, ended)

@@ -212,7 +212,7 @@ class LogLoader:
                 continue
             if kind in (ControlType.COMMIT, ControlType.ABORT):
                 if self._size is not None:
-                    self._size.end_transaction(header.producer_id)
+                    self._size.end_transaction(header.producer_id, committed=kind is ControlType.COMMIT)
                 self._shard.replay_transaction_end(header.producer_id, committed=kind is ControlType.COMMIT)
 
     def _replay_record(self, record: Record, producer_id: int) -> None:

@@ -53,7 +53,8 @@ class StateSize:
         self._keeps_largest = keeps_largest
         self._key_counts: Counter[int] = Counter()  # by `_owner`
         self._by_key: dict[int, int] = {}  # by hash, because keys can be long
-        self._by_producer: dict[int, int] = {}  # open transactions keep their own copies
+        self._by_producer: dict[int, dict[int, tuple[int, int]]] = {}  # open transactions: (owner, size)
+        self._writers: dict[int, set[int]] = {}  # key -> the producers that have it there
 
     def refusal(
         self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
@@ -72,38 +73,68 @@ class StateSize:
         """Count a record that is replayed."""
         name = hash(bytes(key))
         if value is None:
-            if before := self._by_key.pop(name, 0):
-                self._limit.used_bytes -= before
-                owner = _owner(record)
-                self._key_counts[owner] -= 1
-                if not self._key_counts[owner]:
-                    del self._key_counts[owner]
+            owner = _owner(record)
+            self._drop(name, owner)
+            if _is_of_whole_group(record):
+                self._drop(hash((owner,)), owner)
+            for writer in self._writers.pop(name, ()):
+                self._limit.used_bytes -= self._by_producer[writer].pop(name)[1]
         elif record.key.api_key not in self._uncounted:
-            size, before = _size(record, key, value), self._by_key.get(name, 0)
-            if not before:
-                self._key_counts[_owner(record)] += 1
-            if size > before or not self._keeps_largest:
-                self._by_key[name] = size
-                self._limit.used_bytes += size - before
-            if producer_id != NO_PRODUCER_ID:
-                self._by_producer[producer_id] = self._by_producer.get(producer_id, 0) + size
-                self._limit.used_bytes += size
+            size = _size(record, key, value)
+            if producer_id == NO_PRODUCER_ID:
+                self._keep(name, _owner(record), size)
+            else:
+                pending = self._by_producer.setdefault(producer_id, {})
+                self._limit.used_bytes += size - pending.get(name, (0, 0))[1]
+                pending[name] = _owner(record), size
+                self._writers.setdefault(name, set()).add(producer_id)
 
-    def end_transaction(self, producer_id: int) -> None:
-        """Uncount a transaction's own copies."""
-        self._limit.used_bytes -= self._by_producer.pop(producer_id, 0)
+    def _drop(self, name: int, owner: int) -> None:
+        if before := self._by_key.pop(name, 0):
+            self._limit.used_bytes -= before
+            self._key_counts[owner] -= 1
+            if not self._key_counts[owner]:
+                del self._key_counts[owner]
+
+    def _keep(self, name: int, owner: int, size: int) -> None:
+        before = self._by_key.get(name, 0)
+        if not before:
+            self._key_counts[owner] += 1
+        if size > before or not self._keeps_largest:
+            self._by_key[name] = size
+            self._limit.used_bytes += size - before
+
+    def end_transaction(self, producer_id: int, *, committed: bool) -> None:
+        """Uncount a transaction's own copies, and count its keys if it has committed."""
+        for name, (owner, size) in self._by_producer.pop(producer_id, {}).items():
+            self._limit.used_bytes -= size
+            self._writers[name].remove(producer_id)
+            if not self._writers[name]:
+                del self._writers[name]
+            if committed:
+                self._keep(name, owner, size)
+            elif owner not in self._key_counts:
+                self._keep(
+                    hash((owner,)), owner, size
+                )  # it has created a group, which stays until it expires
 
     def close(self) -> None:
         """Uncount everything."""
-        for sizes in self._by_key, self._by_producer:
-            self._limit.used_bytes -= sum(sizes.values())
-            sizes.clear()
+        for producer_id in list(self._by_producer):
+            self.end_transaction(producer_id, committed=False)
+        self._limit.used_bytes -= sum(self._by_key.values())
+        self._by_key.clear()
 
 
 def _owner(record: CoordinatorRecord) -> int:
     """Return the hash of the group id or transactional id, which is the first field of every key."""
     key: Any = record.key
     return hash(getattr(key, key.__slots__[0]))
+
+
+def _is_of_whole_group(record: CoordinatorRecord) -> bool:
+    key: Any = record.key
+    return all(name == "unknown_tags" for name in key.__slots__[1:])
 
 
 def _size(record: CoordinatorRecord, key: Buffer, value: Buffer) -> int:
