@@ -16,6 +16,7 @@ REFUSALS = {
     "PKCS12 from OpenSSL": "marks no certificate as trusted",
     "PKCS12 from OpenSSL with names": "marks no certificate as trusted",
     "PKCS12 from OpenSSL, old cipher": "keytool -importkeystore",
+    "PKCS12 from OpenSSL with names, old cipher": "keytool -importkeystore",
     "rules RULE:^CN=Alice.*$/$1/,DEFAULT": "$1 names no group",
     "rules RULE:^CN=(Alice).*$/${name}/,DEFAULT": "${name} names no group",
     "rules RULE:^CN=(Alice).*$/$7$8/,DEFAULT": "$8 names no group",
@@ -31,8 +32,6 @@ DIFFERENCES = {
     "setting without a prefix or a file": {"inline:pw": "User:inline"},
     "unquoted value": {"a:1!": "User:a"},
     "no callback handler": {"signed": "User:alice"},
-    # Under the old ciphers, this cannot be told from a trust store that keytool made.
-    "PKCS12 from OpenSSL with names, old cipher": {"own": "User:CN=a", "broker": "User:CN=broker"},
 }
 """Setup -> login -> the result on Barnabas."""
 
@@ -41,8 +40,6 @@ WARNINGS = {
     "setting without a prefix or a file": "to listener.name.case.plain.sasl.jaas.config",
     "unquoted value": "need double quotes at line 2, column 73 of",
     "no callback handler": "need listener.name.case.oauthbearer.sasl.server.callback.handler.class=",
-    "PKCS12 from OpenSSL with names, old cipher": "all of its certificates are trusted",
-    "PKCS12 from keytool, old cipher": "all of its certificates are trusted",
     "rules ": "every client certificate is rejected",
 }
 """Setup -> its warning at startup. No other setup is warned about Apache Kafka."""

@@ -5,7 +5,7 @@ rest of a chain is only sent to peers. `cryptography` verifies a store but drops
 read here.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from hashlib import pbkdf2_hmac
 from typing import Final
 
@@ -45,9 +45,41 @@ def trusted_certificates(store: bytes, password: bytes, *, has_key: bool) -> lis
     return found
 
 
+def marks_all(store: bytes, certificates: Sequence[tuple[bytes, str]]) -> bool:
+    """Return whether a store under an older cipher has the size that keytool gives these trusted entries.
+
+    No library decrypts RC2-40 for us, but a mark takes 24 bytes and the padding hides at most 8.
+
+    Args:
+        certificates: all that it holds, each in DER and with its alias.
+    """
+    bags = 0
+    for der, alias in certificates:
+        # The numbers are the encoded sizes of the object ids, and of the mark.
+        value = _wrapped(12 + _wrapped(len(der), 2), 2)
+        attributes = _wrapped(_wrapped(11 + _wrapped(len(alias.encode("utf-16-be")), 2)) + 24)
+        bags += _wrapped(13 + value + attributes)
+    try:
+        (safe,) = _safes(store)
+        encrypted = safe.children()[1].children()[0].children()[1].children()[2]
+    except (ValueError, LookupError, OverflowError):
+        return False
+    return len(encrypted.content) == _wrapped(bags) // 8 * 8 + 8
+
+
+def _wrapped(size: int, times: int = 1) -> int:
+    """Return the size of content inside nested DER elements."""
+    for _ in range(times):
+        size += 2 if size < 128 else 2 + (size.bit_length() + 7) // 8
+    return size
+
+
+def _safes(store: bytes) -> Sequence[Element]:
+    return sequence(sequence(store)[1].children()[1].children()[0].content)
+
+
 def _bags(store: bytes, password: bytes) -> Iterator[Element]:
-    safes = sequence(store)[1].children()[1].children()[0]
-    for safe in sequence(safes.content):
+    for safe in _safes(store):
         kind, wrapper = safe.children()
         (content,) = wrapper.children()
         if kind.object_id() == _DATA:

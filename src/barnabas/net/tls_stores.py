@@ -6,7 +6,6 @@ reads it, and Java itself has written PKCS12 by default since version 9.
 """
 
 import codecs
-import logging
 import re
 from ssl import DER_cert_to_PEM_cert
 from typing import TYPE_CHECKING, NamedTuple
@@ -15,8 +14,6 @@ from barnabas.net.tls_config import StoreConfig, TlsConfigError
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
-
-_log = logging.getLogger(__name__)
 
 STORE_BYTES_MAX = 16 * 1024 * 1024
 """More than all public authorities together; a wrong path must not fill memory."""
@@ -110,24 +107,21 @@ def _on_lines(text: str, store: StoreConfig) -> str:
 
 def _trusted_pkcs12(store: StoreConfig) -> str:
     data, found = _read_pkcs12(store)
-    from barnabas.net.tls_pkcs12 import trusted_certificates  # noqa: PLC0415 - needs cryptography
+    from barnabas.net.tls_pkcs12 import marks_all, trusted_certificates  # noqa: PLC0415 - needs cryptography
 
     has_key = found.key is not None
     trusted = trusted_certificates(data, (store.password or "").encode("utf-8"), has_key=has_key)
     if trusted is None:
-        # A store without a key has no chains, and keytool names every certificate that it imports.
-        if has_key or not all(entry.friendly_name for entry in found.additional_certs):
+        trusted = _certificates(found)
+        aliases = [
+            (entry.friendly_name or b"").decode("utf-8", "replace") for entry in found.additional_certs
+        ]
+        if has_key or not marks_all(data, list(zip(trusted, aliases, strict=True))):
             raise TlsConfigError(
                 f"{store.location} has an old format that hides which certificates are trusted. "
                 "Convert it with Java 17 or later: "
                 f"keytool -importkeystore -srckeystore {store.location} -destkeystore new.p12"
             )
-        _log.warning(
-            "%s has an old format, so all of its certificates are trusted; Apache Kafka trusts only those "
-            "added with keytool -importcert. Create it again with Java 17 or later, or use a PEM file",
-            store.location,
-        )
-        trusted = _certificates(found)
     if found.cert is not None:
         trusted.append(_certificates(found)[0])
     if not trusted:
