@@ -95,28 +95,37 @@ def fill(broker):
     begin_payment(broker, b"open")
 
 
-def check(directory, state, program=None):
-    """Start a broker on a copy from the archive, and assert that all that `fill` wrote is there."""
-    with tarfile.open(ARCHIVE) as archive:
+def extract(path, directory):
+    with tarfile.open(path) as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(directory)
+
+
+def check(directory, state, program=None):
+    """Start a broker on a copy from the archive, and assert that it is whole."""
+    extract(ARCHIVE, directory)
     with BarnabasBroker(directory, data_dir=directory / state, overrides=SETTINGS, program=program) as broker:
-        run = runner(broker.bootstrap)
-        assert run("topics", "list", "--exclude-internal").stdout == b"orders\npayments\nprices\n"
-        for resource, configs in CONFIGS.items():
-            (found,) = json.loads(run("configs", "describe", *resource, "-o", "json").stdout)
-            assert {entry["name"]: entry["value"] for entry in found["configs"]}.items() >= configs.items()
-        for partition in range(len(CODECS)):
-            assert read(broker, "orders", partition) == ORDERS
-        assert read(broker, "prices") == PRICES
-        for group, offset in OFFSETS.items():
-            with consumer(broker, group) as member:
-                assert member.committed([TopicPartition("orders", 0)], 30)[0].offset == offset
-        # This aborts the open transaction only if the coordinator still knows of it.
-        begin_payment(broker, b"new").commit_transaction(30)
-        everything = [value for _, _, value in read(broker, "payments", isolation="read_uncommitted")]
-        assert everything == [b"aborted", b"committed", b"open", b"new"]
-        assert read(broker, "payments") == [(2, None, b"committed"), (6, None, b"new")]
+        assert_whole(broker)
+
+
+def assert_whole(broker):
+    """Assert that all that `fill` wrote is there."""
+    run = runner(broker.bootstrap)
+    assert run("topics", "list", "--exclude-internal").stdout == b"orders\npayments\nprices\n"
+    for resource, configs in CONFIGS.items():
+        (found,) = json.loads(run("configs", "describe", *resource, "-o", "json").stdout)
+        assert {entry["name"]: entry["value"] for entry in found["configs"]}.items() >= configs.items()
+    for partition in range(len(CODECS)):
+        assert read(broker, "orders", partition) == ORDERS
+    assert read(broker, "prices") == PRICES
+    for group, offset in OFFSETS.items():
+        with consumer(broker, group) as member:
+            assert member.committed([TopicPartition("orders", 0)], 30)[0].offset == offset
+    # This aborts the open transaction only if the coordinator still knows of it.
+    begin_payment(broker, b"new").commit_transaction(30)
+    everything = [value for _, _, value in read(broker, "payments", isolation="read_uncommitted")]
+    assert everything == [b"aborted", b"committed", b"open", b"new"]
+    assert read(broker, "payments") == [(2, None, b"committed"), (6, None, b"new")]
 
 
 if __name__ == "__main__":

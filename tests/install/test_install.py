@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from harness.broker import BarnabasBroker
-from tests.install import released_data
+from tests.install import released_data, released_tiered_data
 
 ROOT = Path(__file__).resolve().parents[2]
 PYTHONS = os.environ.get("BARNABAS_TEST_PYTHONS", sys.executable).split(os.pathsep)
@@ -34,6 +34,11 @@ def wheel(tmp_path_factory):
 @pytest.mark.parametrize("state", released_data.STATES)
 def test_data_of_the_first_release_opens_whole(state, tmp_path):
     released_data.check(tmp_path, state)
+
+
+@pytest.mark.parametrize("state", released_data.STATES)
+def test_data_and_remote_tier_of_the_first_tiered_release_open_whole(state, tmp_path):
+    released_tiered_data.check(tmp_path, state)
 
 
 @pytest.mark.slow
