@@ -68,7 +68,7 @@ def _configured_directories(settings: Mapping[str, str]) -> Iterator[Path]:
 class Confinement:
     """The confinement of one broker, across its restarts."""
 
-    def __init__(self, log_path: Path) -> None:
+    def __init__(self, log_path: Path | None = None) -> None:
         self._is_enabled = ENABLED.get()
         self._log_path = log_path
         self._created_s = time.time()
@@ -82,14 +82,15 @@ class Confinement:
             for name in (".", *glob.iglob("**", root_dir=directory, recursive=True, include_hidden=True)):
                 with suppress(FileNotFoundError):
                     os.lchown(directory.resolve() / name, UID, UID)
-        return _switch_user()
+        return [*_switch_user()]
 
     def check(self) -> None:
         """Fail if the broker wrote, or tried to write, outside its directories."""
-        if not self._is_enabled or not self._log_path.exists():
+        if not self._is_enabled:
             return
-        refused = _REFUSED.search(self._log_path.read_text(errors="replace"))
-        assert refused is None, f"a write outside the configured directories: {refused[0]}"
+        if self._log_path is not None and self._log_path.exists():
+            refused = _REFUSED.search(self._log_path.read_text(errors="replace"))
+            assert refused is None, f"a write outside the configured directories: {refused[0]}"
         for directory in filter(Path.is_dir, map(Path, _WORLD_WRITABLE)):
             for path in directory.iterdir():
                 with suppress(FileNotFoundError):

@@ -41,9 +41,6 @@ LONGEST_FIRST = (
 CONFINED_FOLDERS = ("cluster", "console", "server", "tiered")
 """Their broker processes run as an unprivileged user; see harness/confinement.py."""
 
-UNCONFINED_FILES = ("test_restricted_systems",)
-"""Changing the limits of another user's process takes CAP_SYS_RESOURCE, which containers lack."""
-
 ID_CHARS_MAX = 100
 
 ONLY_SLOW = "full-size run, only with --slow"
@@ -98,11 +95,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> None:
     path = item.path
-    confinement.ENABLED.set(
-        path.parent.name in CONFINED_FOLDERS
-        and path.parent.parent == TESTS
-        and path.stem not in UNCONFINED_FILES
-    )
+    confinement.ENABLED.set(path.parent.name in CONFINED_FOLDERS and path.parent.parent == TESTS)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -131,13 +124,13 @@ def turn(item: pytest.Item, group: str) -> tuple[int, bool, str]:
 
 def leave_out_slow(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Skip full-size runs and say so; workers do not even report them, there are thousands."""
-    slow = [item for item in items if "slow" in item.keywords]
+    slow = [item for item in items if item.get_closest_marker("slow")]
     if not has_workers(config):
         for item in slow:
             item.add_marker(pytest.mark.skip(reason=ONLY_SLOW))
     elif slow:
         config.hook.pytest_deselected(items=slow)
-        items[:] = [item for item in items if "slow" not in item.keywords]
+        items[:] = [item for item in items if not item.get_closest_marker("slow")]
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

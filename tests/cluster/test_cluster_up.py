@@ -5,7 +5,9 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -15,6 +17,7 @@ from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.kafka_controller import controller_command, pinned_jars
 from barnabas.launcher.maven import CENTRAL, Repository, central_repository
 from harness import toolchain
+from harness.confinement import Confinement
 from harness.kafka import alive
 
 
@@ -75,9 +78,21 @@ def test_missing_or_old_java_is_named(tmp_path, monkeypatch):
         controller_command()
 
 
+@pytest.fixture
+def home():
+    """Not below pytest's private directory, where access(2) would tell an unprivileged user "unreadable"."""
+    with tempfile.TemporaryDirectory() as parent:
+        os.chmod(parent, 0o711)
+        (path := Path(parent, "home")).mkdir()
+        yield path
+
+
 @contextmanager
 def cluster_up(environment, *arguments):
-    command = [sys.executable, "-m", "barnabas", "cluster", "up", "--port", "0", *map(str, arguments)]
+    """The command and all its nodes may write only in the home directory."""
+    confinement = Confinement()
+    command = confinement.prepare({"log.dirs": environment["HOME"]})
+    command += [sys.executable, "-m", "barnabas", "cluster", "up", "--port", "0", *map(str, arguments)]
     with subprocess.Popen(
         command, env=os.environ | environment, stdout=subprocess.PIPE, text=True
     ) as process:
@@ -88,17 +103,18 @@ def cluster_up(environment, *arguments):
             process.send_signal(signal.SIGTERM)
     assert process.returncode == 0
     assert not any(alive(int(row.split()[2])) for row in table[1:])
+    confinement.check()
 
 
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("controller", ["embedded", pytest.param("kafka", marks=pytest.mark.interop)])
-def test_a_local_cluster_replicates_and_keeps_its_data(tmp_path, controller):
+def test_a_local_cluster_replicates_and_keeps_its_data(home, controller):
     for jar in pinned_jars() if controller == "kafka" else ():
-        served = tmp_path / "mirror" / jar.name
+        served = home / "mirror" / jar.name
         served.parent.mkdir(parents=True)
         served.symlink_to(toolchain.kafka_jars() / served.name)
-    environment = make_home(tmp_path, mirror("*", (tmp_path / "mirror").as_uri()))
-    arguments = "--controller", controller, "--data-dir", tmp_path / "my cluster"
+    environment = make_home(home, mirror("*", (home / "mirror").as_uri()))
+    arguments = "--controller", controller, "--data-dir", home / "my cluster"
     with cluster_up(environment, *arguments) as servers:
         for line in (["topics", "create", "t"], ["produce", "t"]):
             assert CliRunner().invoke(root, [*line, "-b", servers], input="kept\n").exit_code == 0

@@ -14,16 +14,16 @@ from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, TIMEOUT_S, Cluster, eventually
+from harness.confinement import Confinement
 from harness.kafka_tools import shared_tools
 from tests.cluster import requests
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(400)]
 
 
-def barnabas(*arguments):
-    return subprocess.run(
-        [sys.executable, "-m", "barnabas", *map(str, arguments)], capture_output=True, text=True, check=False
-    )
+def barnabas(*arguments, prefix=()):
+    command = [*prefix, sys.executable, "-m", "barnabas", *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
 @pytest.fixture(scope="module", params=[BARNABAS, KAFKA])
@@ -163,6 +163,7 @@ def test_a_refusal_names_its_cause_and_changes_nothing(cluster, tmp_path, cause)
         "--data-dir",
         tmp_path,
         *(f"--override={k}={v}" for k, v in settings.items()),
+        prefix=Confinement().prepare({"log.dirs": str(tmp_path)}),
     )
     assert done.returncode == 1
     assert re.fullmatch(f"barnabas: .*{cause}.*", done.stderr.splitlines()[-1]), done.stderr

@@ -1,8 +1,8 @@
 """A broker process with few descriptors, injected shortages, and missing or refused system calls."""
 
 import os
-import resource
 import socket
+import subprocess
 import sys
 import threading
 import time
@@ -49,6 +49,12 @@ class RestrictedBroker(BarnabasBroker):
         line = super().command()
         return [sys.executable, "-P", restricted.__file__, *self.restriction, *line[line.index("serve") :]]
 
+    def limit_descriptors(self, *limits):
+        """Set the soft and hard limit, if given, and return the earlier ones. Only its own user may."""
+        code = f"from resource import *; print(*prlimit({self.pid}, RLIMIT_NOFILE, *{[limits] if limits else []}))"
+        command = [*self._confinement.prepare({}), sys.executable, "-S", "-c", code]
+        return tuple(map(int, subprocess.check_output(command).split()))
+
     def assert_no_errors(self):
         log = self.log_path.read_text()
         assert not [word for word in (" ERROR ", "Traceback", "offline") if word in log], log
@@ -88,7 +94,7 @@ def test_more_partitions_and_connections_than_descriptors(tmp_path, limit, parti
     raise_limit()
     backlog = {"socket.listen.backlog.size": "2048"}
     with RestrictedBroker(tmp_path, "limit", f"{limit // 2}:{limit}", overrides=backlog) as broker:
-        assert resource.prlimit(broker.pid, resource.RLIMIT_NOFILE) == (limit, limit)
+        assert broker.limit_descriptors() == (limit, limit)
         with ExitStack() as stack:
             client, stalled = (stack.enter_context(Wire(broker.port)) for _ in range(2))
             fill(client, "t", partitions, padding=10_000)
@@ -114,10 +120,10 @@ def test_a_limit_lowered_below_what_connections_hold(tmp_path):
     with RestrictedBroker(tmp_path, "limit", "256:256") as broker, ExitStack() as stack:
         clients = [stack.enter_context(Wire(broker.port)) for _ in range(40)]
         clients[-1].ask(messages.ApiVersionsRequest(), 0)
-        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (20, 256))
+        broker.limit_descriptors(20, 256)
         fill(clients[0], "t", 30)
-        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (0, 256))
-        threading.Timer(0.3, resource.prlimit, (broker.pid, resource.RLIMIT_NOFILE, (256, 256))).start()
+        broker.limit_descriptors(0, 256)
+        threading.Timer(0.3, broker.limit_descriptors, (256, 256)).start()
         fill(clients[0], "waited", 3)
         assert_holds(broker, "waited", 3)
         assert_holds(broker, "t", 30)
