@@ -116,6 +116,7 @@ def command(
 def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -> int:
     from barnabas.offline.doctor.repair import CannotRepairError, repair
 
+    findings = _summary_json(found)["findings"]
     try:
         done = repair(found, mode=mode, backup_to=backup_to)
     except (CannotRepairError, OSError) as error:
@@ -133,7 +134,7 @@ def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -
             print_line(f"  {action.path}: {action.what}")
         for copy in done.copies:
             print_line(f"the original files are backed up in {copy}")
-        print_line(f"{len(done.actions)} repaired, {done.left} left")
+        print_line(f"{counted(max(0, findings - done.left), 'finding')} repaired, {done.left} left")
     return EXIT_OK if not done.left else EXIT_FAILURE
 
 

@@ -104,7 +104,6 @@ class SegmentScan:
         self._place = place
         self._window = b""
         self._window_start = 0
-        self._epoch = -1  # of the last good batch
         self._bad: tuple[int, int, str, str] | None = None  # damage whose lost offsets the next batch tells
         self._suspect: GoodBatch | None = None  # waits for the batch behind it
 
@@ -306,7 +305,6 @@ class SegmentScan:
                 )
             )
         self.next_offset = batch.header.next_offset
-        self._epoch = batch.header.partition_leader_epoch
         return batch
 
     # Damage

@@ -77,7 +77,7 @@ def mend_segment(disk: Disk, mending: SegmentMending) -> None:
         position = written = 0
         for damage in sorted(mending.dropped, key=lambda finding: finding.position or 0):
             start = damage.position or 0
-            if start >= end:
+            if start > end:
                 break
             written += _copy(source, target, position, start, written, mending.patches)
             first, last = damage.loss.first_offset, damage.loss.last_offset

@@ -7,7 +7,7 @@ is bounded by the index files of one segment and the producers of one partition.
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from barnabas.base.errors import DecodeError
 from barnabas.base.uuids import uuid_text
@@ -26,6 +26,7 @@ from barnabas.storage.producer_state import snapshots
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
+    RELATIVE_OFFSET_MAX,
     SEGMENT_SUFFIXES,
     TIME_INDEX_SUFFIX,
     TRANSACTION_INDEX_SUFFIX,
@@ -189,6 +190,7 @@ class _Examination:
         )
         self._snapshots = sorted(files.snapshots)
         self._epochs = EpochRuns()
+        self._epoch = -1  # of the last good batch
         self._decode = decoder_for(question.topic)
         self._first_damage: Finding | None = None
 
@@ -272,16 +274,30 @@ class _Examination:
 
     def _take(self, scan: SegmentScan) -> None:
         """Take over what a scan found so far."""
-        for finding in scan.findings:
+        for found in scan.findings:
+            finding = self._with_lost_end(replace(found, leader_epoch=self._epoch))
             self._report.add(finding)
             if finding.fix in (Fix.CUT, Fix.DROP) or finding.kind == "offset-gap":
                 self._producers.lost_some()
                 self._first_damage = self._first_damage or finding
         scan.findings.clear()
 
+    def _with_lost_end(self, finding: Finding) -> Finding:
+        """Let corrupt last batches be dropped like others, if another file shows where the log ended."""
+        if finding.fix is not Fix.CUT or finding.severity is not Severity.DAMAGE:
+            return finding
+        ends = [self._question.recovery_point or 0, *(self._files.snapshots if self._question.clean else ())]
+        end = max((one for one in ends if one - self._files.bases[-1] <= RELATIVE_OFFSET_MAX), default=0)
+        if (records := end - finding.loss.first_offset) <= 0:
+            return finding
+        return replace(
+            finding, fix=Fix.DROP, loss=replace(finding.loss, last_offset=end - 1, records=records)
+        )
+
     def _batch(self, batch: GoodBatch, segment_base: int, path: str) -> None:
         header = batch.header
         self._compare_snapshots(header.base_offset)
+        self._epoch = header.partition_leader_epoch
         self._report.batches += 1
         self._report.records += header.records_count
         self._epochs.batch(header.partition_leader_epoch, header.base_offset, path, batch.position)
@@ -352,6 +368,7 @@ class _Examination:
                     file=question.path,
                     offset=report.log_end_offset,
                     cause=f"the log ends there, but was synced up to {question.recovery_point}",
+                    leader_epoch=self._epoch,
                     loss=Loss(
                         first_offset=report.log_end_offset,
                         last_offset=question.recovery_point - 1,

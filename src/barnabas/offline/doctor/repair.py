@@ -12,7 +12,7 @@ A second repair finds nothing to do.
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -33,7 +33,7 @@ from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_metadata import write_topic_id
-from barnabas.storage.segment import LOG_SUFFIX
+from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, OsDisk
@@ -185,9 +185,11 @@ def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _P
     # What was never synced is cut by any start; it is of no use to anybody.
     damage = [f for f in report.damage if f.severity is Severity.DAMAGE]
     tails = [f for f in report.damage if f.severity is Severity.NOTE]
-    if not [f for f in fixable if f.severity is not Severity.NOTE]:
-        return None
     allowed = mode == "truncate" or (mode == "drop-batches" and question.topic != METADATA_TOPIC)
+    if allowed and mode == "drop-batches":
+        damage += _missing_end(question, report)
+    if not damage and not [f for f in fixable if f.severity is not Severity.NOTE]:
+        return None
     patches: dict[str, list[Patch]] = {}
     for finding in fixable:
         if finding.fix is Fix.RESTORE:
@@ -225,6 +227,18 @@ def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _P
         topic_id=question.topic_id if names_id else None,
     )
     return plan if plan.rebuild or plan.mendings or plan.set_aside or plan.topic_id is not None else None
+
+
+def _missing_end(question: PartitionQuestion, report: PartitionReport) -> list[Finding]:
+    """Return synced batches that are gone from the end of a log, as corruption after its last byte."""
+    return [
+        replace(finding, file=last, position=os.path.getsize(last))
+        for finding in report.findings
+        if finding.kind == "log-end"
+        for last in _segments(question.path)[-1:]
+        if finding.loss.last_offset - int(os.path.basename(last).removesuffix(LOG_SUFFIX))
+        < RELATIVE_OFFSET_MAX
+    ]
 
 
 def _segments(path: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -158,6 +159,30 @@ def test_damage_is_mended_once_and_what_was_there_is_kept(data: Path, mode: str)
     assert content(data) == after
     log = LogHarness(OsDisk(), root=str(data), config=CONFIG).open(recovery_point=0)
     assert log.log_end_offset == (first if mode == "truncate" else 2 * BATCHES), "a start cuts nothing more"
+
+
+@pytest.mark.parametrize(
+    "lost",
+    ["a later epoch", "the last batch", "its checkpoint too", "the last segment", "every batch", "the end"],
+)
+def test_dropping_batches_reuses_no_offset_and_keeps_epochs_in_order(data: Path, lost: str) -> None:
+    segments = sorted((data / "t-0").glob("*.log"))
+    if lost in ("the last segment", "every batch"):
+        for path in segments if lost == "every batch" else segments[-1:]:
+            path.write_bytes(b"\xff" * path.stat().st_size)
+    elif lost == "the end":
+        whole = segments[-1].read_bytes()
+        segments[-1].write_bytes(whole[: list(iter_batches(whole))[-1][0]])
+    else:
+        wreck(data, 0 if lost == "a later epoch" else -1, segment=-1)
+    if lost == "its checkpoint too":
+        (data / checkpoint_file.RECOVERY_POINT_FILE).unlink()
+    count = len(found(doctor(data)[1]))
+    said = CliRunner().invoke(root, ["doctor", str(data), "--repair", "drop-batches"]).stdout
+    assert re.search(rf"\n{count} findings? repaired, 0 left\n$", said), said
+    assert doctor(data)[0] == 0
+    log = LogHarness(OsDisk(), root=str(data), config=CONFIG).open(recovery_point=0)
+    assert log.log_end_offset == 2 * BATCHES
 
 
 def test_a_repair_that_was_interrupted_is_finished_by_the_next(
