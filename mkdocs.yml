@@ -34,6 +34,7 @@ nav:
       - docs/guides/console.md
       - docs/guides/schema-registry.md
       - docs/guides/container.md
+      - docs/guides/troubleshooting.md
       - docs/guides/debugging-fetches.md
       - docs/guides/backup.md
       - docs/guides/repair.md

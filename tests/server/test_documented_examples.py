@@ -1,6 +1,7 @@
 """The manual's `console` and `python` blocks run in order against a broker and print what the page shows.
 
-A `text` block after a Python block is its output. An example shown without output only has to succeed.
+A `text` block after a Python block is its output. An example shown without output only has to succeed,
+and a line of three dots stands for lines that the page leaves out.
 """
 
 import os
@@ -51,4 +52,5 @@ def test_examples(page, count, tmp_path):
             )
             assert done.returncode == 0, f"{command[-1]}\n{done.stderr}"
             if shown:
-                assert done.stdout == shown, command[-1]
+                pattern = r"(?:.*\n)+".join(map(re.escape, re.split(r"(?m)^\.\.\.\n", shown)))
+                assert re.fullmatch(pattern, done.stdout), f"{command[-1]}\n{done.stdout}"

@@ -51,7 +51,7 @@ class RestrictedBroker(BarnabasBroker):
 
     def limit_descriptors(self, *limits):
         """Set the soft and hard limit, if given, and return the earlier ones. Only its own user may."""
-        code = f"from resource import *; print(*prlimit({self.pid}, RLIMIT_NOFILE, *{[limits] if limits else []}))"
+        code = f"from resource import *; print(*prlimit({self.pid}, RLIMIT_NOFILE, {limits or ''}))"
         command = [*self._confinement.prepare({}), sys.executable, "-S", "-c", code]
         return tuple(map(int, subprocess.check_output(command).split()))
 

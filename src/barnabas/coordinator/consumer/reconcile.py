@@ -66,8 +66,7 @@ def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | 
     if owned is None or owned:
         raise ApiError(
             ErrorCode.FENCED_MEMBER_EPOCH,
-            "The consumer group member is in a unknown state. "
-            "The member must abandon all its partitions and rejoin.",
+            "The stored state of this member is not one that this broker knows; join the group again.",
         )
     return _next_assignment(member, goal, owned)
 
