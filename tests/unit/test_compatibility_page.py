@@ -31,8 +31,12 @@ def test_pinned_versions_are_those_of_the_page() -> None:
     for package in (INTEROP / "node").glob("*.package.json"):
         found = json.loads(package.read_text())["dependencies"]
         pinned += [(name, version) for name, version in found.items() if name != "kafkajs-snappy"]
-    assert len(pinned) == 5
-    missing = [f"{name} {version}" for name, version in pinned if f"{name} {version}" not in PAGE]
+    python = r"^(aiokafka|confluent-kafka|kafka-python)==(\S+)"
+    pinned += re.findall(python, (ROOT / "constraints.txt").read_text(), re.MULTILINE)
+    java = re.findall(r"<kafka\.version>([^<]+)", (ROOT / "harness/java/pom.xml").read_text())
+    pinned += [("kafka-clients", version) for version in java]
+    assert len(pinned) == 9
+    missing = [f"{name} {version}" for name, version in pinned if f"{name} {version} " not in PAGE]
     assert missing == [], "run python -m tools.generate.clients"
 
 

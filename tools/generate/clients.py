@@ -2,9 +2,9 @@
 
     python -m tools.generate.clients [RESULTS...]
 
-RESULTS are JUnit files of such a run (`pytest tests/interop --junitxml=RESULTS`; what concerns groups with
---slow); without any the suite is run first. Only what passed is written down; a test that failed or was
-skipped stops the writing, because a table with holes would look like a table of what is not supported.
+RESULTS are JUnit files of such a run (`pytest tests/interop tests/security --junitxml=RESULTS`; what concerns
+groups with --slow); without any the suite is run first. Only what passed is written down; a test that failed
+or was skipped stops the writing, because a table with holes would look like one of what is not supported.
 """
 
 import importlib
@@ -16,9 +16,12 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 from xml.etree import ElementTree
+
+from harness.security import MODULES
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/clients.md"
@@ -34,6 +37,14 @@ SUITE = (
 )
 GROUP_SUITE = ("test_groups.py", "test_group_tools.py", "test_stream_processing.py")
 """Run with --slow: the other runs leave out most clients."""
+
+FEATURE_TESTS = {
+    "interop/test_share_groups.py::test_confluent_kafka": "librdkafka",
+    "interop/test_share_groups.py::test_java": "java",
+    "security/test_clients.py::test_java_logs_in_over_tls": "java",
+    "security/test_clients.py::test_a_client_logs_in": None,
+}
+"""Tests of share groups and SASL -> their client, or None if it is a parameter."""
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
@@ -73,6 +84,16 @@ GROUPS_NOTES = """
 
 A word count stays correct across a restart in Kafka Streams (with repartition and changelog topics) and in a
 Python processor on aiokafka.
+"""
+
+FEATURES_HEAD = """
+## Share groups and SASL
+
+A share consumer accepts, releases and rejects records, and the delivery counts are checked. A dash means that
+the suite does not test it.
+
+| Client | Share groups | SASL mechanisms |
+|---|---|---|
 """
 
 GROUP_TESTS = {
@@ -182,7 +203,7 @@ def versions() -> dict[str, str]:
         for package in (INTEROP / "node").glob("*.package.json")
         for name, version in json.loads(package.read_text())["dependencies"].items()
     }
-    kafka = re.search(r"<kafka\.version>([^<]+)", (ROOT / "tests" / "oracle" / "pom.xml").read_text())
+    kafka = re.search(r"<kafka\.version>([^<]+)", (ROOT / "harness" / "java" / "pom.xml").read_text())
     assert kafka is not None
 
     def module(path: str) -> str:
@@ -221,14 +242,41 @@ def cases_of(results: Sequence[Path]) -> list[tuple[str, ElementTree.Element]]:
         for file in results
         for case in ElementTree.parse(file).iter("testcase")
     ]
-    cases = [(file, case) for file, case in cases if f"{file}.py" in SUITE + GROUP_SUITE]
+    cases = [(file, case) for file, case in cases if f"{file}.py" in SUITE + GROUP_SUITE or _feature(case)]
     for _, case in cases:
         if any(case.find(tag) is not None for tag in ("failure", "error", "skipped")):
             raise SystemExit(f"{case.get('name')} did not pass: no table is written")
     missing = {*SUITE, *GROUP_SUITE} - {f"{file}.py" for file, _ in cases}
+    missing |= FEATURE_TESTS.keys() - {_feature(case) for _, case in cases}
     if missing:
         raise SystemExit(f"the run left out {', '.join(sorted(missing))}: no table is written")
     return cases
+
+
+def _feature(case: ElementTree.Element) -> str:
+    """Return the key of a test in FEATURE_TESTS, or an empty string."""
+    path = case.get("classname", "").removeprefix("tests.").replace(".", "/")
+    name = f"{path}.py::{case.get('name', '').partition('[')[0]}"
+    return name if name in FEATURE_TESTS else ""
+
+
+def features_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, str]) -> str:
+    """Return the table of share groups and SASL."""
+    shares, logins = set(), defaultdict(list)
+    for _, case in cases:
+        test = _feature(case)
+        if "share_groups" in test:
+            shares.add(FEATURE_TESTS[test])
+        elif test and (client := FEATURE_TESTS[test]):
+            logins[client] += MODULES
+        elif test and (parts := _PARAMETERS.match(case.get("name", ""))):
+            function, _, mechanism = parts[2].partition("-")
+            logins[function.replace("aio_", "aio").replace("_", "-")].append(mechanism)
+    return FEATURES_HEAD + "".join(
+        f"| {title} | {'yes' if name in shares else '-'} | {', '.join(logins[name]) or '-'} |\n"
+        for name, title in named.items()
+        if name in shares or logins[name]
+    )
 
 
 def rows_of(cases: list[tuple[str, ElementTree.Element]]) -> dict[str, Row]:
@@ -338,7 +386,7 @@ def _codecs(found: set[str]) -> str:
 def write(results: Sequence[Path]) -> None:
     """Write the page."""
     cases, named = cases_of(results), versions()
-    clients = page(rows_of(cases), named) + groups_of(cases, named)
+    clients = page(rows_of(cases), named) + groups_of(cases, named) + features_of(cases, named)
     PAGE.write_text(clients + tools_of(cases) + consoles_of(cases) + FILES)
 
 
@@ -348,11 +396,11 @@ def main(arguments: list[str]) -> int:
         return 0
     with tempfile.TemporaryDirectory() as folder:
         results = []
-        for number, (names, options) in enumerate(((SUITE, ()), (GROUP_SUITE, ("--slow",)))):
+        quick = [INTEROP / name for name in SUITE] + [INTEROP.parent / name for name in FEATURE_TESTS]
+        for number, files in enumerate((quick, [*(INTEROP / name for name in GROUP_SUITE), "--slow"])):
             results.append(Path(folder) / f"results-{number}.xml")
-            files = [str(INTEROP / name) for name in names]
             done = subprocess.run(
-                [sys.executable, "-m", "pytest", *files, *options, f"--junitxml={results[-1]}"],
+                [sys.executable, "-m", "pytest", *map(str, files), f"--junitxml={results[-1]}"],
                 cwd=ROOT,
                 check=False,
             )
