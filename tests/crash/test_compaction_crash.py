@@ -321,6 +321,10 @@ def test_the_seeds_do_compact() -> None:
     assert sum(run(seed) for seed in range(10)) > 10
 
 
+def test_files_left_by_a_truncation_do_not_excuse_a_gap() -> None:
+    run(2939)
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
 def test_many_power_losses_while_compacting() -> None:

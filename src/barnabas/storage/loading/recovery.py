@@ -225,11 +225,11 @@ class OpeningLog:
     def _look_at_leftovers(self, names: Sequence[str]) -> None:
         """Expect gaps up to where segments were just replaced: perhaps no checkpoint tells of it yet."""
         if self._config.compact and self._gapless_from is not None:
-            newest = max(
-                (int(name[:OFFSET_DIGITS]) for name in names if is_offset(name[:OFFSET_DIGITS])), default=0
-            )
-            beyond = self._segments.higher(newest)
-            self._gapless_from = None if beyond is None else max(self._gapless_from, beyond.base_offset)
+            for name in names:
+                stem = name[:OFFSET_DIGITS]
+                # The last segment is never cleaned, so what has no successor was left by a truncation.
+                if is_offset(stem) and (beyond := self._segments.higher(int(stem))) is not None:
+                    self._gapless_from = max(self._gapless_from, beyond.base_offset)
 
     def _read_topic_id(self) -> None:
         """Read the topic id. A stop writes it unsynced for a log without records: then it may be torn."""
