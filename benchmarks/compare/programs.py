@@ -75,4 +75,10 @@ PROGRAMS = {
         method="Figures are medians of five alternating 4-second rounds. The Fetches page is measured as"
         " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
     ),
+    "registry": Program(
+        title="Schema registry",
+        module="benchmarks.schema_registry",
+        method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
+        " looked up by id among 100 and among 10,000.",
+    ),
 }

@@ -42,7 +42,7 @@ _BULKY_CHUNK_SIZE = 16
 _UNCOUNTED_BYTES_MAX = 2048
 _ENTRY_BYTES = 600
 _DECODED_FACTOR = 32
-_FAST_BYTES_MAX = _ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
+_FAST_FETCH_BYTES_MAX = _ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 
 
 class Dispatcher:
@@ -110,10 +110,12 @@ class Dispatcher:
         if (
             header.api_key in fast_path.API_KEYS
             and services.fast_path is not None
+            and len(frame) <= served.bytes_max
             and services.fast_path.serve(context, header.api_key, frame, header.body_offset)
         ):
             if connection.request_in_hand:
-                _note_waiting(context, len(frame), min(_DECODED_FACTOR * len(frame), _FAST_BYTES_MAX))
+                fetch_bytes = min(_DECODED_FACTOR * len(frame), _FAST_FETCH_BYTES_MAX)
+                _note_waiting(context, len(frame), 0 if header.api_key == _PRODUCE else fetch_bytes)
             return
         try:
             if len(frame) > served.bytes_max:

@@ -10,6 +10,10 @@ from barnabas.replica.grants import Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartitionResult
 
+# What a request keeps while it waits, besides its frame.
+_PARTITION_BYTES = 600
+_UNCOUNTED_PARTITIONS_MAX = 4
+
 _Waiting = list[tuple[int, Partition, int]]
 """The position of a partition's error code in the response, the partition, and the offset it must reach."""
 
@@ -55,5 +59,7 @@ def _respond_when_replicated(
     is_complete = context.services.replicas.when_replicated(
         undecided, timeout_ms, respond, context.connection
     )
+    if not is_complete and len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
+        context.hold(_PARTITION_BYTES * len(waiting))
     if not is_complete and survive_failover(context, idempotent):
         context.allow_pipelining(is_idempotent=bool(idempotent))

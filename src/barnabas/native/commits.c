@@ -62,20 +62,23 @@ PyObject *encode_offset_commit(PyObject *Py_UNUSED(module), PyObject *args) {
 
 static void put_varint(Writer *w, int64_t value) { put_uvarint(w, (uint64_t)value << 1 ^ (uint64_t)(value >> 63)); }
 
-static void put_field(Writer *w, const char *bytes, Py_ssize_t size) {
-    put_varint(w, bytes ? size : -1);
+/* Bytes or None. */
+static void put_field(Writer *w, PyObject *field) {
+    char *bytes = NULL;
+    Py_ssize_t size = -1;
+    w->failed |= field != Py_None && PyBytes_AsStringAndSize(field, &bytes, &size) < 0;
+    put_varint(w, size);
     if (bytes) put(w, bytes, size);
 }
 
 static PyObject *encode_one(Writer *body, Writer *record, PyObject *pair, int64_t offset_delta) {
-    const char *key, *value;
-    Py_ssize_t key_size, value_size;
-    if (!pair || !PyArg_Parse(pair, "(z#z#)", &key, &key_size, &value, &value_size)) return NULL;
+    PyObject *key, *value;
+    if (!pair || !PyArg_ParseTuple(pair, "OO", &key, &value)) return NULL;
     body->size = 0;
     put_int(body, 2, 0); /* attributes and timestamp delta */
     put_varint(body, offset_delta);
-    put_field(body, key, key_size);
-    put_field(body, value, value_size);
+    put_field(body, key);
+    put_field(body, value);
     put_varint(body, 0); /* headers */
     record->failed |= body->failed;
     put_varint(record, body->size);

@@ -77,7 +77,8 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
         f->fetched[i].is_skipped = is_unchanged(&f->fetched[i]);
     bool is_described = waits || f->response.session_id || IS_TRUE(f->params, is_from_follower);
     PyObject *read = is_described ? describe(f) : Py_NewRef(Py_None);
-    PyObject *parts = waits || PyErr_Occurred() ? Py_NewRef(Py_None) : encode_fetched(&f->response, f->fetched, f->count);
+    bool responds = !waits && !PyErr_Occurred();
+    PyObject *parts = responds ? encode_fetched(&f->response, f->fetched, f->count) : Py_NewRef(Py_None);
     if (!PyErr_Occurred()) count_read(f, !waits);
     PyObject *result = PyErr_Occurred() ? NULL : Py_BuildValue("OLO", parts, (long long)f->records_bytes, read);
     if (!result && parts && parts != Py_None) release_slices(parts);

@@ -126,7 +126,8 @@ PyObject *available_bytes(PyObject *Py_UNUSED(module), PyObject *args) {
     int64_t total = 0;
     for (Py_ssize_t i = 0; total >= 0 && i < PyList_Size(requests); i++) {
         Position from = position_of(PyTuple_GetItem(positions, i));
-        int64_t available = available_in(grants, params, PyList_GetItem(requests, i), PyTuple_GetItem(watched, i), from);
+        PyObject *request = PyList_GetItem(requests, i);
+        int64_t available = available_in(grants, params, request, PyTuple_GetItem(watched, i), from);
         total = available < 0 ? -1 : total + available;
     }
     return PyErr_Occurred() ? NULL : PyLong_FromLongLong(total);

@@ -35,8 +35,9 @@ static bool write_natively(const Write *write) {
 /* Returns None or the OSError, as a new reference. */
 static PyObject *write_in_python(const Write *write) {
     const char *prefix = (const char *)write->prefix, *body = (const char *)write->body.at;
-    return CALL(write->grant, "write", "y#y#", prefix, (Py_ssize_t)write->prefix_size, body,
-                (Py_ssize_t)(write->body.end - write->body.at));
+    if (PyErr_Occurred()) return NULL;
+    return PyObject_CallMethod(write->grant, "write", "NN", PyBytes_FromStringAndSize(prefix, write->prefix_size),
+                               PyBytes_FromStringAndSize(body, write->body.end - write->body.at));
 }
 
 static void take_back(Write *writes, Py_ssize_t count) {

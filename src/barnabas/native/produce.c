@@ -32,8 +32,9 @@ static bool has_valid_records(const Produce *p, PyObject *grant, const Batch *ba
 static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
     Cursor stored = {batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end};
     if (batch->attributes == 0) return has_valid_records(p, grant, batch, stored) ? NULL : TEXT("records");
-    PyObject *section = CALL(p->grants, "decompress", "Ly#L", (long long)batch->attributes, stored.at,
-                             (Py_ssize_t)(stored.end - stored.at), (long long)batch->count);
+    PyObject *copy = PyBytes_FromStringAndSize((const char *)stored.at, stored.end - stored.at);
+    PyObject *section = CALL(p->grants, "decompress", "iOi", (int)batch->attributes, copy, (int)batch->count);
+    Py_XDECREF(copy);
     Decline decline = TEXT("size");
     Py_buffer view;
     if (section && section != Py_None && PyObject_GetBuffer(section, &view, PyBUF_SIMPLE) == 0) {

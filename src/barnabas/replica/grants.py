@@ -40,6 +40,7 @@ from barnabas.system.disk import Buffer
 if TYPE_CHECKING:
     from collections.abc import Container
 
+    from barnabas.base.clock import Clock
     from barnabas.metadata.image import MetadataImage
     from barnabas.system.cold_reads import ColdReads
 
@@ -198,9 +199,9 @@ class Grants:
     """
 
     __slots__ = (
-        "appends_max", "batch_metadata", "cold_reads", "copy_bytes_max", "crc32c", "fetch_partition", "image",
-        "interrupted", "null_uuid", "partitions", "produce_bytes_max", "read_committed", "reads_max",
-        "recent_batches_max", "visit", "watchers",
+        "_clock", "_decompressing", "appends_max", "batch_metadata", "cold_reads", "copy_bytes_max", "crc32c",
+        "fetch_partition", "image", "interrupted", "null_uuid", "partitions", "produce_bytes_max",
+        "read_committed", "reads_max", "recent_batches_max", "visit", "watchers",
     )  # fmt: skip
 
     def __init__(
@@ -209,7 +210,10 @@ class Grants:
         partitions: dict[tuple[str, int], Partition],
         watchers: tuple[Container[Any], ...],
         cold_reads: ColdReads | None,
+        clock: Clock,
     ) -> None:
+        self._clock = clock
+        self._decompressing = -1, 0  # a request, and when its first batch was decompressed
         self.image = image
         self.partitions = partitions
         self.watchers = watchers
@@ -245,9 +249,14 @@ class Grants:
         grant = partition.log.watch.grant = Grant(self, partition)
         return grant
 
-    @staticmethod
-    def decompress(codec: int, stored: bytes, count: int) -> Buffer | None:
+    def decompress(self, codec: int, stored: bytes, count: int) -> Buffer | None:
         """Return the records of a batch; None if they are malformed or too much work for the event loop."""
+        # Size does not bound the time: a stream can consist of thousands of empty blocks.
+        now_us = self._clock.monotonic_us()
+        if self._decompressing[0] != self.visit:
+            self._decompressing = self.visit, now_us
+        elif now_us - self._decompressing[1] > limits.STEP_US:
+            return None
         try:
             return decompress_quickly(_CODECS[codec], stored, count)
         except DecodeError:

@@ -108,7 +108,7 @@ class ReplicaManager:
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
         purgatories = (self.fetch_purgatory, self._produces, self._deletions)
         self.grants = Grants(
-            image, self.partitions.by_name, tuple(one.watched for one in purgatories), cold_reads
+            image, self.partitions.by_name, tuple(one.watched for one in purgatories), cold_reads, clock
         )
         self.fetch_reasons: Counter[FetchReason] = Counter()
         self.replication_bytes_out = 0

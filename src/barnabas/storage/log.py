@@ -688,7 +688,7 @@ class Log:
             raise ValueError(f"no log ends at offset {offset}")
         self.directory.check()
         if offset >= self.log_end_offset:
-            self.watch.tell()
+            self.watch.grant = None  # the latest epoch may go, which no read depends on
             self.leader_epochs.truncate_from_end(self.log_end_offset)
             return False
         self.end_cleaning()
