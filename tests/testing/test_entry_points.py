@@ -202,6 +202,20 @@ def test_serve_applies_a_seed_once(tmp_path, monkeypatch):
     assert "users cannot log in" in served.log_path.read_text()
 
 
+def test_a_corrected_seed_is_applied_in_full(tmp_path):
+    text = "[topics.t]\nconfig.cleanup.policy = 'compact'\nrecords = [{key = 'a', value = '1'}, %s]"
+    (seed := tmp_path / "seed.toml").write_text(text % "'no key'")
+    served = BarnabasBroker(tmp_path)
+    command = served.command
+    served.command = lambda: [*command(), "--seed", str(seed)]
+    with pytest.raises(AssertionError, match="a record of topic 't' was refused"), served:
+        pass
+    seed.write_text(text % "{key = 'b', value = '2'}")
+    with served:
+        consume = ["consume", "t", "--from-beginning", "--exit-at-end", "-b", served.bootstrap]
+        assert CliRunner().invoke(root, consume).stdout.splitlines() == ["1", "2"]
+
+
 def test_run_passes_signals_on():
     with subprocess.Popen(
         [*BARNABAS, "run", "sh", "-c", "echo; exec sleep 100"], stdout=subprocess.PIPE

@@ -25,8 +25,9 @@ from barnabas.testing.seed import Record, Seed, Topic
 def apply_seed(services: Services, seed: Seed, warn: Callable[[str], None]) -> None:
     """Add what the broker lacks, or raise ValueError or ApiError."""
     for name, topic in seed.topics.items():
+        is_new = name not in services.image.topics
         _create(services, name, topic, warn)
-        _write(services, name, topic.records)
+        _write(services, name, topic.records, is_new=is_new)
     stored = services.controller.image.security
     records: list[messages.Message] = [
         messages.AccessControlEntryRecord(id=random_uuid(SystemEntropy()), **acl._asdict())
@@ -59,7 +60,7 @@ def _create(services: Services, name: str, topic: Topic, warn: Callable[[str], N
         raise ValueError(f"topic {name!r}: {result.message}")
 
 
-def _write(services: Services, name: str, records: list[Record]) -> None:
+def _write(services: Services, name: str, records: list[Record], *, is_new: bool) -> None:
     if not records:
         return
     topic, hosted, now_ms = (
@@ -71,6 +72,9 @@ def _write(services: Services, name: str, records: list[Record]) -> None:
         pass
     numbers = [record.partition_in(name, len(topic.partitions)) for record in records]
     unwritten = {number for number in numbers if not hosted.get(name, number).log.log_end_offset}
+    is_empty = is_new and not any(
+        hosted.get(name, number).log.log_end_offset for number in range(len(topic.partitions))
+    )
     outcomes: list[AppendOutcome] = []
     for number, record in zip(numbers, records, strict=True):
         if number not in unwritten:
@@ -81,5 +85,7 @@ def _write(services: Services, name: str, records: list[Record]) -> None:
         appended = AppendPartition(name, NULL_UUID, number, batch.build())
         services.replicas.append(acks=0, timeout_ms=0, partitions=[appended], respond=outcomes.append)
         if (result := outcomes.pop().results[0]).error_code:
+            if is_empty:  # it holds only part of the seed, and the next startup would not add the rest
+                services.controller.delete_topics(ids=[topic.topic_id])
             reason = f"{ErrorCode(result.error_code).name} {result.error_message or ''}"
             raise ValueError(f"a record of topic {name!r} was refused: {reason}".strip())
