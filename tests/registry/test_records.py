@@ -140,3 +140,11 @@ def test_the_guide_runs(tmp_path):
     exec(example, names := {})
     with KafkaBroker(schema_registry=True) as kafka:
         names["test_orders"](kafka)
+
+
+def test_reset_reuses_no_id_if_the_seed_declares_the_schemas_topic():
+    topics = {"_schemas": {"config": {"cleanup.policy": "compact"}}}
+    with KafkaBroker(schema_registry=True, topics=topics) as kafka:
+        old = kafka.schemas.register("s", record("Old"))
+        kafka.reset()
+        assert kafka.schemas.register("s", record("New")) > old

@@ -109,6 +109,7 @@ class _Kafka:
         self._configure_access()
         self._has_console = arguments.flag("console", options.get("console"))
         self._has_registry = arguments.flag("schema_registry", options.get("schema_registry"))
+        self._kept_topics = ["_schemas"] if self._has_registry else []
         self._cleanup = ExitStack()
         self._lock = threading.Lock()
         self._nodes: list[Node] = []
@@ -174,6 +175,8 @@ class _Kafka:
         except BrokerError as error:
             if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
+            if name in self._kept_topics:
+                return None
             self.delete_topic(name)
             return f"a client keeps creating {name!r} automatically"
         return None
@@ -188,7 +191,7 @@ class _Kafka:
         if self._has_registry:  # its topic stays, so that no id that a client has cached changes its meaning
             self.schemas._clear()
         with self._client() as client:
-            kept = ["_schemas"] if self._has_registry else []
+            kept = self._kept_topics
             deleted = {one.topic_id for one in client.topics() if not one.internal and one.name not in kept}
             clearing.clear(client, self._passwords, self._config, kept)
         self._wait_until_gone(deleted)
