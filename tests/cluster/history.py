@@ -48,8 +48,10 @@ class History:
         read, read_committed: what consumers received in each isolation level.
         groups: those whose one offset commit was acknowledged or read back.
         excused: after `check`, the duplicates that Apache Kafka would have stored too.
+        syncs_appends: the topic had `flush.messages=1`.
     """
 
+    syncs_appends: bool = False
     acknowledged: set = field(default_factory=set)
     read: set = field(default_factory=set)
     read_committed: set = field(default_factory=set)

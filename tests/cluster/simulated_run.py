@@ -39,7 +39,8 @@ class Run:
         self.world, self.random, self.history = world, world.random, History()
         self.leaders, self.clients, self.is_over = {}, set(), False
         self.has_crashed, self.backups = False, {}
-        flush = self.random.choice(["1", "1000000", "1000000"])
+        self.history.syncs_appends = self.random.choice([True, False, False])
+        flush = "1" if self.history.syncs_appends else str(2**63 - 1)
         request = topic_request(TOPIC, ASSIGNMENT, flush_messages=flush, segment_ms="2000")
         self.topic_id = world.ask(1, request).topics[0].topic_id
         for key_type in (0, 1):

@@ -19,8 +19,11 @@ SEEDS = [*range(20), *(pytest.param(seed, marks=pytest.mark.slow) for seed in ra
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nothing_acknowledged_is_lost(seed):
-    with taking_the_fast_path():
-        assert simulate(seed).acknowledged
+    with taking_the_fast_path() as apis:
+        history = simulate(seed)
+        if history.syncs_appends:
+            apis.remove("Produce")  # the fast path declines topics with flush.messages
+    assert history.acknowledged
 
 
 @pytest.mark.parametrize("seed", SEEDS[:10] + SEEDS[20:300])

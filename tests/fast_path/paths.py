@@ -8,6 +8,8 @@ from barnabas import native
 from barnabas.handlers.fast_path import FastPath
 from barnabas.net.local_client import ask, socket_path
 
+APIS = ("Produce", "Fetch")
+
 
 def statistics(data_dir):
     return ask(socket_path(str(data_dir)), "statistics", timeout_s=60)
@@ -25,14 +27,15 @@ def counts_of_brokers(data_dirs):
     return counts(statistics(one)["request_paths"] for one in data_dirs)
 
 
-def is_taken(counted):
-    return native.extension is None or (counted["Produce", ""] > 0 and counted["Fetch", ""] > 0)
+def is_taken(counted, apis=APIS):
+    return native.extension is None or all(counted[api, ""] > 0 for api in apis)
 
 
 @contextmanager
 def taking_the_fast_path():
-    """Assert that brokers made in this process meanwhile served Produce and Fetch on the fast path."""
+    """Assert that brokers made in this process meanwhile served the yielded APIs on the fast path."""
+    apis = set(APIS)
     with mock.patch.object(FastPath, "__init__", autospec=True, side_effect=FastPath.__init__) as made:
-        yield
+        yield apis
     counted = counts(call.args[0].statistics() for call in made.call_args_list)
-    assert is_taken(counted), counted
+    assert is_taken(counted, apis), counted

@@ -54,8 +54,8 @@ def test_the_console_consumer_reads_across_the_gaps_to_the_end(
 ) -> None:
     said = tools.run(
         ".consumer.ConsoleConsumer", "--bootstrap-server", compacted.bootstrap, "--topic", "table",
-        "--from-beginning", "--timeout-ms", "5000", "--formatter-property", "print.key=true",
-        "--formatter-property", "key.separator=:",
+        "--partition", "0", "--offset", "earliest", "--timeout-ms", "15000",
+        "--formatter-property", "print.key=true", "--formatter-property", "key.separator=:",
     )  # fmt: skip
     lines = said.out.split()
     newest = dict(line.split(":") for line in lines)

@@ -357,6 +357,7 @@ def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
         go_on.wait(60)
         return []
 
+    monkeypatch.setattr("barnabas.handlers.fast_path.FastPath.serve", lambda *_: False)  # it uses no thread
     monkeypatch.setattr("barnabas.fetch.response.INLINE_FETCH_PARTITIONS_MAX", 0)
     monkeypatch.setattr("barnabas.fetch.response._topics", blocked)
     small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}

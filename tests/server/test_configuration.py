@@ -140,7 +140,7 @@ def test_exactly_the_applied_topic_and_group_keys_reach_a_field_that_is_used():
     fields = {name.replace("_", ".") for name in config.__dataclass_fields__ if name in used}
     assert fields | {"internal.segment.bytes", "remote.log.delete.on.disable"} == applied(TOPIC)
     shared = {f"share.{field.replace('_', '.')}": field for field in ShareGroupConfig.__slots__}
-    del shared["share.max.size"]  # a broker key only
+    del shared["share.max.size"], shared["share.is.strict"]  # broker keys only
     assert {name for name, field in (_GROUP_FIELDS | shared).items() if field in used} == applied(GROUP)
 
 

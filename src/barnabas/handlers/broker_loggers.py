@@ -66,7 +66,6 @@ MODULES: Final = (
     "barnabas.net.reactor",
     "barnabas.net.request_budget",
     "barnabas.net.tls_context",
-    "barnabas.net.tls_stores",
     "barnabas.config.sources",
     "barnabas.storage.producer_state.limit",
     "barnabas.quotas.clients",
