@@ -45,6 +45,19 @@ PROGRAMS = {
         " processes share the CPUs, which favors the single-threaded broker: Kafka's p99 mostly shows a"
         " shortage of CPU and varies tenfold between runs.",
     ),
+    "test-brokers": Program(
+        title="Test brokers",
+        module="benchmarks.testing_kit",
+        method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
+        " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
+        " 1,000 small tests run, each on a new broker, to show whether the test process or the helper grows.",
+    ),
+    "registry": Program(
+        title="Schema registry",
+        module="benchmarks.schema_registry",
+        method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
+        " looked up by id among 100 and among 10,000.",
+    ),
     "tiered": Program(
         title="Tiered storage",
         module="benchmarks.tiered",
@@ -53,13 +66,6 @@ PROGRAMS = {
         " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. Figures are"
         " medians of three alternating rounds. Store, proxy, broker and client share the CPUs, and a scan"
         " also verifies checksums and sends the bytes through a second socket.",
-    ),
-    "test-brokers": Program(
-        title="Test brokers",
-        module="benchmarks.testing_kit",
-        method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
-        " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
-        " 1,000 small tests run, each on a new broker, to show whether the test process or the helper grows.",
     ),
     "security": Program(
         title="ACLs and quotas",
@@ -74,11 +80,5 @@ PROGRAMS = {
         module="benchmarks.console",
         method="Figures are medians of five alternating 4-second rounds. The Fetches page is measured as"
         " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
-    ),
-    "registry": Program(
-        title="Schema registry",
-        module="benchmarks.schema_registry",
-        method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
-        " looked up by id among 100 and among 10,000.",
     ),
 }
