@@ -114,8 +114,7 @@ class Dispatcher:
             and services.fast_path.serve(context, header.api_key, frame, header.body_offset)
         ):
             if connection.request_in_hand:
-                fetch_bytes = min(_DECODED_FACTOR * len(frame), _FAST_FETCH_BYTES_MAX)
-                _note_waiting(context, len(frame), 0 if header.api_key == _PRODUCE else fetch_bytes)
+                _note_waiting(context, header.api_key, len(frame))
             return
         try:
             if len(frame) > served.bytes_max:
@@ -132,7 +131,9 @@ class Dispatcher:
         if connection.request_in_hand:
             # A producer with acks=0 may leave at once, with more requests behind this one.
             connection.outlives_peer = header.api_key == _PRODUCE and (request is None or request.acks == 0)
-            _note_waiting(context, len(frame), _decoded_bytes(request, len(frame), served.inline_entries_max))
+            context.parked_us = services.clock.monotonic_us()
+            if len(frame) > _UNCOUNTED_BYTES_MAX:
+                context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))
 
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
         """Return the times of all requests so far, or of one API's, by API and version."""
@@ -189,10 +190,12 @@ class Dispatcher:
         self.services.fetches.complete_parked_fetches(connection)
 
 
-def _note_waiting(context: RequestContext, frame_bytes: int, decoded_bytes: int) -> None:
+def _note_waiting(context: RequestContext, api_key: int, frame_bytes: int) -> None:
+    """Account for a request that waits on the fast path, which has no decoded message to measure."""
     context.parked_us = context.services.clock.monotonic_us()
     if frame_bytes > _UNCOUNTED_BYTES_MAX:
-        context.hold(frame_bytes + decoded_bytes)
+        fetch_bytes = min(_DECODED_FACTOR * frame_bytes, _FAST_FETCH_BYTES_MAX)
+        context.hold(frame_bytes + (0 if api_key == _PRODUCE else fetch_bytes))
 
 
 def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:
