@@ -503,7 +503,12 @@ class Partition:
         return leader_end_offset if own_end_offset < 0 else min(own_end_offset, leader_end_offset)
 
     def restart_at(self, offset: int) -> None:
-        """Drop all records and continue at `offset` (R12); see `Log.restart_step`."""
+        """Drop all records and continue at `offset` (R12)."""
+        self.restart_step(offset)
+        self.log.sync_cut()
+
+    def restart_step(self, offset: int) -> None:
+        """As `restart_at`, leaving the sync to the caller."""
         self.log.restart_step(offset)
         self._set_high_watermark(offset)
 

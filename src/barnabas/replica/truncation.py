@@ -34,5 +34,5 @@ def restart(partition: Partition, offset: int, logs: LogStore, is_wanted: Callab
     if offset < partition.log.log_end_offset:
         yield from wait_for(partial(logs.lower_recovery_point, partition.log, offset))
     if is_wanted():
-        partition.restart_at(offset)
+        partition.restart_step(offset)
         yield from wait_for(partial(logs.sync_cut, partition.log))
