@@ -20,7 +20,7 @@ from barnabas import native
 from barnabas.base.errors import DecodeError
 from barnabas.coordinator.groups.record_codec import encode_offset_commit_in_python
 from barnabas.fetch import encoding
-from barnabas.handlers import produce_encoding
+from barnabas.handlers.api import produce_encoding
 from barnabas.protocol import messages, schema
 from barnabas.protocol.native_decoder import MESSAGES
 from barnabas.protocol.record_batch_builder import encode_records_in_python

@@ -1,6 +1,6 @@
 """The Python names of a release, with the parameters of its functions and methods.
 
-Record a release by running this file with the Python that has it installed.
+Record a release by running this file, with its commit as the argument, on a Python that has it installed.
 """
 
 import ast
@@ -8,11 +8,12 @@ import importlib
 import inspect
 import json
 import lzma
+import sys
 from pathlib import Path
 
 import barnabas
 
-RECORD = Path(__file__).with_name("released_api.json.xz")
+RECORDS = Path(__file__).with_name("releases")
 
 
 def parameters(function):
@@ -51,7 +52,9 @@ def main():
         name = ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
         if path.stem != "__main__":
             modules[name] = dict(_names_of(importlib.import_module(name), path))
-    RECORD.write_bytes(lzma.compress(json.dumps(modules, sort_keys=True).encode()))
+    (RECORDS / f"{sys.argv[1]}.json.xz").write_bytes(
+        lzma.compress(json.dumps(modules, sort_keys=True).encode())
+    )
 
 
 if __name__ == "__main__":

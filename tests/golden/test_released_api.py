@@ -1,4 +1,4 @@
-"""Every module, name and argument of the release can still be used."""
+"""Every module, name and argument of each release can still be used."""
 
 import importlib
 import inspect
@@ -9,7 +9,9 @@ import pickle
 from enum import EnumType
 from operator import attrgetter
 
-from tests.golden.released_api import RECORD
+import pytest
+
+from tests.golden.released_api import RECORDS
 from tests.support import replica_setup
 
 
@@ -24,9 +26,11 @@ def check_calls(function, released):
             signature.bind(*positional, **{name: None for name, _, _ in given if name not in positional})
 
 
-def test_released_names_resolve_and_take_their_arguments():
+@pytest.mark.parametrize("release", ["d6a6e17", "e4a9968"])
+def test_released_names_resolve_and_take_their_arguments(release):
     broken = []
-    for module_name, names in json.loads(lzma.decompress(RECORD.read_bytes())).items():
+    record = RECORDS / f"{release}.json.xz"
+    for module_name, names in json.loads(lzma.decompress(record.read_bytes())).items():
         module = importlib.import_module(module_name)
         if not module.__name__.startswith("barnabas"):  # replaced by the standard module that it imitated
             names = {name: None for name in names if "." not in name}

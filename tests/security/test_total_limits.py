@@ -10,7 +10,7 @@ import pytest
 
 from barnabas.base import limits
 from barnabas.base.errors import ErrorCode
-from barnabas.handlers import api_00_produce
+from barnabas.handlers.api import api_00_produce
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.compression import Codec

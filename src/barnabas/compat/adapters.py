@@ -6,7 +6,7 @@ from typing import Any
 
 from barnabas.fetch import request as fetch_request
 from barnabas.fetch.service import FetchService
-from barnabas.handlers.gathered_groups import ask_all
+from barnabas.handlers.api.gathered_groups import ask_all
 from barnabas.net.output import COPY_ALL, Buffer, copy_head
 from barnabas.replica import replica_manager
 from barnabas.replica.fetch import UNTOLD_CLIENT, FetchParams

@@ -3,7 +3,30 @@
 Paths are relative to `barnabas`. In a target, a leading dot stands for `barnabas.`.
 """
 
+_API_MODULES = """
+    api_00_produce api_01_fetch api_02_list_offsets api_03_metadata api_08_offset_commit api_09_offset_fetch
+    api_10_find_coordinator api_11_join_group api_12_heartbeat api_13_leave_group api_14_sync_group
+    api_15_describe_groups api_16_list_groups api_17_sasl_handshake api_18_api_versions api_19_create_topics
+    api_20_delete_topics api_21_delete_records api_22_init_producer_id api_23_offset_for_leader_epoch
+    api_24_add_partitions_to_txn api_25_add_offsets_to_txn api_26_end_txn api_27_write_txn_markers
+    api_28_txn_offset_commit api_29_describe_acls api_30_create_acls api_31_delete_acls
+    api_32_describe_configs api_33_alter_configs api_34_alter_replica_log_dirs api_35_describe_log_dirs
+    api_36_sasl_authenticate api_37_create_partitions api_42_delete_groups api_43_elect_leaders
+    api_44_incremental_alter_configs api_45_alter_partition_reassignments
+    api_46_list_partition_reassignments api_47_offset_delete api_48_describe_client_quotas
+    api_49_alter_client_quotas api_50_describe_user_scram_credentials api_51_alter_user_scram_credentials
+    api_55_describe_quorum api_57_update_features api_60_describe_cluster api_61_describe_producers
+    api_64_unregister_broker api_65_describe_transactions api_66_list_transactions
+    api_68_consumer_group_heartbeat api_69_consumer_group_describe api_74_list_config_resources
+    api_75_describe_topic_partitions api_76_share_group_heartbeat api_77_share_group_describe
+    api_78_share_fetch api_79_share_acknowledge api_90_describe_share_group_offsets
+    api_91_alter_share_group_offsets api_92_delete_share_group_offsets broker_loggers gathered_groups
+    group_requests metadata_bytes share_requests share_state transaction_requests transactional_produce
+    produce_encoding
+"""
+
 MODULES: dict[str, str] = {
+    **{f"handlers.{name}": f".handlers.api.{name}" for name in _API_MODULES.split()},
     "base.dataclass": "dataclasses",
     "base.enums": "enum",
     "base.hints": "typing",
@@ -129,9 +152,9 @@ NAMES: dict[str, dict[str, str]] = {
     "storage.segmented_log": {".storage.log": "CleaningClaim SegmentedLog=Log"},
     "storage.log_registry": {".storage.log_registry": "PartitionLogs=LogRegistry"},
     "replica.replicated_partition": {".replica.partition": "NO_LEADER ReplicatedPartition=Partition"},
-    "handlers.gathered_groups": {".compat.adapters": "ask_once"},
+    "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
     "replica.manager": {".compat.adapters": "ReplicaManager"},
-    "handlers.api_01_fetch": {".compat.adapters": "FIRST_WITH_ZSTD fetch_params"},
+    "handlers.api.api_01_fetch": {".compat.adapters": "FIRST_WITH_ZSTD fetch_params"},
     "replica.fetch": {".fetch.shared_reads": "SharedOutcome"},
     "protocol.fetch_codec": {
         ".compat.codecs": "empty_response plain_response=fetch_response request_decoder=fetch_decoder "
@@ -140,7 +163,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "protocol.produce_codec": {
         ".compat.codecs": "plain_response=produce_response request_decoder=produce_decoder",
-        ".handlers.produce_encoding": "PLAIN_RESPONSE_VERSIONS=DIRECT_VERSIONS",
+        ".handlers.api.produce_encoding": "PLAIN_RESPONSE_VERSIONS=DIRECT_VERSIONS",
     },
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
@@ -148,20 +171,22 @@ NAMES: dict[str, dict[str, str]] = {
 A moved module is listed by its new path. One that no longer exists consists of these names alone.
 """
 
-MEMBERS: dict[str, tuple[str, str, str]] = {
-    "storage.log_manager": (
-        "LogManager",
-        "registry",
-        "add checkpoint_high_watermarks checkpoints config delete flush_times future_logs get "
-        "get_or_create group_commit high_watermarks logs logs_of made_future_logs make_future_logs moving "
-        "open_in placement set_aside settle_future_logs unopened "
-        "when_log_starts_are_written retention_high_watermark",
-    ),
-    "replica.partition": ("Partition", "replica_set", "followers isr replicas"),
-    "compat.adapters": (
-        "ReplicaManager",
-        "fetches",
-        "complete_parked_fetches fetch reader selects_replicas settle verifier",
-    ),
+MEMBERS: dict[str, dict[str, dict[str, str]]] = {
+    "compat.adapters": {
+        "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
+    },
+    "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
+    "storage.log_manager": {
+        "LogManager": {
+            "registry": "add checkpoint_high_watermarks checkpoints config delete flush_times future_logs "
+            "get get_or_create group_commit high_watermarks logs logs_of made_future_logs make_future_logs "
+            "moving open_in placement set_aside settle_future_logs unopened "
+            "when_log_starts_are_written retention_high_watermark"
+        }
+    },
 }
-"""Module -> a class in it, its attribute that holds a collaborator, and the members that moved there."""
+"""Module -> class -> target -> the members that moved there, written as in NAMES.
+
+A target is the attribute that holds a collaborator, "" for the object itself, or a module with a leading dot.
+That module has a class of the same name, whose members are lent to the released class when first used.
+"""

@@ -8,7 +8,7 @@ from typing import Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.fetch import encoding
-from barnabas.handlers import produce_encoding
+from barnabas.handlers.api import produce_encoding
 from barnabas.protocol import messages, schema
 from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.native_decoder import native_decoder

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
+from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
@@ -50,25 +51,65 @@ class _AliasLoader:
             self._source.exec_module(module)
         if self._key in NAMES:
             _offer_moved_names(module, NAMES[self._key])
-        if self._key in MEMBERS:
-            owner, collaborator, members = MEMBERS[self._key]
-            for member in members.split():
-                setattr(getattr(module, owner), member, _forwarded(collaborator, member))
+        for owner, targets in MEMBERS.get(self._key, {}).items():
+            for old, (target, new) in _moves(targets).items():
+                member = _Lent(target, owner, new) if target.startswith(".") else _Forwarded(target, new)
+                setattr(getattr(module, owner), old, member)
 
 
-def _forwarded(collaborator: str, member: str) -> property:
-    return property(
-        lambda owner: getattr(getattr(owner, collaborator), member),
-        lambda owner, value: setattr(getattr(owner, collaborator), member, value),
-    )
-
-
-def _offer_moved_names(module: ModuleType, targets: dict[str, str]) -> None:
-    moved = {
+def _moves(targets: dict[str, str]) -> dict[str, tuple[str, str]]:
+    """Return the target and the new name of each old name."""
+    return {
         entry.partition("=")[0]: (target, entry.rpartition("=")[2])
         for target, entries in targets.items()
         for entry in entries.split()
     }
+
+
+class _Forwarded:
+    """A member that was renamed, or that moved to a collaborator."""
+
+    def __init__(self, collaborator: str, name: str) -> None:
+        self._collaborator = collaborator
+        self._name = name
+
+    def _holder(self, instance: object) -> object:
+        return attrgetter(self._collaborator)(instance) if self._collaborator else instance
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        if instance is None:
+            return self if self._collaborator else getattr(owner, self._name)
+        return getattr(self._holder(instance), self._name)
+
+    def __set__(self, instance: object, value: object) -> None:
+        setattr(self._holder(instance), self._name, value)
+
+
+class _Lent:
+    """A member that only `compat` implements. Its module is imported on first use."""
+
+    def __init__(self, module: str, owner: str, name: str) -> None:
+        self._module = module
+        self._owner = owner
+        self._name = name
+
+    def _member(self) -> Any:
+        return vars(getattr(import_module(self._module, _PACKAGE), self._owner))[self._name]
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        member = self._member()
+        return member.__get__(instance, owner) if hasattr(member, "__get__") else member
+
+    def __set__(self, instance: object, value: object) -> None:
+        member = self._member()
+        if hasattr(member, "__set__"):
+            member.__set__(instance, value)
+        else:
+            vars(instance)[self._name] = value
+
+
+def _offer_moved_names(module: ModuleType, targets: dict[str, str]) -> None:
+    moved = _moves(targets)
 
     def find_moved(name: str) -> object:
         if name == "__all__":

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
 from barnabas.base.limits import INLINE_ENTRIES_MAX, INLINE_FETCH_PARTITIONS_MAX, REFUSED_ENTRIES_MAX
 from barnabas.fetch.session_cache import closes_session
-from barnabas.handlers import api_18_api_versions, fast_path
+from barnabas.handlers import fast_path
+from barnabas.handlers.api import api_18_api_versions
 from barnabas.handlers.chunks import serve_in_chunks
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.request_log import RequestLogEntry

@@ -149,7 +149,7 @@ def _route(
     if spec.latest_unstable:
         versions = versions[:-1]
     first = versions.start if advertised_from is None else advertised_from
-    file = file or f"api_{key:02}_{key.name.lower()}"
+    file = "api." + (file or f"api_{key:02}_{key.name.lower()}")
     return int(key), Route(
         spec=spec, versions=versions, advertised=range(first, versions.stop), file=file, bound=bound
     )

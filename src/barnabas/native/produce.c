@@ -1,5 +1,5 @@
 /* A Produce request, v3-13: checks all of it and encodes the response, then writes, then updates the logs.
- * The references are handlers/api_00_produce.py and storage/batch_validation.py. */
+ * The references are handlers/api/api_00_produce.py and storage/batch_validation.py. */
 #include "fast_path.h"
 
 enum { ZSTD = 4, FIRST_WITH_LOG_START = 5, FIRST_WITH_ZSTD = 7, FIRST_WITH_RECORD_ERRORS = 8, FIRST_FLEXIBLE = 9 };

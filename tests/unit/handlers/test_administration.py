@@ -8,7 +8,7 @@ import pytest
 
 import barnabas
 from barnabas.base.errors import ErrorCode
-from barnabas.handlers.broker_loggers import MODULES
+from barnabas.handlers.api.broker_loggers import MODULES
 from barnabas.handlers.routes import ROUTES
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
@@ -203,7 +203,7 @@ def test_loggers_are_named_before_they_wrote_a_line(peer):
         for kept_name in re.findall(r'getLogger\((?:__name__|"(barnabas[\w.]*)")\)', path.read_text())
         if path.parent.name != "cli"
     }
-    assert logging_modules == set(MODULES), "handlers/broker_loggers.py names them"
+    assert logging_modules == set(MODULES), "handlers/api/broker_loggers.py names them"
     assert {config.name for config in told} >= logging_modules | {"root", "barnabas", "kafka.request.logger"}
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from barnabas.handlers.group_requests import java_host
+from barnabas.handlers.api.group_requests import java_host
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@
 
 import pytest
 
-from barnabas.handlers import api_03_metadata
-from barnabas.handlers.metadata_bytes import encode_response, encode_topic
+from barnabas.handlers.api import api_03_metadata
+from barnabas.handlers.api.metadata_bytes import encode_response, encode_topic
 from barnabas.protocol import messages as m
 from tests.support.handler_setup import TOPIC_ID, replay
 

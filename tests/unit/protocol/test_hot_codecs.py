@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from barnabas.base.errors import DecodeError
 from barnabas.fetch import encoding
 from barnabas.fetch.response import _topics
-from barnabas.handlers import produce_encoding
+from barnabas.handlers.api import produce_encoding
 from barnabas.protocol import fetch_codec, messages, produce_codec
 from barnabas.protocol.messages import Message
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult

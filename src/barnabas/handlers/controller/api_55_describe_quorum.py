@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from barnabas.handlers import api_55_describe_quorum as standalone
+from barnabas.handlers.api import api_55_describe_quorum as standalone
 from barnabas.handlers.controller.services import services_of
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages

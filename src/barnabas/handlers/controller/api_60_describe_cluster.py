@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers import api_60_describe_cluster as standalone
+from barnabas.handlers.api import api_60_describe_cluster as standalone
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 

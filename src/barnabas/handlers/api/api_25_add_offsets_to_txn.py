@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
+from barnabas.handlers.api.transaction_requests import told_error
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.transaction_requests import told_error
 from barnabas.protocol import messages
 
 _FIRST_WITH_PRODUCER_FENCED = 2

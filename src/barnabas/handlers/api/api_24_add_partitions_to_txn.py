@@ -20,9 +20,9 @@ from collections.abc import Callable, Iterable
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch, TopicPartition
+from barnabas.handlers.api.transaction_requests import TRANSACTIONS_KIP_890, told_error
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import is_internal
-from barnabas.handlers.transaction_requests import TRANSACTIONS_KIP_890, told_error
 from barnabas.protocol import messages
 
 _FIRST_WITH_PRODUCER_FENCED = 2

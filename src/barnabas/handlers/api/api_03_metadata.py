@@ -26,9 +26,9 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.base.uuids import NULL_UUID
 from barnabas.controller.topic_changes import PARTITIONS_PER_REQUEST_MAX, TopicCreation
+from barnabas.handlers.api.metadata_bytes import encode_response, encode_topic
+from barnabas.handlers.api.new_partitions import open_created, unopened
 from barnabas.handlers.brokers import known_brokers
-from barnabas.handlers.metadata_bytes import encode_response, encode_topic
-from barnabas.handlers.new_partitions import open_created, unopened
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import (
     OPERATIONS_NOT_ASKED,

@@ -10,9 +10,9 @@ Behaviour
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.group_requests import group_client, write
+from barnabas.handlers.api.group_requests import group_client, write
+from barnabas.handlers.api.share_requests import checked_member_id, share_groups
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.share_requests import checked_member_id, share_groups
 from barnabas.protocol import messages
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.fetch.share.service import CLOSE_EPOCH, OPEN_EPOCH
-from barnabas.handlers import share_requests
+from barnabas.handlers.api import share_requests
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps

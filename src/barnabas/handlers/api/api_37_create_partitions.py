@@ -14,7 +14,7 @@ from collections import Counter
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.topic_changes import PartitionsCreation
-from barnabas.handlers.new_partitions import respond_when_open
+from barnabas.handlers.api.new_partitions import respond_when_open
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource

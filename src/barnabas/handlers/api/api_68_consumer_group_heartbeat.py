@@ -15,7 +15,7 @@ Versions
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.group_requests import group_client, write
+from barnabas.handlers.api.group_requests import group_client, write
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages

@@ -22,9 +22,9 @@ from types import MappingProxyType
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.handlers.api.produce_encoding import DIRECT_VERSIONS, FIRST_WITH_TOPIC_IDS, encode_response
 from barnabas.handlers.brokers import NamedLeaders
 from barnabas.handlers.pipeline import survive_failover
-from barnabas.handlers.produce_encoding import DIRECT_VERSIONS, FIRST_WITH_TOPIC_IDS, encode_response
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CODEC_MASK, HEADER_BYTES, TRANSACTIONAL_BIT
@@ -113,7 +113,7 @@ def _admit(pending: _PendingProduce) -> None:
             ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "transactional records need a transactional id"
         )
     # Most brokers never see a transaction: what only those need is imported with the first one.
-    from barnabas.handlers.transactional_produce import admit  # noqa: PLC0415
+    from barnabas.handlers.api.transactional_produce import admit  # noqa: PLC0415
 
     admit(context, request.transactional_id, pending.known, pending.transactional, pending.append)
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.share.records import named_entries
-from barnabas.handlers.gathered_groups import GROUP_OPERATIONS
+from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS
+from barnabas.handlers.api.share_requests import find_group, share_groups
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.share_requests import find_group, share_groups
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps
 

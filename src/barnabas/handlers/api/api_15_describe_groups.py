@@ -16,7 +16,7 @@ from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.groups.admin import dead_group, describe_classic_group
-from barnabas.handlers.gathered_groups import GROUP_OPERATIONS, ask_all
+from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS, ask_all
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 

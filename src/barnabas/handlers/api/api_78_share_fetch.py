@@ -24,7 +24,7 @@ from barnabas.fetch.share.delivery import Delivered, Delivery
 from barnabas.fetch.share.in_flight import Demand
 from barnabas.fetch.share.partition import SharePartition
 from barnabas.fetch.share.service import CLOSE_EPOCH, OPEN_EPOCH, PartitionKey, ShareSession
-from barnabas.handlers import share_requests
+from barnabas.handlers.api import share_requests
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, FetchParams, bounded_limits, fetch_isolation

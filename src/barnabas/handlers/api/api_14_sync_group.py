@@ -15,7 +15,7 @@ from functools import partial
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.groups import member_requests
-from barnabas.handlers.group_requests import group_client, respond_once
+from barnabas.handlers.api.group_requests import group_client, respond_once
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 

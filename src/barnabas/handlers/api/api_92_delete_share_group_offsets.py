@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.share.state import UNKNOWN_PARTITION
+from barnabas.handlers.api.share_requests import share_groups
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.share_requests import share_groups
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps
 

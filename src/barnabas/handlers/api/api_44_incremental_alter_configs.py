@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.controller.config_changes import ConfigAlteration, ResourceAlteration
-from barnabas.handlers.broker_loggers import alter_loggers
+from barnabas.handlers.api.broker_loggers import alter_loggers
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages

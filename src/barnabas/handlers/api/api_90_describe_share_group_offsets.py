@@ -15,8 +15,8 @@ from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.share.persister import Done
+from barnabas.handlers.api.share_requests import check_key_size, find_group, share_groups
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.share_requests import check_key_size, find_group, share_groups
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.storage.offset_lookup import LATEST_TIMESTAMP

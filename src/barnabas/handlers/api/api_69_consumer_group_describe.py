@@ -12,8 +12,8 @@ Versions
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.api_68_consumer_group_heartbeat import check_enabled
-from barnabas.handlers.gathered_groups import GROUP_OPERATIONS
+from barnabas.handlers.api.api_68_consumer_group_heartbeat import check_enabled
+from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps, wait_for

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.new_partitions import unopened
+from barnabas.handlers.api.new_partitions import unopened
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import (
     OPERATIONS_NOT_ASKED,

@@ -31,7 +31,7 @@ from barnabas.config.definitions import (
 )
 from barnabas.config.value_types import PROTOCOL_TYPE_IDS
 from barnabas.controller.config_changes import CONFIG_TABLES
-from barnabas.handlers.broker_loggers import logger_levels
+from barnabas.handlers.api.broker_loggers import logger_levels
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.topic_names import validate_topic_name

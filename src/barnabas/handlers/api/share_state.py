@@ -14,8 +14,8 @@ from typing import Any
 
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.share.persister import STATE_APIS, Done
+from barnabas.handlers.api.share_requests import check_key_size
 from barnabas.handlers.request import RequestContext
-from barnabas.handlers.share_requests import check_key_size
 from barnabas.timing.steps import Steps, gather
 
 
