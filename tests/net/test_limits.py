@@ -12,8 +12,7 @@ from contextlib import ExitStack
 import pytest
 
 from barnabas.net.connection import Connection
-from barnabas.net.creation_rate import UNLIMITED
-from barnabas.net.listener_config import ConnectionLimits
+from barnabas.net.listener_config import UNLIMITED, ConnectionLimits
 from tests.net.running import Handler, Running, client_of, echo
 from tests.support.waiting import wait_until
 

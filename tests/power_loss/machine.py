@@ -31,7 +31,7 @@ from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
-from barnabas.system import worker_pool
+from barnabas.system import worker
 from barnabas.system.region import FileSlice
 from tests.support.seeded_entropy import SeededEntropy
 
@@ -153,10 +153,10 @@ class SimulatedThreads:
             machine.is_off_loop = False
         self._deliver(partial(done, error))
 
-    def close(self, *, wait: bool = True) -> None:
+    def close(self, *, wait: bool = True, drain: bool = False) -> None:
         """One thread finishes what it was given; of several only what was begun is done."""
         while self._queue:
-            if self._is_ordered or self._machine.random.randrange(2):
+            if drain or self._machine.random.randrange(2):
                 self.step()
             else:
                 self._queue.clear()
@@ -233,17 +233,13 @@ def simulated_parts(machine: Machine) -> Iterator[None]:
     """Put the simulation's loop and threads where a broker's modules find the real ones."""
     threads = partial(SimulatedThreads, machine)
 
-    def one_thread(deliver: Any) -> SimulatedThreads:
-        return threads(deliver, is_ordered=True)
-
-    def pool(deliver: Any, **_: Any) -> SimulatedThreads:
-        return threads(deliver, is_ordered=False)
+    def pool(deliver: Any, name: str = "", **_: Any) -> SimulatedThreads:
+        return threads(deliver, is_ordered=name == "barnabas-worker")
 
     replaced = (
         (broker_module, "Reactor", SimulatedLoop),
-        (helper_threads, "Worker", one_thread),
         (helper_threads, "WorkerPool", pool),
-        (worker_pool, "WorkerPool", pool),
+        (worker, "WorkerPool", pool),
     )
     kept = [getattr(module, name) for module, name, _ in replaced]
     try:

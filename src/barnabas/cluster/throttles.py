@@ -6,19 +6,15 @@ so a throttle never shrinks an ISR.
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Final
 
 from barnabas.base.clock import Clock
 from barnabas.config.settings import Settings
 from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta
-from barnabas.quotas.bucket import Bucket
 from barnabas.quotas.clients import Window
 from barnabas.replica.fetch import FetchOutcome
 from barnabas.replica.partition import Partition
-
-_RECHECK_MS: Final = 500
-"""The longest wait, so that a changed throttle takes effect soon."""
+from barnabas.timing.token_bucket import RECHECK_MS, Bucket
 
 
 class ReplicationThrottle:
@@ -62,7 +58,7 @@ class ReplicationThrottle:
             return 0
         if not self._is_listed(partition.topic, partition.partition):
             return 0
-        return min(self._bucket.wait_ms(self._now_ms()), _RECHECK_MS)
+        return min(self._bucket.wait_ms(self._now_ms()), RECHECK_MS)
 
     def holds_back(self, partition: Partition, follower_id: int) -> bool:
         """Return whether the follower has to wait now."""

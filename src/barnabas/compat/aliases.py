@@ -41,7 +41,9 @@ MODULES: dict[str, str] = {
     "base.region": ".system.region",
     "base.volume": ".system.volume",
     "base.worker": ".system.worker",
-    "base.worker_pool": ".system.worker_pool",
+    "base.worker_pool": ".system.worker",
+    "system.worker_pool": ".system.worker",
+    "quotas.bucket": ".timing.token_bucket",
     "cli.client.address": ".client.address",
     "cli.client.admin": ".client.admin",
     "cli.client.cluster": ".client.cluster",
@@ -146,6 +148,14 @@ NAMES: dict[str, dict[str, str]] = {
     "metadata.config_docs_more": {".compat.config_tables": "MORE_BROKER_DOCS=BROKER_DOCS"},
     "net.bare_socket": {".compat.tls": "socket"},
     "net.bare_ssl": {".compat.tls": "TlsSession socket ssl wrap_socket", "ssl": "TlsSocket=SSLSocket"},
+    "net.creation_rate": {".compat.pacing": "CreationRate NEVER_MS=UNLIMITED UNLIMITED"},
+    "storage.compaction.throttle": {".compat.pacing": "SLEEP_MS_MAX Throttle WINDOW_MS"},
+    "storage.log_moves.quota": {
+        ".compat.pacing": "MoveQuota STEP_BYTES_MIN",
+        ".timing.token_bucket": "DELAY_MS_MAX=RECHECK_MS",
+    },
+    "system.worker": {".compat.pacing": "Worker"},
+    "controller.directory_changes": {".controller.node_records": "offline_records"},
     "net.output": {".compat.adapters": "read_slice"},
     "system.page_cache": {".system.features": "NOT_SUPPORTED=REFUSED"},
     "storage.log_reader": {".compat.adapters": "LogReader"},
@@ -175,6 +185,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "compat.adapters": {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
+    "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.log_manager": {
         "LogManager": {

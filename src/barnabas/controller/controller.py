@@ -26,13 +26,13 @@ from barnabas.controller.config_changes import (
     ResourceResult,
     plan_resources,
 )
-from barnabas.controller.directory_changes import offline_records
 from barnabas.controller.node_records import (
     NodeIdentity,
     cordon_record,
     election_records,
     farewell_records,
     first_records,
+    offline_records,
     registration_records,
 )
 from barnabas.controller.placement import Placement, candidate

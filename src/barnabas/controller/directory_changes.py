@@ -1,9 +1,6 @@
-"""The records that follow when a node's log directories fail, and those that keep it from leading what lies
-there.
+"""Which log directory holds a replica, and the records that end its leadership when that directory fails.
 
-They are those that Apache Kafka's controller writes when a broker tells of offline directories (KIP-858):
-each partition there loses its leader, who stays eligible for it (KIP-966), and the registration lists the
-directories that are left.
+As in Apache Kafka (KIP-858), each partition there loses its leader, which stays eligible (KIP-966).
 """
 
 from __future__ import annotations
@@ -11,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from barnabas.controller.config_changes import ELR_FEATURE
-from barnabas.controller.node_records import NodeIdentity
 from barnabas.metadata.image import (
     DIRECTORY_MIGRATING,
     DIRECTORY_UNASSIGNED,
@@ -24,25 +20,6 @@ from barnabas.metadata.snapshot_records import partition_record_version
 from barnabas.protocol import messages
 
 NO_LEADER = -1
-
-
-def offline_records(
-    image: MetadataImage, node: NodeIdentity, broker_epoch: int, offline: Collection[bytes]
-) -> list[VersionedRecord]:
-    """Return what is to be written when directories have failed; nothing when all of it is known.
-
-    Args:
-        offline: ids of directories.
-    """
-    registered = image.brokers[node.node_id].log_dirs
-    left = [one for one in registered if one not in offline]
-    if len(left) == len(registered):
-        return []
-    records = list(leaderless_records(image, node.node_id, offline))
-    change = messages.BrokerRegistrationChangeRecord(
-        broker_id=node.node_id, broker_epoch=broker_epoch, log_dirs=left
-    )
-    return [*records, VersionedRecord(change, 2)]
 
 
 def leaderless_records(

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid
 from barnabas.controller.config_changes import ELR_FEATURE, MIN_INSYNC_REPLICAS
+from barnabas.controller.directory_changes import leaderless_records
 from barnabas.metadata.features import SUPPORTED_FEATURES
 from barnabas.metadata.image import (
     DIRECTORY_MIGRATING,
@@ -137,6 +138,21 @@ def farewell_records(node: NodeIdentity, broker_epoch: int) -> list[VersionedRec
     return [VersionedRecord(shutdown, 1), VersionedRecord(fence)]
 
 
+def offline_records(
+    image: MetadataImage, node: NodeIdentity, broker_epoch: int, offline: Collection[bytes]
+) -> list[VersionedRecord]:
+    """Return the records for failed directories, given by id; none if the failures are already recorded."""
+    registered = image.brokers[node.node_id].log_dirs
+    left = [one for one in registered if one not in offline]
+    if len(left) == len(registered):
+        return []
+    records = list(leaderless_records(image, node.node_id, offline))
+    change = messages.BrokerRegistrationChangeRecord(
+        broker_id=node.node_id, broker_epoch=broker_epoch, log_dirs=left
+    )
+    return [*records, VersionedRecord(change, 2)]
+
+
 def election_records(
     image: MetadataImage, node_id: int, *, was_clean: bool, log_dirs: Collection[bytes] = ()
 ) -> Iterator[VersionedRecord]:
@@ -160,8 +176,6 @@ def election_records(
             if replica == node_id and one not in known
         }
     if lost:
-        from barnabas.controller.directory_changes import leaderless_records  # noqa: PLC0415 - rarely needed
-
         yield from leaderless_records(image, node_id, lost)
     for topic in image.topics.values():
         for partition in topic.partitions.values():

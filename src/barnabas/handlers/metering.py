@@ -19,12 +19,12 @@ from barnabas.net.contracts import Part, Timer
 from barnabas.protocol import messages, schema
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.frames import RequestHeader
-from barnabas.quotas.bucket import Bucket
 from barnabas.quotas.clients import ClientQuotas
 from barnabas.quotas.entities import FETCH, MUTATION, PRODUCE, REQUEST
 from barnabas.security.resources import Operation, Resource
 from barnabas.system.worker import Done, Work
 from barnabas.timing.steps import StepRunner, Steps, Wait
+from barnabas.timing.token_bucket import Bucket
 
 _US_PER_PERCENT: Final = 10_000
 _MUTE_MS_MAX: Final = 600_000

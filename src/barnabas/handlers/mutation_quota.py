@@ -8,8 +8,8 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.guards import Amend, Guard, each
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.quotas.bucket import Bucket
 from barnabas.quotas.entities import MUTATION
+from barnabas.timing.token_bucket import Bucket
 
 
 def _bucket(context: RequestContext) -> Bucket | None:

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 from barnabas.base.clock import Clock
 from barnabas.net.connection_counts import ConnectionCounts
 from barnabas.net.contracts import Timer, Transport
-from barnabas.net.creation_rate import CreationRate
 from barnabas.net.listener import Listener, plain_address
-from barnabas.net.listener_config import ConnectionLimits
+from barnabas.net.listener_config import UNLIMITED, ConnectionLimits
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.net.transport import PlaintextTransport
 from barnabas.system import descriptors
 from barnabas.system.poller import EPOLLIN, Poller
+from barnabas.timing.token_bucket import Bucket
 
 if TYPE_CHECKING:
     from barnabas.net.handshakes import Handshakes
@@ -68,11 +68,12 @@ class Acceptor:
         self._call_later = call_later
         self._throttle = throttle
         self._opened = opened
-        self._rate = CreationRate(limits.connection_creation_rate, limits.creation_window_ms)
+        self._rate = Bucket()
         self._open_listeners: dict[int, Listener] = {}
         self._handshakes: Handshakes | None = None  # made with the first TLS listener
         self._paused: dict[Listener, Timer] = {}  # no descriptor was left
         self._rate_timers: dict[Listener, Timer] = {}  # who must not take connections so fast
+        self._set_rate(self._rate, limits.connection_creation_rate)
 
     def add(self, listener: Listener) -> None:
         """Take connections of a bound listener from now on."""
@@ -85,14 +86,16 @@ class Acceptor:
     def limit(self, limits: ConnectionLimits) -> None:
         """Take over other limits over all listeners."""
         self.counts.limits = limits
-        self._rate.limit(limits.connection_creation_rate, limits.creation_window_ms)
-        self._forget_waits()
-        self._poll_listeners()
+        self._set_rate(self._rate, limits.connection_creation_rate)
 
     def limit_listener(self, listener: Listener, max_connections: int, creation_rate: int) -> None:
         """Take over other limits of one listener."""
         listener.max_connections = max_connections
-        listener.traffic.rate.limit(creation_rate, self.counts.limits.creation_window_ms)
+        self._set_rate(listener.traffic.rate, creation_rate)
+
+    def _set_rate(self, bucket: Bucket, per_s: int) -> None:
+        bucket.set_rate(None if per_s == UNLIMITED else per_s, self._clock.monotonic_ms())
+        bucket.window_s = self.counts.limits.creation_window_ms / 1000
         self._forget_waits()
         self._poll_listeners()
 
@@ -166,8 +169,8 @@ class Acceptor:
                     return
                 continue  # the peer gave up before it was its turn
             if not listener.is_local:
-                self._rate.took(now_ms)
-                listener.traffic.rate.took(now_ms)
+                self._rate.take(1, now_ms)
+                listener.traffic.rate.take(1, now_ms)
             if not self.admits or not self._has_room_for(peer[0]):
                 accepted.close()
                 continue
@@ -203,7 +206,7 @@ class Acceptor:
 
     def _must_wait(self, listener: Listener, now_ms: int) -> bool:
         """Tell whether connections come faster than they may; then poll the listener again in time."""
-        wait_ms = max(self._rate.wait_ms(now_ms), listener.traffic.rate.wait_ms(now_ms))
+        wait_ms = max(self._rate.wait_ms(now_ms, 1), listener.traffic.rate.wait_ms(now_ms, 1))
         if wait_ms == 0:
             return False
 

@@ -9,10 +9,9 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from barnabas.base.limits import CONNECTION_MEMORY_BYTES_MAX
-from barnabas.net.creation_rate import UNLIMITED
 from barnabas.net.tls_config import TLS_READ_BYTES, TlsConfig
 
-_INT_MAX = 2**31 - 1
+UNLIMITED = 2**31 - 1
 
 OS_DEFAULT_BUFFER = -1
 
@@ -61,7 +60,7 @@ class ListenerConfig:
     socket_send_buffer_bytes: int = 102_400
     socket_receive_buffer_bytes: int = 102_400
     socket_listen_backlog_size: int = 50
-    max_connections: int = _INT_MAX
+    max_connections: int = UNLIMITED
     connection_creation_rate: int = UNLIMITED
     tls: TlsConfig | None = None
     tls_read_bytes: int = TLS_READ_BYTES
@@ -96,8 +95,8 @@ class ConnectionLimits:
         memory_bytes_max: for the requests and responses of all connections; see `memory_limit`.
     """
 
-    max_connections: int = _INT_MAX
-    max_connections_per_ip: int = _INT_MAX
+    max_connections: int = UNLIMITED
+    max_connections_per_ip: int = UNLIMITED
     max_connections_per_ip_overrides: Mapping[str, int] = field(default_factory=dict)
     connections_max_idle_ms: int = 600_000
     connection_creation_rate: int = UNLIMITED

@@ -6,11 +6,11 @@ one addition per request less, and each connection's own figures for free.
 
 from typing import TYPE_CHECKING
 
-from barnabas.net.creation_rate import CreationRate
 from barnabas.net.frame_reader import LENGTH_BYTES
 from barnabas.net.listener_config import STAGING_BYTES, FetchMode, ListenerConfig
 from barnabas.net.output import COPY_ALL, OutputCounters
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.token_bucket import Bucket
 
 if TYPE_CHECKING:
     from barnabas.net.connection import Connection
@@ -51,7 +51,7 @@ class ListenerTraffic:
         self.output = OutputCounters()
         self.run_sender: RunBlocking | None = None  # set by the loop, if it has sender threads
         self.tls: ListenerTls | None = None
-        self.rate = CreationRate(config.connection_creation_rate)
+        self.rate = Bucket(config.connection_creation_rate, window_s=10, initial_s=10)
         self.handshaking = 0  # accepted, but their handshake is not done
         self.handshakes_failed = 0
         self.reads = 0

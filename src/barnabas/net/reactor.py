@@ -25,11 +25,10 @@ from barnabas.net.acceptor import Acceptor
 from barnabas.net.bulk_send import send_spans
 from barnabas.net.connection import READ_INTEREST, Connection, ConnectionStatistics
 from barnabas.net.contracts import ConnectionHandler, Timer, Timers, Transport
-from barnabas.net.creation_rate import UNLIMITED
 from barnabas.net.frame_memory import FrameMemory
 from barnabas.net.idle_connections import IdleConnections
 from barnabas.net.listener import Listener
-from barnabas.net.listener_config import STAGING_BYTES, ConnectionLimits, ListenerConfig
+from barnabas.net.listener_config import STAGING_BYTES, UNLIMITED, ConnectionLimits, ListenerConfig
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.net.memory_limit import MemoryLimit
 from barnabas.net.reactor_state import TRANSITIONS, ReactorState, ReactorStatistics
@@ -37,7 +36,7 @@ from barnabas.net.request_budget import RequestBudget
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.poller import EPOLLIN, Wakeup, make_poller
 from barnabas.system.region import FileSlice
-from barnabas.system.worker_pool import WorkerPool
+from barnabas.system.worker import WorkerPool
 
 log = logging.getLogger(__name__)
 

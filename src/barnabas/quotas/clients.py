@@ -10,7 +10,6 @@ from barnabas.config.settings import Settings
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.security_records import QuotaEntity
 from barnabas.net.log_throttle import LogThrottle
-from barnabas.quotas.bucket import Bucket
 from barnabas.quotas.entities import (
     CLIENT_ID,
     CLIENT_KEYS,
@@ -23,6 +22,7 @@ from barnabas.quotas.entities import (
     candidates,
     canonical_address,
 )
+from barnabas.timing.token_bucket import Bucket
 
 _log = logging.getLogger(__name__)
 

@@ -10,8 +10,13 @@ from barnabas.config.settings import Settings
 from barnabas.handlers.services import HandlerSettings
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.metadata_log import MetadataLogConfig
-from barnabas.net.creation_rate import UNLIMITED
-from barnabas.net.listener_config import OS_DEFAULT_BUFFER, ConnectionLimits, FetchMode, ListenerConfig
+from barnabas.net.listener_config import (
+    OS_DEFAULT_BUFFER,
+    UNLIMITED,
+    ConnectionLimits,
+    FetchMode,
+    ListenerConfig,
+)
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.storage.log_manager_config import LogManagerConfig
 

@@ -11,8 +11,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
-from barnabas.system.worker import Done, Work, Worker
-from barnabas.system.worker_pool import WorkerPool
+from barnabas.system.worker import Done, Work, WorkerPool
 
 _SWITCH_INTERVAL_S = 0.0001
 """While a thread computes, the loop waits this long for the GIL after each system call (by default 5 ms)."""
@@ -40,7 +39,7 @@ class HelperThreads:
     def __init__(
         self, deliver: Callable[[Callable[[], None]], None], *, read_threads: int, flush_threads: int
     ) -> None:
-        self._worker = Worker(deliver)
+        self._worker = WorkerPool(deliver, threads_max=1, name="barnabas-worker")
         self._readers = WorkerPool(deliver, threads_max=read_threads) if read_threads else None
         self._flushers = WorkerPool(deliver, threads_max=flush_threads, name="barnabas-flusher")
         self._housekeeper = WorkerPool(deliver, threads_max=1, name="barnabas-housekeeper")
@@ -87,7 +86,7 @@ class HelperThreads:
         self._computers.close(wait=False)  # they touch no files
         if self._computing:
             sys.setswitchinterval(self._switch_interval_s)
-        self._worker.close()
+        self._worker.close(drain=True)
         if self._readers is not None:
             self._readers.close()
         self._flushers.close()

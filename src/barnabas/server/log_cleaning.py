@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from barnabas.storage.compaction.task import Cleaning, CleaningTask
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
     from barnabas.storage.log_cleaner.config import CleanerConfig
-    from barnabas.system.worker_pool import WorkerPool
+    from barnabas.system.worker import WorkerPool
 
 THREADS_MAX: Final = 64
 """Cleanings at one time; more of `log.cleaner.threads` wait for each other."""
@@ -116,7 +116,7 @@ class LogCleaning:
 
     def _make(self) -> LogCleaner:
         from barnabas.storage.log_cleaner.cleaner import LogCleaner  # noqa: PLC0415
-        from barnabas.system.worker_pool import WorkerPool  # noqa: PLC0415 - see above
+        from barnabas.system.worker import WorkerPool  # noqa: PLC0415 - see above
 
         self._threads = WorkerPool(
             self._reactor.call_soon_threadsafe,

@@ -23,7 +23,7 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.partition_directory import parse_future_name
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.system.worker_pool import WorkerPool
+from barnabas.system.worker import WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.storage.log_moves.future_logs import FutureLogs
@@ -103,7 +103,7 @@ class LogMoves:
             assign=self._assign,
             threads_max=max(1, threads),
         )
-        made.quota.bytes_per_second = settings.optional_integer(QUOTA)
+        made.quota.set_rate(settings.optional_integer(QUOTA), self._clock.monotonic_ms())
         made.pause_cleaning = self._pause_cleaning
         made.resume_cleaning = self._resume_cleaning
         return made
@@ -157,7 +157,9 @@ class LogMoves:
     def settings_changed(self, settings: Settings) -> None:
         """Take over a new quota."""
         if self._logs.registry.made_future_logs is not None:
-            self._logs.registry.made_future_logs.quota.bytes_per_second = settings.optional_integer(QUOTA)
+            self._logs.registry.made_future_logs.quota.set_rate(
+                settings.optional_integer(QUOTA), self._clock.monotonic_ms()
+            )
 
     def close(self) -> None:
         """Wait for what helpers have in hand; they begin nothing any more."""

@@ -18,7 +18,7 @@ from barnabas.net.listener import Listener
 from barnabas.net.reactor import Reactor
 from barnabas.security.errors import SecurityConfigError
 from barnabas.server.tls_settings import own_or_shared
-from barnabas.system.worker_pool import WorkerPool
+from barnabas.system.worker import WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.handlers.request import RequestContext

@@ -17,10 +17,9 @@ from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import INTERNAL_TOPICS
 from barnabas.storage.log_config import INT64_MAX
-from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.system.disk import Disk
 from barnabas.system.page_cache import PageCache
-from barnabas.system.worker_pool import WorkerPool
+from barnabas.system.worker import WorkerPool
 from barnabas.tiered.cache import DownloadCache, Entry
 from barnabas.tiered.chunks import CachedChunk
 from barnabas.tiered.context import TieredContext
@@ -31,6 +30,7 @@ from barnabas.tiered.store import StoreError, open_store
 from barnabas.tiered.task import PartitionTask
 from barnabas.tiered.topics import TieredTopics
 from barnabas.timing.steps import StepRunner, Steps
+from barnabas.timing.token_bucket import Bucket
 
 _log = logging.getLogger(__name__)
 
@@ -113,7 +113,7 @@ class Tiering:
             clock=self._clock,
             steps=self._runner("reader", readers),
             call_later=self._reactor.call_later,
-            quota=MoveQuota(self._clock),
+            quota=Bucket(),
             running_max=readers,
             queued_max=settings.integer("remote.log.reader.max.pending.tasks"),
             on_loaded=self._downloaded,
@@ -124,7 +124,7 @@ class Tiering:
             call_later=self._reactor.call_later,
             tasks=self._runner("task", settings.integer("remote.log.manager.expiration.thread.pool.size")),
             copies=self._runner("copier", settings.integer("remote.log.manager.copier.thread.pool.size")),
-            copy_quota=MoveQuota(self._clock),
+            copy_quota=Bucket(),
             chunks=cache(
                 capacity=settings.integer("remote.log.cache.bytes"),
                 entries_max=_CACHE_FILES_MAX,
@@ -155,7 +155,7 @@ class Tiering:
         context.lookup_timeout_ms = settings.integer("remote.list.offsets.request.timeout.ms")
         for quota, kind in ((context.copy_quota, "copy"), (context.chunks.quota, "fetch")):
             rate = settings.integer(f"remote.log.manager.{kind}.max.bytes.per.second")
-            quota.bytes_per_second = None if rate == INT64_MAX else rate
+            quota.set_rate(None if rate == INT64_MAX else rate, self._clock.monotonic_ms())
         names = image.topics.keys() & tiered_topics(image)
         for name in names & INTERNAL_TOPICS:  # coordinators load from local segments only
             _log.warning("remote.storage.enable has no effect on the internal topic %s", name)

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from barnabas.base.clock import Clock
-from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
+from barnabas.timing.token_bucket import Bucket
 
 CallLater = Callable[[int, Callable[[], None]], object]
 
@@ -50,7 +50,7 @@ class DownloadCache:
     clock: Clock
     steps: StepRunner
     call_later: CallLater
-    quota: MoveQuota
+    quota: Bucket
     capacity: int
     entries_max: int
     running_max: int
@@ -121,9 +121,9 @@ class DownloadCache:
 
     def _make_room(self, size: int) -> bool:
         """Return whether quota and space allow a download now, evicting as needed."""
-        if self.quota.delay_ms():
-            return False
         now_ms = self.clock.monotonic_ms()
+        if self.quota.wait_ms(now_ms):
+            return False
         while self.entries and (self.size + size > self.capacity or len(self.entries) >= self.entries_max):
             unused = next(
                 (e for e in self.entries.values() if e.is_done and e.protected_until_ms <= now_ms), None
@@ -144,7 +144,7 @@ class DownloadCache:
         self.entries[entry.key] = entry
         self.size += entry.size
         self._running += 1
-        self.quota.spend(entry.size)
+        self.quota.take(entry.size, self.clock.monotonic_ms())
         self.steps.run(self._download(entry))
 
     def _download(self, entry: Entry) -> Steps[None]:

@@ -8,12 +8,12 @@ from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.disk import Buffer
 from barnabas.tiered.cache import CallLater, DownloadCache
 from barnabas.tiered.chunks import CachedChunk
 from barnabas.timing.steps import StepRunner
+from barnabas.timing.token_bucket import Bucket
 
 
 class Replica(Protocol):
@@ -59,7 +59,7 @@ class TieredContext:
     call_later: CallLater
     tasks: StepRunner
     copies: StepRunner
-    copy_quota: MoveQuota
+    copy_quota: Bucket
     chunks: DownloadCache
     lookups: DownloadCache
     store_chunk: Callable[[Buffer, str], CachedChunk]

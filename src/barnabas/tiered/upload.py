@@ -18,6 +18,7 @@ from barnabas.tiered.context import TieredContext
 from barnabas.tiered.layout import BATCHES_NAME, INDEX_NAME, SNAPSHOT_NAME, Chunk, RemoteSegment, SegmentIndex
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
+from barnabas.timing.token_bucket import RECHECK_MS
 
 _PARALLEL_CHUNKS = 4
 
@@ -53,7 +54,7 @@ def upload(
         if later.transaction_index.collect(offsets.start, offsets.stop, aborted):
             break
     last_crc32c = batch_crc32c(log, offsets[-1])
-    position, size, quota = 0, local.size, context.copy_quota
+    position, size, quota, now_ms = 0, local.size, context.copy_quota, context.clock.monotonic_ms
     if offsets.start > local.base_offset:
         position = (local.find(offsets.start) or (size, 0))[0]
     chunks: list[Chunk] = []
@@ -67,14 +68,14 @@ def upload(
                 context.copies, [partial(cut_chunk, leased.file, position, size, allowed)]
             )
             check()
-            while delay_ms := quota.delay_ms():
-                yield from sleep(context.call_later, delay_ms)
+            while delay_ms := quota.wait_ms(now_ms()):
+                yield from sleep(context.call_later, min(delay_ms, RECHECK_MS))
                 check()
-            quota.spend(chunk.size)
+            quota.take(chunk.size, now_ms())
             chunks.append(chunk)
             puts.append(partial(_put_chunk, objects, segment, chunk, leased.file, position))
             position += chunk.size
-            if len(puts) == _PARALLEL_CHUNKS or quota.delay_ms():
+            if len(puts) == _PARALLEL_CHUNKS or quota.wait_ms(now_ms()):
                 yield from _run_all(context.copies, puts)
                 puts.clear()
         index = yield from in_thread(SegmentIndex(tuple(chunks), tuple(aborted), last_crc32c).encode)

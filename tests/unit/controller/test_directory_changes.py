@@ -2,8 +2,8 @@
 
 import pytest
 
-from barnabas.controller.directory_changes import directory_of, leaderless_records, offline_records
-from barnabas.controller.node_records import NodeIdentity, election_records
+from barnabas.controller.directory_changes import directory_of, leaderless_records
+from barnabas.controller.node_records import NodeIdentity, election_records, offline_records
 from barnabas.metadata.image import DIRECTORY_UNASSIGNED, BrokerRegistration, MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages

@@ -10,7 +10,7 @@ from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk, MemoryFile
 from barnabas.system.cold_reads import AHEAD_BYTES_MIN, ColdReadError, ColdReads
 from barnabas.system.region import LeasedFile
-from barnabas.system.worker_pool import WorkerPool
+from barnabas.system.worker import WorkerPool
 
 KIB = 1024
 RANGE_BYTES = 64 * KIB
@@ -272,7 +272,7 @@ def test_a_pool_makes_a_thread_only_when_no_other_is_free(free_first: bool) -> N
     try:
         pool.run(lambda: None, lambda _: None)
         if free_first:
-            pool._given = 0  # as when the first outcome has been delivered
+            pool._pending = 0  # as when the first outcome has been delivered
         pool.run(lambda: None, lambda _: None)
         assert pool.threads == (1 if free_first else 2)
     finally:

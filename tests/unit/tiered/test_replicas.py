@@ -11,7 +11,6 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.partition import Partition
 from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_config import LogConfig
-from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.retention import RetentionRules, delete_expired
 from barnabas.system.page_cache import PageCache
@@ -23,6 +22,7 @@ from barnabas.tiered.remote_log import RemoteLog
 from barnabas.tiered.store import MissingObjectError, ObjectExistsError, StoreError
 from barnabas.tiered.task import PartitionTask
 from barnabas.timing.steps import StepRunner
+from barnabas.timing.token_bucket import Bucket
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import LogHarness, batch, marker
 
@@ -92,12 +92,12 @@ class Node:
         )
         shared = {"clock": world.clock, "call_later": world.call_later}
         cache = partial(
-            DownloadCache, **shared, steps=self.steps, quota=MoveQuota(world.clock), capacity=1000,
+            DownloadCache, **shared, steps=self.steps, quota=Bucket(), capacity=1000,
             entries_max=10, running_max=3, queued_max=100, on_loaded=lambda _: None,
         )  # fmt: skip
         self.context = TieredContext(
             **shared, entropy=SeededEntropy(world.random), tasks=self.steps, copies=self.steps,
-            copy_quota=MoveQuota(world.clock), chunks=cache(on_evicted=chunks.CachedChunk.close),
+            copy_quota=Bucket(), chunks=cache(on_evicted=chunks.CachedChunk.close),
             lookups=cache(), checkpoint_log_starts=lambda _, then: then(),
             store_chunk=lambda content, _: chunks.CachedChunk(content, world.cache_dir, PageCache()),
         )  # fmt: skip
@@ -411,7 +411,8 @@ def test_quotas_pace_uploads_and_downloads(world):
     node = Node(world).become(0)
     node.append(*numbered(51))
     for quota, action in ((node.context.copy_quota, node.settle), (node.context.chunks.quota, node.read)):
-        quota.bytes_per_second, began_ms = len(batch()), world.clock.monotonic_ms()
+        began_ms = world.clock.monotonic_ms()
+        quota.set_rate(len(batch()), began_ms)
         action()
         indexes = sum(segment.index_size for segment in node.task.history.segments) * (action == node.read)
         assert 48_000 <= world.clock.monotonic_ms() - began_ms <= 51_000 + 1000 * indexes / len(batch())

@@ -3,9 +3,9 @@
 from barnabas.diagnostics.explain.partition import ExplainStep
 from barnabas.diagnostics.explain.query import FetchQuestion
 from barnabas.fetch.permissions import NOTHING, Permitted
-from barnabas.quotas.bucket import Bucket
 from barnabas.security.authorizer import Authorizer
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
+from barnabas.timing.token_bucket import Bucket
 
 
 def authorization(authorizer: Authorizer, question: FetchQuestion) -> tuple[Permitted | None, ExplainStep]:

@@ -33,7 +33,6 @@ from barnabas.storage.compaction.task import (
     FailureKind,
     SegmentToClean,
 )
-from barnabas.storage.compaction.throttle import Throttle
 from barnabas.storage.compaction.transactions import CleanedTransactions
 from barnabas.storage.compaction.verdicts import Verdicts
 from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
@@ -45,6 +44,10 @@ from barnabas.storage.segment import (
     file_stem,
 )
 from barnabas.system.disk import Disk, DiskFile
+from barnabas.timing.token_bucket import RECHECK_MS, Bucket
+
+_BURST_S = 0.3
+"""I/O may run this far ahead of its rate: enough for a few reads of a large buffer."""
 
 
 class CleaningAbortedError(Exception):
@@ -79,7 +82,10 @@ class InProcessCleaning:
         # Where each segment's offsets end: at the next one's.
         self._ends = dict(zip(bases, [*bases[1:], task.first_uncleanable_offset], strict=True))
         self._statistics = CleaningStatistics()
-        self._throttle = Throttle(task.io_bytes_per_second_max, clock, sleep_ms, self._check)
+        self._sleep_ms = sleep_ms
+        self._io_quota = Bucket(
+            task.io_bytes_per_second_max, window_s=_BURST_S, initial_s=_BURST_S, now_ms=clock.monotonic_ms()
+        )
 
     @property
     def progress(self) -> CleaningProgress:
@@ -122,7 +128,15 @@ class InProcessCleaning:
     def _count_read(self, size_bytes: int) -> None:
         self._bytes_done += size_bytes
         self._check()
-        self._throttle.count(size_bytes)
+        self._throttle(size_bytes)
+
+    def _throttle(self, size_bytes: int) -> None:
+        """Charge bytes read or written to log.cleaner.io.max.bytes.per.second, and sleep off any debt."""
+        self._io_quota.take(size_bytes, self._clock.monotonic_ms())
+        while wait_ms := min(self._io_quota.wait_ms(self._clock.monotonic_ms()), RECHECK_MS):
+            self._sleep_ms(wait_ms)
+            self._statistics.throttled_ms += wait_ms
+            self._check()
 
     def _clean(self) -> tuple[int, list[CleanedGroup]]:
         task, statistics = self._task, self._statistics
@@ -153,7 +167,6 @@ class InProcessCleaning:
         )
         cleaned = [self._clean_group(group, batch_filter) for group in groups]
         self._disk.sync_dir(task.path)
-        statistics.throttled_ms = self._throttle.slept_ms
         statistics.elapsed_ms = (self._clock.monotonic_us() - started_us) // 1000
         return cleaned_to_offset, [group for group in cleaned if group is not None]
 
@@ -276,7 +289,7 @@ class InProcessCleaning:
                         has_changed = True
                 written = cleaned.append(kept)
                 statistics.bytes_written += written
-                self._throttle.count(written)
+                self._throttle(written)
                 for transaction in batch_filter.aborted_kept:
                     cleaned.add_aborted(transaction)
                 batch_filter.aborted_kept.clear()

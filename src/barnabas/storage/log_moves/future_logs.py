@@ -30,10 +30,10 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_moves.copy_step import CopyStep
 from barnabas.storage.log_moves.future_log import STEP_BYTES, FutureLog
-from barnabas.storage.log_moves.quota import MoveQuota
 from barnabas.storage.partition_directory import delete_name, future_name, parse_future_name, stray_name
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.token_bucket import RECHECK_MS, Bucket
 
 if TYPE_CHECKING:
     from barnabas.storage.log_registry import LogRegistry
@@ -42,6 +42,9 @@ _log = logging.getLogger(__name__)
 
 Assign = Callable[[Log, LogDirectory], None]
 """Tells the metadata, durably, where a log lies; raises ApiError."""
+
+STEP_BYTES_MIN = 64 * 1024
+"""Under a quota, a step copies a quarter of a second's worth, but at least this."""
 
 
 class Move:
@@ -101,7 +104,7 @@ class FutureLogs:
         self._call_later = call_later
         self._assign = assign
         self.threads_max = threads_max
-        self.quota = MoveQuota(clock)
+        self.quota = Bucket()
         self.moves: dict[TopicPartition, Move] = {}
         self.moved = 0
         self.pause_cleaning: Callable[[TopicPartition], None] = lambda _: None
@@ -190,12 +193,12 @@ class FutureLogs:
         if move.is_over or self._is_stopping:
             self._has_ended()
             return
-        delay_ms = self.quota.delay_ms()
+        delay_ms = min(self.quota.wait_ms(self._clock.monotonic_ms()), RECHECK_MS)
         if delay_ms:
             self._call_later(delay_ms, lambda: self._go_on(move))
             return
         try:
-            step = move.future.next_step(self.quota.step_bytes(STEP_BYTES))
+            step = move.future.next_step(int(min(STEP_BYTES, max(STEP_BYTES_MIN, self.quota.rate / 4))))
         except ApiError as error:
             self._give_up(move, str(error))
             step = None
@@ -205,7 +208,7 @@ class FutureLogs:
             self._go_over(move)
             self._has_ended()
         else:
-            self.quota.spend(step.copied_bytes)
+            self.quota.take(step.copied_bytes, self._clock.monotonic_ms())
             self._run_blocking(step.run, lambda error: self._is_run(move, step, error))
 
     def _is_run(self, move: Move, step: CopyStep, error: OSError | None) -> None:
