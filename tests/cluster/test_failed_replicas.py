@@ -14,7 +14,9 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.deletions import remove_tree
+from barnabas.storage.partition_metadata import read_topic_id
 from barnabas.system.disk import write_file_durably
+from barnabas.system.worker import run_inline
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from tests.cluster import requests
@@ -168,6 +170,43 @@ def test_restarting_at_the_leaders_start_syncs_only_on_worker_threads(stage, sta
         stage.wait_for_isr(1, 2, 3)
     assert stage.values(1) == [b"c", b"d"]
     assert f"/data/{TOPIC}-0" in synced
+
+
+@pytest.mark.parametrize("start", [0, 1], ids=["first append", "restart at an offset"])
+def test_a_new_follower_syncs_its_topic_id_on_worker_threads(start):
+    with Stage() as stage:
+        stage.create([(2, 3)])
+        assert stage.produce(b"a", to=2) == stage.produce(b"b", to=2) == E.NONE
+        stage.ask(2, requests.delete_records(TOPIC, start))
+        with syncs_on_worker_threads(stage) as synced:
+            stage.ask(2, requests.reassign(TOPIC, 0, [2, 3, 1]))
+            stage.wait_for_isr(1, 2, 3)
+        assert stage.values(1) == [b"a", b"b"][start:]
+        assert {f"/data/{TOPIC}-0/partition.metadata.tmp", f"/data/{TOPIC}-0"} <= set(synced)
+        stage.kill(1, power=True)
+        assert read_topic_id(stage.disks[1], f"/data/{TOPIC}-0") == stage.topic_id
+
+
+@pytest.mark.parametrize("syncs_before", [0, 1])
+def test_a_slow_sync_gives_no_log_the_id_of_a_deleted_topic(syncs_before):
+    with Stage() as stage:
+        stage.create([(2, 1, 3)])
+        registry, waiting = stage.services(1).logs.registry, []
+        with mock.patch.object(registry, "_run_syncs", lambda *call: waiting.append(call)):
+            stage.produce(b"old", to=2, acks=1)
+            stage.run_until(lambda: waiting)
+            for _ in range(syncs_before):
+                run_inline(*waiting.pop())
+            assert stage.replica(1).log.log_end_offset == 0
+            topics = [m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]
+            stage.ask(2, m.DeleteTopicsRequest(topics=topics, timeout_ms=1000))
+            stage.create([(3, 1, 2)])
+        assert stage.produce(b"new", to=3) == E.NONE
+        run_inline(*waiting.pop())
+        stage.run_for(100)
+        assert stage.values(1) == [b"new"]
+        assert registry.directories[0].online
+        assert read_topic_id(stage.disks[1], f"/data/{TOPIC}-0") == stage.topic_id
 
 
 @pytest.mark.timeout(400)

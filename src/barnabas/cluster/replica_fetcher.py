@@ -252,6 +252,8 @@ class ReplicaFetcher:
                         offset = one.partition.divergence(diverging.epoch, diverging.end_offset)
                         yield from self._truncate(one, offset, diverging.end_offset)
                     else:
+                        if data.records:
+                            yield from self._prepare_write(one)
                         if (start := _earlier_start(one.partition, data.records)) is not None:
                             yield from self._restart(one, start)
                         self._apply(one, data)
@@ -262,6 +264,20 @@ class ReplicaFetcher:
         for backoff_ms, partitions in paused.items():
             self._call_later(backoff_ms, partial(self._resume, partitions))
         self._fetch()
+
+    def _prepare_write(self, one: Following) -> Steps[None]:
+        """Do on worker threads the syncs that the log would otherwise do before it takes an offset."""
+        log, logs = one.partition.log, self._replicas.logs
+
+        def is_wanted() -> bool:
+            return self.following.get(one.key) is one
+
+        if not log.topic_id_durable:
+            yield from wait_for(partial(logs.store_topic_id, log, is_wanted))
+        if log.durability.is_cut_unsynced and is_wanted():
+            yield from wait_for(partial(logs.sync_cut, log))
+        if not is_wanted() or log.log_end_offset != one.requested:
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def _apply(self, one: Following, data: Any) -> None:
         partition = one.partition
@@ -326,6 +342,7 @@ class ReplicaFetcher:
         """
         remote = one.partition.log.remote
         if code == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE and remote is not None and not one.is_restoring:
+            yield from self._prepare_write(one)
             one.is_restoring = True  # not awaited, so that a slow store holds back no other partition
             remote.restore(partial(self._restored, one))
         if code != ErrorCode.OFFSET_OUT_OF_RANGE:
@@ -333,6 +350,7 @@ class ReplicaFetcher:
         if (end := (yield from self._leader_offset(one, LATEST_TIMESTAMP))) < one.requested:
             yield from self._truncate(one, end, end)
         elif (start := (yield from self._leader_offset(one, EARLIEST_TIMESTAMP))) > one.requested:
+            yield from self._prepare_write(one)
             yield from self._restart(one, start)
             self._truncated(one)
         else:

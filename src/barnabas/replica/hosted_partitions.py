@@ -94,6 +94,9 @@ class LogStore(Protocol):
     def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
         """Sync a truncation on a worker thread and call back."""
 
+    def store_topic_id(self, new: Log, is_wanted: Callable[[], bool], then: Callable[[None], None]) -> None:
+        """Sync a log's topic id on a worker thread and call back."""
+
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
         """Write the replication-offset-checkpoint of every directory."""
 

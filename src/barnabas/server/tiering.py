@@ -133,6 +133,7 @@ class Tiering:
             lookups=cache(capacity=_LOOKUP_CACHE_BYTES, entries_max=4096),
             store_chunk=lambda content, log_dir: CachedChunk(content, cache_dir or log_dir, page_cache),
             checkpoint_log_starts=self._services.logs.registry.checkpoints.when_log_starts_are_written,
+            lower_recovery_point=self._services.logs.registry.lower_recovery_point,
             trusts_future_timestamps=self._services.logs.registry.config.trusts_future_timestamps,
         )
 

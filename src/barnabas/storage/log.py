@@ -13,7 +13,7 @@ An OSError is reported to the log directory and becomes ApiError KAFKA_STORAGE_E
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -30,6 +30,7 @@ from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.change_watch import ChangeWatch
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.flush.durability import Durability
+from barnabas.storage.flush.small_files import replace_durably
 from barnabas.storage.flush.work import FlushWork
 from barnabas.storage.incoming_batches import (
     IncomingBatches,
@@ -43,7 +44,8 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_lookup import SearchProgress, TimestampOffset, find_offset_for_timestamp
 from barnabas.storage.offset_metadata import LogOffsetMetadata
-from barnabas.storage.partition_metadata import write_topic_id
+from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
+from barnabas.storage.partition_metadata import topic_id_content, write_topic_id
 from barnabas.storage.producer_state.entry import BatchMetadata
 from barnabas.storage.producer_state.replay import apply_head, rebuild_producers, replay_some
 from barnabas.storage.producer_state.states import (
@@ -61,7 +63,8 @@ from barnabas.storage.segment_replacement import NewSegment, SegmentReplacement,
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import SWAP_SUFFIX
 from barnabas.system.cold_reads import ColdReadError
-from barnabas.system.disk import Buffer, FileReplacements, write_file_durably
+from barnabas.system.disk import Buffer, FileReplacements
+from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 _MOVES_FIRST_UNSTABLE = TRANSACTIONAL_BIT | CONTROL_BIT
 _new_tuple = tuple.__new__  # LogOffsetMetadata(...) would be one more Python call for each use
@@ -579,6 +582,27 @@ class Log:
             except OSError as error:
                 raise self.directory.failed(error, f"appending to {self.name}") from error
 
+    def store_topic_id(self, is_wanted: Callable[[], bool]) -> Steps[None]:
+        """As `prepare_append`, with the syncs on a worker thread.
+
+        Args:
+            is_wanted: checked after each wait; it must be false once another call has begun.
+        """
+        if self.topic_id_durable or self.topic_id is None:
+            return
+        directory, path, files = self.directory, self.path, FileReplacements(self.directory.disk)
+        directory.check()
+
+        def is_needed() -> bool:
+            return is_wanted() and self.path == path and not self.topic_id_durable
+
+        try:
+            files.add(f"{path}/{PARTITION_METADATA_FILE}", topic_id_content(self.topic_id))
+            if (yield from replace_durably(directory.disk, path, files, is_needed)):
+                self._topic_id_stored = self.topic_id_durable = True
+        except OSError as error:
+            raise directory.failed(error, f"appending to {self.name}") from error
+
     def _write_topic_id(self) -> None:
         if self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id)
@@ -774,24 +798,59 @@ class Log:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
-        self.truncate_fully(self.log_start_offset)
-        disk = self.directory.disk
+        self.restart_step(self.log_start_offset)
+        StepRunner().run(self.continue_after_remote(offset, epochs, snapshot, batches, lambda: True))
+
+    def continue_after_remote(
+        self,
+        offset: int,
+        epochs: Sequence[tuple[int, int]],
+        snapshot: bytes,
+        batches: bytes,
+        is_wanted: Callable[[], bool],
+    ) -> Steps[None]:
+        """The part of `restart_after_remote` that follows `restart_step`, with the syncs on a worker thread.
+
+        Leaves the sync of the new segment's name to the caller, as `truncate_step` does. Does nothing if the
+        log changes meanwhile or `is_wanted` becomes false. Calls must not overlap.
+        """
+        directory, path, end = self.directory, self.path, self.log_end_offset_metadata
+        # The log keeps an empty instance meanwhile, so that no checkpoint writes the file.
+        self.leader_epochs, restored = (LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}") for _ in range(2))
+
+        def is_unchanged() -> bool:
+            is_empty = self.log_end_offset_metadata is end and not self.leader_epochs.dirty
+            return is_wanted() and is_empty and self.path == path and directory.online
+
+        if work := self.begin_cut_sync():
+            self.finish_flush(work, (yield from in_thread(work.try_run)))
+        if not is_unchanged():
+            return
+        for epoch, start_offset in epochs:
+            restored.assign(epoch, start_offset)
+        restored.truncate_from_start(self.log_start_offset)
+        files = FileReplacements(directory.disk)
         try:
-            # The segment comes last: after a crash without it, recovery discards epochs and snapshot.
-            for epoch, start_offset in epochs:
-                self.leader_epochs.assign(epoch, start_offset)
-            self.leader_epochs.truncate_from_start(self.log_start_offset)
-            self.leader_epochs.persist(disk, offset)
-            self._take_away(self.segments.active, snapshot=True)
+            restored.persist(directory.disk, offset, files)
             if batches:
-                write_file_durably(disk, self.producers.batches_path(offset), batches)
-            write_file_durably(disk, self.producers.path(offset), snapshot)
+                files.add(self.producers.batches_path(offset), batches)
+            files.add(self.producers.path(offset), snapshot)
+            if not (yield from replace_durably(directory.disk, path, files, is_unchanged)):
+                if self.path == path and offset not in self.producers.snapshot_offsets:
+                    self.producers.drop_snapshot(offset)
+                return
+            # The segment comes last. After a crash without it, or with the old one too, the log is empty.
+            self.watch.tell()
+            self.durability.lower(offset)
+            self.durability.names_unsynced = self.durability.is_cut_unsynced = True
+            self._take_away(self.segments.active, snapshot=True)
             self.segments.add(self._factory.new(offset, self.config))
             self.log_end_offset_metadata = LogOffsetMetadata(offset, offset, 0)
+            self.leader_epochs = restored
             self.producers.found_snapshots([offset])
             self._rebuild_producers()
         except OSError as error:
-            raise self.directory.failed(error, f"restarting {self.name}") from error
+            raise directory.failed(error, f"restarting {self.name}") from error
 
     def _rebuild_producers(self) -> None:
         end, now_ms = self.log_end_offset_metadata.message_offset, self._factory.clock.wall_ms()

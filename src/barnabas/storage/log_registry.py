@@ -27,6 +27,7 @@ from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.steps import StepRunner, Steps
 
 if TYPE_CHECKING:  # imported when a log moves
     from barnabas.storage.log_moves.future_logs import FutureLogs
@@ -241,6 +242,16 @@ class LogRegistry:
             then(None)
 
         self._run_syncs(work.run, done)
+
+    def store_topic_id(self, new: Log, is_wanted: Callable[[], bool], then: Callable[[None], None]) -> None:
+        """Run `Log.store_topic_id` on the sync threads. Calls back also if its directory goes offline."""
+
+        def steps() -> Steps[None]:
+            with suppress(ApiError):
+                yield from new.store_topic_id(is_wanted)
+            then(None)
+
+        StepRunner(run_blocking=self._run_syncs).run(steps())
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
         """Return the logs of one directory."""

@@ -1,8 +1,8 @@
 """`partition.metadata`: which topic id a partition directory belongs to (KIP-516).
 
 It is written and synced before the first append, so that records can never turn up under another topic
-of the same name that was made later. That first append waits for the disk twice, on the loop, once in a
-partition's life; Apache Kafka's waits as well unless a thread of its own was there before.
+of the same name that was made later. A follower syncs it on a worker thread. A leader's first append
+waits for the two syncs on the event loop.
 
 Rejected: holding the acknowledgement back instead (`group_commit.py`), since the kernel may bring records to
 the disk before the id, and a power failure then leaves records that a later topic of that name would take
@@ -61,15 +61,19 @@ def read_topic_id(disk: Disk, directory: str) -> bytes | None:
         raise TornPartitionMetadataError(f"{path} names no topic id") from None
 
 
+def topic_id_content(topic_id: bytes) -> bytes:
+    """Return the content of the file."""
+    return _HEAD + uuid_text(topic_id).encode("ascii")
+
+
 def write_topic_id(disk: Disk, directory: str, topic_id: bytes, *, durable: bool = True) -> None:
     """Write the file, durably unless no record depends on it."""
     path = f"{directory}/{FILE_NAME}"
-    text = f"version: {_VERSION}\ntopic_id: {uuid_text(topic_id)}"
     if durable:
-        write_file_durably(disk, path, text.encode("utf-8"))
+        write_file_durably(disk, path, topic_id_content(topic_id))
         return
     file = disk.open(path, create=True)
     try:
-        file.write_at(0, [text.encode("utf-8")])
+        file.write_at(0, [topic_id_content(topic_id)])
     finally:
         file.close()

@@ -394,6 +394,11 @@ class FileReplacements:
         _write_whole(self._disk, path + _TEMPORARY_SUFFIX, content, sync=False)
         self._paths.append(path)
 
+    @property
+    def temporary_paths(self) -> list[str]:
+        """The files to sync before `rename_all`."""
+        return [path + _TEMPORARY_SUFFIX for path in self._paths]
+
     def rename_all(self) -> int:
         """Put the new files into their places and return how many there were."""
         for path in self._paths:

@@ -30,6 +30,8 @@ class Replica(Protocol):
 
     def last_stable_offset_metadata(self) -> LogOffsetMetadata: ...
 
+    def restart_step(self, offset: int) -> None: ...
+
 
 @dataclass(slots=True)
 class Counters:
@@ -52,6 +54,7 @@ class TieredContext:
     chunks: downloaded records, on disk.
     lookups: segment indexes and the results of searches by time, in memory.
     store_chunk: writes a cache file, given the content and the partition's log directory.
+    lower_recovery_point: prepares a truncation on a worker thread; by default the truncation does that work.
     """
 
     clock: Clock
@@ -64,6 +67,7 @@ class TieredContext:
     lookups: DownloadCache
     store_chunk: Callable[[Buffer, str], CachedChunk]
     checkpoint_log_starts: Callable[[list[LogDirectory], Callable[[], None]], None]
+    lower_recovery_point: Callable[[Log, int, Callable[[None], None]], None] = lambda _, __, then: then(None)
     trusts_future_timestamps: bool = True
     lookup_timeout_ms: int = 30_000
     counters: Counters = field(default_factory=Counters)

@@ -19,7 +19,7 @@ from barnabas.tiered.layout import SNAPSHOT_NAME, Manifest, RemoteSegment
 from barnabas.tiered.objects import PartitionObjects
 from barnabas.tiered.store import CorruptObjectError, ObjectExistsError, StoreError
 from barnabas.tiered.upload import batch_crc32c, upload
-from barnabas.timing.steps import Steps, in_thread
+from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
 
@@ -62,6 +62,7 @@ class PartitionTask:
         self._round: object = None
         self._expired: tuple[object, int] = None, 0
         self._must_claim = self._must_sweep = True
+        self._is_restarting = False
         self._verified: RemoteSegment | None = None
 
     @property
@@ -111,6 +112,8 @@ class PartitionTask:
     def run(self, *, may_write: bool) -> Steps[bool]:
         """Run one round, which uploads one segment at most; return whether the next should follow at once."""
         self._round, again = self._state(), False
+        if self._is_restarting:
+            return False
         try:
             history = yield from self._load()
             if self.replica.is_leader and may_write:
@@ -341,6 +344,10 @@ class PartitionTask:
     def restore(self, done: Callable[[bool], None]) -> Steps[None]:
         """Restart a follower's log at the end of its leader's remote segments."""
         log, state, restored = self.log, self._state(), False
+
+        def is_wanted() -> bool:
+            return state == self._state() and self.is_online()
+
         try:
             manifest = yield from in_thread(self.objects.latest)
             history = yield from in_thread(partial(History, manifest, manifest.epochs, 2**63))
@@ -352,11 +359,19 @@ class PartitionTask:
                 )
                 batches = yield from in_thread(partial(self.objects.recent_batches, last))
                 end = last.end_offset
-                if state == self._state() and self.is_online() and end > log.log_end_offset:
-                    log.restart_after_remote(
-                        end, [e for e in manifest.epochs if e.start_offset < end], bytes(snapshot), batches
-                    )
-                    self.history, restored = history, True
+                if is_wanted() and end > log.log_end_offset:
+                    yield from wait_for(partial(self.context.lower_recovery_point, log, log.log_start_offset))
+                if is_wanted() and end > log.log_end_offset and not self._is_restarting:
+                    self.replica.restart_step(log.log_start_offset)
+                    state, self._is_restarting = self._state(), True
+                    epochs = [e for e in manifest.epochs if e.start_offset < end]
+                    try:
+                        yield from log.continue_after_remote(end, epochs, bytes(snapshot), batches, is_wanted)
+                    finally:
+                        self._is_restarting = False
+                    restored = log.segments.first.base_offset == end == log.log_end_offset
+                if restored:
+                    self.history = history
                     _log.info(
                         "%s: offsets below %d are in tiered storage; replicating from there", log.name, end
                     )

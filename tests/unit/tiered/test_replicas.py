@@ -1,8 +1,10 @@
 """Replicas that share a store, on simulated disks, with their requests interleaved by a seed."""
 
 import random
+from copy import deepcopy
 from dataclasses import replace
 from functools import partial
+from itertools import count
 
 import pytest
 
@@ -289,6 +291,70 @@ def test_a_new_follower_takes_five_batches_of_a_producer_from_the_store(world):
     world.run()
     retried = [follower.log.append([one], leader_epoch=1) for one in batches[5:10]]
     assert [(one.duplicate, one.first_offset) for one in retried] == [(True, n) for n in range(5, 10)]
+
+
+def restoring_follower(world):
+    """Return a follower with two old batches that has begun to restore the offsets below 10."""
+    leader, follower = Node(world).become(0), Node(world).become(0, leader=False)
+    leader.append(*(batch(producer_id=9, producer_epoch=0, base_sequence=number) for number in range(11)))
+    leader.settle()
+    follower.append(*numbered(2))
+    follower.log.remote.restore(lambda _: None)
+    return follower
+
+
+def test_a_restore_syncs_only_on_worker_threads(world):
+    follower, threads, synced = restoring_follower(world), [], []
+
+    def run_blocking(work, done):
+        threads.append(work)
+        work()
+        threads.pop()
+        world.jobs.append(partial(done, None))
+
+    follower.steps.run_blocking = run_blocking
+    follower.storage.disk.on_operation = lambda what, _: "sync" in what and synced.append(bool(threads))
+    world.run()
+    assert follower.log.log_end_offset == 10
+    assert set(synced) == {True}
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_power_failure_leaves_a_restore_complete_or_not_begun(world, seed):
+    follower, copies, ends = restoring_follower(world), [], set()
+    disk = follower.storage.disk
+    disk.on_operation = lambda *_: copies.append(deepcopy(disk))
+    world.run()
+    disk.on_operation = None
+    for number, copy in enumerate([*copies, *(deepcopy(disk) for _ in range(20))]):
+        copy.on_operation = None
+        copy.crash(random.Random(f"{seed} {number}"))
+        log = LogHarness(copy, config=follower.log.config).open()
+        ends.add(log.log_end_offset)
+        if log.log_end_offset == 10:
+            assert log.leader_epochs.entries == [(0, 0)]
+            retry = batch(producer_id=9, producer_epoch=0, base_sequence=5)
+            assert log.append([retry], leader_epoch=1).duplicate
+        else:
+            assert 10 not in log.producers.snapshot_offsets
+    assert ends == {0, 2, 10}
+
+
+def test_a_restore_gives_way_to_a_new_leader_at_any_step(world):
+    for steps in count(1):
+        world.objects.clear()
+        follower = restoring_follower(world)
+        world.run(steps)
+        if follower.log.log_end_offset == 10:
+            break
+        assert follower.partition.high_watermark <= follower.log.log_end_offset
+        follower.become(1, leader=False).append(*numbered(1))
+        end = follower.log.log_end_offset
+        world.run()
+        assert (follower.log.log_end_offset, follower.task.error) == (end, None)
+        assert not [name for name in follower.storage.names() if name.endswith(".snapshot")]
+        follower.storage.disk.crash(world.random)
+        assert follower.storage.open().leader_epochs.entries[-1] == (1, end - 1)
 
 
 def test_a_corrupt_local_segment_is_neither_copied_nor_deleted(world):
