@@ -7,9 +7,8 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any, Self
 
@@ -22,6 +21,7 @@ from harness.confinement import Confinement
 from harness.jvm import SIMPLE_LOGGER
 from harness.kafka_tools import STORAGE, shared_tools
 from harness.namespaces import Namespaces
+from harness.waiting import poll
 
 BARNABAS, KAFKA = "barnabas", "kafka"
 CLUSTER_ID = "harnesscluster0000000w"
@@ -47,13 +47,7 @@ _READY = {BARNABAS: b"ready in ", KAFKA: b"Kafka Server started"}
 
 def eventually(find: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
     """Return the first true result of `find`; a node that cannot be reached counts as none."""
-    deadline = time.monotonic() + timeout_s
-    while time.monotonic() < deadline:
-        with suppress(ClientError):
-            if found := find():
-                return found
-        time.sleep(0.05)
-    raise AssertionError(f"timed out waiting for {what}")
+    return poll(find, bool, what, timeout_s, retry_on=ClientError, pause_s=0.05)
 
 
 def topic_request(name: str, replicas: Sequence[Sequence[int]], **configs: str) -> m.CreateTopicsRequest:

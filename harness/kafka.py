@@ -11,7 +11,6 @@ import signal
 import socket
 import struct
 import subprocess
-import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from types import TracebackType
@@ -20,6 +19,7 @@ from typing import IO
 from harness import toolchain
 from harness.jvm import SIMPLE_LOGGER, java
 from harness.kafka_tools import STORAGE, shared_tools
+from harness.waiting import wait_until
 
 START_TIMEOUT_S = 90
 STOP_TIMEOUT_S = 30
@@ -148,16 +148,17 @@ class KafkaBroker:
         self._process = subprocess.Popen(
             self.command(), stdin=subprocess.DEVNULL, stdout=self._log_file, stderr=subprocess.STDOUT
         )
-        deadline = time.monotonic() + timeout_s
-        while not answers(self.port):
-            if self._process.poll() is not None:
-                status = self._process.returncode
-                self._forget()
-                raise AssertionError(f"Apache Kafka exited with {status}:\n{self.log_tail()}")
-            if time.monotonic() > deadline:
-                self.kill()
-                raise AssertionError(f"Apache Kafka did not answer in {timeout_s} s:\n{self.log_tail()}")
-            time.sleep(0.05)
+        process = self._process
+        try:
+            wait_until(
+                lambda: answers(self.port) or process.poll() is not None, "Apache Kafka starts", timeout_s
+            )
+        except AssertionError as error:
+            self.kill()
+            raise AssertionError(f"{error}\n{self.log_tail()}") from None
+        if process.returncode is not None:
+            self._forget()
+            raise AssertionError(f"Apache Kafka exited with {process.returncode}:\n{self.log_tail()}")
 
     def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Shut down cleanly; kill when that takes too long."""

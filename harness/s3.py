@@ -13,12 +13,14 @@ import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from obstore.store import S3Store
 
 from barnabas.tiered.store import CloudStore
 from harness import toolchain
+from harness.waiting import wait_until
 
 BUCKET = "tiered"
 ACCESS_KEY = "test-access-key"
@@ -98,13 +100,10 @@ def running(directory: Path) -> Iterator[S3]:
             subprocess.Popen(command, env=environment, stdout=log, stderr=log) as process,
         ):
             try:
-                deadline = time.monotonic() + 90
-                while process.poll() is None:
-                    if f"API: http://127.0.0.1:{port}" in log_path.read_text() and _is_ready(port):
-                        yield S3(port)
-                        return
-                    assert time.monotonic() < deadline, log_path.read_text()
-                    time.sleep(0.05)
+                wait_until(partial(_is_up_or_gone, process, log_path, port), log_path.read_text, 90)
+                if process.poll() is None:
+                    yield S3(port)
+                    return
             finally:
                 process.kill()
     raise AssertionError(f"MinIO did not start:\n{log_path.read_text()}")
@@ -169,3 +168,9 @@ class Proxy:
         self.flowing.set()
         with self._listener, contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)
+
+
+def _is_up_or_gone(process: subprocess.Popen[bytes], log_path: Path, port: int) -> bool:
+    return process.poll() is not None or (
+        f"API: http://127.0.0.1:{port}" in log_path.read_text() and _is_ready(port)
+    )

@@ -11,8 +11,8 @@ from barnabas.web.console.app import PAGES
 from harness import security
 from harness.certificates import Certificates
 from harness.console import Visitor, console_broker
+from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request
-from tests.support.waiting import wait_until
 
 SASL = {"listeners": "SASL_PLAINTEXT://127.0.0.1:0"} | security.sasl_listener("SASL_PLAINTEXT")
 

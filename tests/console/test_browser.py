@@ -21,8 +21,8 @@ from barnabas.testing import KafkaBroker
 from barnabas.web.console.visit import url
 from harness import security, toolchain
 from harness.console import Visitor, axe_source, console_broker, open_browser
+from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 TIMEOUT_S = 90

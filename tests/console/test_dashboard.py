@@ -16,8 +16,8 @@ from barnabas.client.groups import commit_offsets
 from barnabas.web.console.app import PAGES
 from barnabas.web.console.visit import url
 from harness.console import Visitor, console_broker, prometheus, reserved_port
+from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.waiting import wait_until
 
 DASHBOARD = json.loads((Path(__file__).parents[2] / "deploy/grafana-dashboard.json").read_text())
 POSITIVE = {"Records in", "Bytes in", "Bytes out", "How records were sent", "Oldest open transaction"}

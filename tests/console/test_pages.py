@@ -21,8 +21,8 @@ from barnabas.web.console.records import SCAN_RECORDS_MAX
 from barnabas.web.console.visit import url
 from harness import share, tiered
 from harness.console import Visitor, console_broker
+from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request
-from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

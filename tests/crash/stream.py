@@ -12,6 +12,8 @@ import zlib
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
+from harness.waiting import poll
+
 DELIVERY_TIMEOUT_S = 120
 BURST_RECORDS = 40
 PAUSE_S = 0.005
@@ -95,13 +97,14 @@ class Stream:
     def wait_for_acknowledged(self, count: int) -> None:
         """Return once `count` more records than now are acknowledged."""
         wanted = len(self.acknowledged) + count
-        deadline = time.monotonic() + DELIVERY_TIMEOUT_S
-        while len(self.acknowledged) < wanted:
-            assert not self.failures, f"partition {self.partition}: {self.failures[0]}"
-            assert time.monotonic() < deadline, (
-                f"partition {self.partition}: nothing is acknowledged any more"
-            )
-            time.sleep(0.002)
+        poll(
+            lambda: len(self.acknowledged),
+            lambda done: done >= wanted or self.failures,
+            f"partition {self.partition}: {wanted} records are acknowledged",
+            DELIVERY_TIMEOUT_S,
+            pause_s=0.002,
+        )
+        assert not self.failures, f"partition {self.partition}: {self.failures[0]}"
 
     def finish(self) -> None:
         """Stop sending and wait until all that was sent is acknowledged."""

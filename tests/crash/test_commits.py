@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from harness.waiting import poll
 from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
@@ -61,10 +62,7 @@ class Committer:
 
     def wait_for_acknowledged(self, more: int) -> None:
         wanted = self.acknowledged + more
-        deadline = time.monotonic() + DEADLINE_S
-        while self.acknowledged < wanted:
-            assert time.monotonic() < deadline, f"{self.group} is stuck at {self.acknowledged}"
-            time.sleep(0.01)
+        poll(lambda: self.acknowledged, lambda done: done >= wanted, f"{self.group} commits", DEADLINE_S)
 
     def stop(self) -> None:
         self._stopping.set()

@@ -10,6 +10,7 @@ import random
 import threading
 import time
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
+from harness.waiting import poll, retry
 from tests.crash.stream import _NUMBER, Stream, make_value
 from tests.fast_path.paths import counts_of_brokers, is_taken
 
@@ -151,11 +153,12 @@ class Follower:
             self.committed = wanted
 
     def wait_for(self, count: int) -> None:
-        deadline = time.monotonic() + FOLLOW_S
-        while self.seen < count:
-            assert not self.failures, self.failures[0]
-            assert time.monotonic() < deadline, f"{self.group} saw {self.seen} of {count}"
-            time.sleep(0.05)
+        poll(
+            lambda: self.seen,
+            lambda seen: seen >= count or self.failures,
+            f"{self.group} sees {count}",
+            FOLLOW_S,
+        )
         assert not self.failures, self.failures[0]
 
     def stop(self) -> None:
@@ -227,7 +230,9 @@ class Watch:
             for partition in range(count):
                 asked = TopicPartition(topic, partition)
                 consumer = reader(self._bootstrap, "watch")
-                low, high = retried(lambda c=consumer, a=asked: c.get_watermark_offsets(a, timeout=5))
+                low, high = retry(
+                    partial(consumer.get_watermark_offsets, asked, timeout=5), KafkaException, FOLLOW_S
+                )
                 consumer.close()
                 place = topic, partition
                 low_before, high_before = self._seen.get(place, (0, 0))
@@ -238,24 +243,13 @@ class Watch:
         for follower in followers:
             consumer = reader(self._bootstrap, follower.group)
             asked = TopicPartition(follower.topic, follower.partition)
-            (found,) = retried(lambda c=consumer, a=asked: c.committed([a], timeout=5))
+            (found,) = retry(partial(consumer.committed, [asked], timeout=5), KafkaException, FOLLOW_S)
             consumer.close()
             told = before[follower.group]
             assert max(found.offset, 0) >= told, f"{follower.group}: committed {told}, now {found.offset}"
 
     def log_start(self, topic: str) -> int:
         return self._seen[topic, 0][0]
-
-
-def retried(ask):  # type: ignore[no-untyped-def]
-    deadline = time.monotonic() + FOLLOW_S
-    while True:
-        try:
-            return ask()
-        except KafkaException:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
 
 
 def check_keyed(bootstrap: str, sent: int) -> int:

@@ -10,6 +10,7 @@ import pytest
 from confluent_kafka import Consumer, IsolationLevel, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
+from harness.waiting import poll, wait_until
 from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
@@ -83,10 +84,7 @@ class Writer:
 
     def wait_for_committed(self, more: int) -> None:
         wanted = len(self.committed) + more
-        deadline = time.monotonic() + DEADLINE_S
-        while len(self.committed) < wanted:
-            assert time.monotonic() < deadline, f"stuck at {len(self.committed)} commits"
-            time.sleep(0.01)
+        poll(lambda: len(self.committed), lambda done: done >= wanted, f"{wanted} commits", DEADLINE_S)
 
     def stop(self) -> None:
         self._stopping.set()
@@ -132,10 +130,11 @@ def read(bootstrap: str, end_offsets: dict[int, int]) -> dict[int, Counter[int]]
 def check(bootstrap: str, writer: Writer) -> None:
     """Every commit is there once in every partition, no abort anywhere, and all else is whole as well."""
     end_offsets = ends(bootstrap, IsolationLevel.READ_UNCOMMITTED)
-    deadline = time.monotonic() + DEADLINE_S
-    while ends(bootstrap, IsolationLevel.READ_COMMITTED) != end_offsets:
-        assert time.monotonic() < deadline, "some transaction keeps readers back"
-        time.sleep(0.1)
+    wait_until(
+        lambda: ends(bootstrap, IsolationLevel.READ_COMMITTED) == end_offsets,
+        "all transactions end",
+        DEADLINE_S,
+    )
     first, *others = read(bootstrap, end_offsets).values()
     assert all(other == first for other in others), "a part of a transaction"
     assert set(first.values()) <= {1}, "a record twice"

@@ -13,9 +13,9 @@ from harness.cluster import Cluster
 from harness.jvm import java
 from harness.kafka import free_ports
 from harness.security import AUTHORIZER, PASSWORD, add_acls, client_properties, sasl_listener
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.fast_path.paths import counts_of_brokers, statistics
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

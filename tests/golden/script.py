@@ -4,12 +4,13 @@ Requests are made with our own codecs: that Apache Kafka understands them is hal
 answers are the other half.
 """
 
-import time
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from harness.waiting import poll
 from harness.wire import Wire
 from tests.golden.exchanges import Exchange
 from tests.scenarios.core_apis.requests import versions
@@ -38,8 +39,11 @@ def play(port: int) -> Iterator[Exchange]:
 def _make_topic(wire: Wire) -> bytes:
     topic_id = wire.make_topic(TOPIC, PARTITIONS)
     for partition in range(PARTITIONS):
-        while wire.produce(TOPIC, _batch(Codec.NONE), partition).error_code:
-            time.sleep(0.01)
+        poll(
+            partial(wire.produce, TOPIC, _batch(Codec.NONE), partition),
+            lambda one: not one.error_code,
+            "a leader",
+        )
     return topic_id
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from tests.interop.command_line import runner
 
 ARCHIVE = Path(__file__).with_suffix(".tar.xz")
@@ -79,8 +80,7 @@ def fill(broker):
     run("produce", "prices", "-k:", stdin=b"".join(b"%d:%d\n" % (number % 3, number) for number in range(30)))
     time.sleep(2)  # past segment.ms, so that the next record rolls the segment
     run("produce", "prices", "-k:", stdin=b"last:30")
-    while read(broker, "prices") != PRICES:
-        time.sleep(0.2)
+    wait_until(lambda: read(broker, "prices") == PRICES, "compaction", 300)
     offsets = {group: [TopicPartition("orders", 0, offset)] for group, offset in OFFSETS.items()}
     for protocol in ("classic", "consumer"):
         with consumer(broker, protocol, {"group.protocol": protocol}) as member:

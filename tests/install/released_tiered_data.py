@@ -14,10 +14,10 @@ from confluent_kafka import Producer
 
 from harness.broker import BarnabasBroker
 from harness.tiered import EARLIEST_LOCAL, PROMPT, TIERED, TieredWire
+from harness.waiting import wait_until
 from tests.install import released_data
 from tests.install.released_data import SETTINGS, read
 from tests.support.globbing import files
-from tests.support.waiting import wait_until
 
 ARCHIVE = Path(__file__).with_suffix(".tar.xz")
 COUNT = 12

@@ -3,7 +3,6 @@
 import itertools
 import logging
 import random
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -12,6 +11,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from harness.broker import BarnabasBroker
 from harness.kafka_tools import KafkaTools, shared_tools
+from harness.waiting import retry
 from tests.interop.client import Client
 from tests.interop.client_aiokafka import AiokafkaClient
 from tests.interop.client_confluent import ConfluentClient
@@ -97,21 +97,16 @@ def _wait_for_leaders(admin: AdminClient, partitions: list[TopicPartition]) -> N
     Apache Kafka answers CreateTopics when the controller knows the topic; its broker makes the logs a
     moment later and says NOT_LEADER_OR_FOLLOWER until then. Records with acks=0 would be lost.
     """
-    deadline = time.monotonic() + LEADERS_TIMEOUT_S
-    while True:
-        # librdkafka now and then waits for a leader until a request times out, and finds it when asked anew.
+
+    def list_offsets() -> None:
+        # librdkafka sometimes waits for a leader until a request times out, and finds it on the next attempt.
         asked = admin.list_offsets(
             {partition: OffsetSpec.latest() for partition in partitions}, request_timeout=LEADERS_ASKED_S
         )
-        try:
-            for future in asked.values():
-                future.result(LEADERS_TIMEOUT_S)
-        except KafkaException:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.02)
-        else:
-            return
+        for future in asked.values():
+            future.result(LEADERS_TIMEOUT_S)
+
+    retry(list_offsets, KafkaException, LEADERS_TIMEOUT_S)
 
 
 def _silent_logger() -> logging.Logger:

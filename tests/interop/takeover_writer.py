@@ -5,6 +5,7 @@ import time
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from harness.waiting import poll, retry
 from harness.wire import Wire
 
 TOPIC = "handed-over"
@@ -60,27 +61,13 @@ class Writer:
 
 
 def new_producer_id(wire: Wire) -> int:
-    deadline = time.monotonic() + READY_TIMEOUT_S
-    while True:
-        answer = wire.ask(m.InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000), 4)
-        if answer.error_code == 0:
-            return int(answer.producer_id)
-        # Apache Kafka has its first block of ids a moment after it answers.
-        assert time.monotonic() < deadline, answer
-        time.sleep(0.05)
+    request = m.InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000)
+    # Apache Kafka gets its first block of ids a moment after it starts serving.
+    answer = poll(lambda: wire.ask(request, 4), lambda one: one.error_code == 0, "an id", READY_TIMEOUT_S)
+    return int(answer.producer_id)
 
 
 def wait_for_leaders(port: int) -> None:
     """Return when every partition can be asked for its end: Apache Kafka answers clients before that."""
-    deadline = time.monotonic() + READY_TIMEOUT_S
     with Wire(port) as wire:
-        while True:
-            try:
-                for partition in range(PARTITIONS):
-                    wire.end_offset(TOPIC, partition)
-            except AssertionError:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.05)
-            else:
-                return
+        retry(lambda: [wire.end_offset(TOPIC, n) for n in range(PARTITIONS)], AssertionError, READY_TIMEOUT_S)

@@ -15,7 +15,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from harness.broker import BarnabasBroker
 from harness.jvm import java
-from tests.support.waiting import wait_until
+from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.xdist_group("transactions")]
 

@@ -1,7 +1,6 @@
 """A log that this broker has compacted, as Apache Kafka reads it: its consumer, and its look at segments."""
 
 import os
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness.broker import BarnabasBroker
 from harness.kafka_tools import KafkaTools, dump_log
 from harness.toolchain import ToolchainMissingError
+from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.java]
 
@@ -42,10 +42,11 @@ def compacted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBrok
                 producer.flush()
         producer.flush()
         checkpoint = broker.data_dir / "cleaner-offset-checkpoint"
-        deadline = time.monotonic() + DEADLINE_S
-        while not checkpoint.exists() or int(checkpoint.read_text().split()[-1]) < RECORDS // 2:
-            assert time.monotonic() < deadline, "it was not compacted"
-            time.sleep(0.1)
+        wait_until(
+            lambda: checkpoint.exists() and int(checkpoint.read_text().split()[-1]) >= RECORDS // 2,
+            "compaction",
+            DEADLINE_S,
+        )
         yield broker
 
 

@@ -4,7 +4,6 @@ Members go on in their epochs with what they have: so records, epochs, targets a
 read as they were meant.
 """
 
-import time
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ import pytest
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker, running
+from harness.waiting import wait_until
 from tests.support.asker import Asker
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(300)]
@@ -70,15 +70,14 @@ class Member:
 
 def settle(asker: Asker, members: list[Member], partitions: int) -> None:
     """Beat in turn until everybody is in one epoch and all partitions are with somebody."""
-    deadline = time.monotonic() + DEADLINE_S
-    while True:
+
+    def is_settled() -> bool:
         for member in members:
             member.beat(asker)
         owned = sum(len(numbers) for member in members for numbers in member.owned.values())
-        if owned == partitions and len({member.epoch for member in members}) == 1:
-            return
-        assert time.monotonic() < deadline, [(member.epoch, member.owned) for member in members]
-        time.sleep(0.1)
+        return owned == partitions and len({member.epoch for member in members}) == 1
+
+    wait_until(is_settled, lambda: [(member.epoch, member.owned) for member in members], DEADLINE_S)
 
 
 def go_on(broker: BarnabasBroker | KafkaBroker, members: list[Member]) -> Asker:

@@ -13,6 +13,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import parse_header
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire
 
 pytestmark = pytest.mark.interop
@@ -121,10 +122,7 @@ def test_when_a_segment_is_full_and_how_much_is_kept(admin: Admin) -> None:
         assert admin.produce("kept", bytes(600_000)).error_code == 0
     assert len(admin.log_files("kept")) == 4
     admin.set(TOPIC, "kept", retention_bytes="700000")
-    deadline = time.monotonic() + DEADLINE_S
-    while len(admin.log_files("kept")) > 2:
-        assert time.monotonic() < deadline, "nothing was deleted"
-        time.sleep(0.02)
+    wait_until(lambda: len(admin.log_files("kept")) <= 2, "segments are deleted", DEADLINE_S)
 
 
 def _is_served(broker: BarnabasBroker) -> bool:

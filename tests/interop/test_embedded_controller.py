@@ -9,8 +9,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
+from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(400)]
 

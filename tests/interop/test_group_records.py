@@ -18,6 +18,7 @@ from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
 from harness.kafka_tools import dump_log
+from harness.waiting import poll, wait_until
 from harness.wire import Wire
 
 pytestmark = [pytest.mark.interop, pytest.mark.java]
@@ -58,14 +59,13 @@ def sync(wire: Wire, group: str, member: Any, assignments: dict[str, bytes]) -> 
 
 def first_join(wire: Wire, group: str) -> Any:
     """Join with an id; the coordinator may have to be made and loaded first."""
-    deadline = time.monotonic() + READY_TIMEOUT_S
-    while time.monotonic() < deadline:
+
+    def first_attempt():
         wire.ask(m.FindCoordinatorRequest(key_type=0, coordinator_keys=[group]), 4)
-        answer = join(wire, group, "", b"one")
-        if answer.error_code == MEMBER_ID_REQUIRED:
-            return join(wire, group, answer.member_id, b"one")
-        time.sleep(0.1)
-    raise AssertionError(f"no coordinator for {group}")
+        return join(wire, group, "", b"one")
+
+    answer = poll(first_attempt, lambda one: one.error_code == MEMBER_ID_REQUIRED, group, READY_TIMEOUT_S)
+    return join(wire, group, answer.member_id, b"one")
 
 
 def converse(port: int, group: str) -> None:
@@ -79,8 +79,7 @@ def converse(port: int, group: str) -> None:
         )
         joining.start()
         beat = m.HeartbeatRequest(group_id=group, generation_id=1, member_id=member.member_id)
-        while wire.ask(beat, 4).error_code != REBALANCE_IN_PROGRESS:
-            time.sleep(0.05)
+        wait_until(lambda: wire.ask(beat, 4).error_code == REBALANCE_IN_PROGRESS, "a rebalance")
         member_again = join(wire, group, member.member_id, b"one again")
         joining.join(READY_TIMEOUT_S)
         other = joined[0]

@@ -3,7 +3,6 @@
 kafka-consumer-groups describes all groups on each side; what it prints has to be equal, line by line.
 """
 
-import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness.broker import BarnabasBroker
 from harness.kafka import running
 from harness.kafka_tools import KafkaTools, dump_log
+from harness.waiting import poll
 from tests.interop.groups.offsets import DEADLINE_S, TOPICS, Broker, commit, consume
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(300)]
@@ -55,22 +55,19 @@ def described(tools: KafkaTools, broker: Broker) -> list[str]:
 
 
 def ask(tools: KafkaTools, broker: Broker, *what: str) -> str:
-    deadline = time.monotonic() + DEADLINE_S
     server = ("--bootstrap-server", broker.bootstrap)
-    while True:
-        said = tools.run(".consumer.group.ConsumerGroupCommand", *server, *what)
-        # Apache Kafka answers clients before it has loaded its groups; the tool ends with 0 all the same.
-        if said.status == 0 and "Error:" not in said.out:
-            return said.out
-        assert time.monotonic() < deadline, said
-        time.sleep(0.2)
+    # Apache Kafka serves clients before it has loaded its groups, and the tool still exits with 0.
+    return poll(
+        lambda: tools.run(".consumer.group.ConsumerGroupCommand", *server, *what),
+        lambda said: said.status == 0 and "Error:" not in said.out,
+        "the tool succeeds",
+        DEADLINE_S,
+    ).out
 
 
 def check_described(tools: KafkaTools, broker: Broker, expected: list[str]) -> None:
     """Check what the tool says of a broker that just started: Kafka lists what it has loaded so far."""
-    deadline = time.monotonic() + DEADLINE_S
-    while (said := described(tools, broker)) != expected:
-        assert time.monotonic() < deadline, sorted(set(said) ^ set(expected))
+    poll(lambda: described(tools, broker), lambda said: said == expected, f"{expected}", DEADLINE_S)
 
 
 def names(said: list[str]) -> set[str]:

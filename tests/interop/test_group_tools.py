@@ -18,6 +18,7 @@ from harness.broker import BarnabasBroker
 from harness.jvm import java
 from harness.kafka import KafkaBroker
 from harness.kafka_tools import KafkaTools, Said
+from harness.waiting import poll
 from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(180)]
@@ -92,11 +93,14 @@ class Members:
 
     def poll_until(self, condition: Callable[[], bool], *members: Consumer) -> None:
         """Poll these until it is so."""
-        deadline = time.monotonic() + DEADLINE_S
-        while not condition():
-            assert time.monotonic() < deadline
+
+        def holds() -> bool:
             for member in members:
                 member.poll(0.05)
+            return condition()
+
+        if not condition():
+            poll(holds, bool, "the members settle", DEADLINE_S, pause_s=0)
 
     def share(self, *members: Consumer) -> None:
         """Poll these until each has a share of the topic."""

@@ -15,6 +15,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
+from harness.waiting import retry
 from tests.interop.client import Client
 from tests.interop.client_java import JavaClient
 from tests.interop.groups.group import PARTITIONS, SESSION_MS, Group, Stream
@@ -86,17 +87,10 @@ def committed_offsets(broker: Broker, group: str, topic: str) -> dict[int, int]:
     """
     asker = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": group, "log_level": 0})
     asked = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
-    deadline = time.monotonic() + READY_TIMEOUT_S
     try:
-        while True:
-            try:
-                answers = asker.committed(asked, timeout=30)
-            except KafkaException:
-                # Apache Kafka answers clients before it has loaded its groups.
-                assert time.monotonic() < deadline
-                time.sleep(0.1)
-            else:
-                return {one.partition: one.offset for one in answers if one.offset >= 0}
+        # Apache Kafka serves clients before it has loaded its groups.
+        answers = retry(lambda: asker.committed(asked, timeout=30), KafkaException, READY_TIMEOUT_S)
+        return {one.partition: one.offset for one in answers if one.offset >= 0}
     finally:
         asker.close()
 

@@ -1,7 +1,6 @@
 """`barnabas groups` against a running broker, as a user runs it; groups are made by real consumers."""
 
 import json
-import time
 import uuid
 from collections.abc import Iterator
 
@@ -9,6 +8,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from harness.broker import BarnabasBroker
+from harness.waiting import poll
 from tests.interop.command_line import Run
 
 pytestmark = pytest.mark.interop
@@ -51,10 +51,9 @@ def member(
     """A member that owns both partitions and has committed 3 of the first."""
     consumer = consumer_of(barnabas, group, request.param)
     consumer.subscribe([topic])
-    deadline = time.monotonic() + JOIN_TIMEOUT_S
-    while len(consumer.assignment()) < 2:
-        consumer.poll(0.1)
-        assert time.monotonic() < deadline, "it never gets its partitions"
+    poll(
+        lambda: consumer.poll(0.1), lambda _: len(consumer.assignment()) >= 2, "an assignment", JOIN_TIMEOUT_S
+    )
     consumer.commit(offsets=[TopicPartition(topic, 0, 3)], asynchronous=False)
     yield consumer
     consumer.close()

@@ -16,8 +16,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
 from harness.kafka_tools import KafkaTools
+from harness.waiting import wait_until
 from tests.support import under_test
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(180)]
 

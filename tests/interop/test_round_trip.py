@@ -17,6 +17,7 @@ from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
 from harness.kafka_tools import dump_log
+from harness.waiting import wait_until
 from tests.interop.groups.offsets import commit, consume
 from tests.interop.retrying import Broker, find
 from tests.interop.round_trip import cluster_state, contents
@@ -29,7 +30,6 @@ from tests.interop.round_trip.producers import (
     write_bulk,
     write_keyed,
 )
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(3600)]
 

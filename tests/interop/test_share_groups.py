@@ -14,9 +14,9 @@ from harness.batches import current_batch
 from harness.broker import BarnabasBroker
 from harness.kafka_tools import run_tool
 from harness.share import ACCEPT, REJECT, RELEASE, ShareRequests, acquired, configure_request
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.interop.command_line import runner
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.interop
 

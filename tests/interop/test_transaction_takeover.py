@@ -18,6 +18,7 @@ from harness import toolchain
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.kafka import KafkaBroker
+from harness.waiting import poll, wait_until
 from tests.interop.retrying import DEADLINE_S, RETRIABLE, Broker, ask, find
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(300)]
@@ -69,10 +70,9 @@ class Producing:
         partition = m.ProduceRequestPartitionProduceData(index=self.partition, records=built)
         topic = m.ProduceRequestTopicProduceData(name=TOPIC, partition_data=[partition])
         request = m.ProduceRequest(transactional_id=self.name, acks=-1, timeout_ms=30_000, topic_data=[topic])
-        deadline = time.monotonic() + DEADLINE_S
-        while (code := self._produce(broker, request)) in RETRIABLE:
-            assert time.monotonic() < deadline, f"{self.name} is answered {code}"
-            time.sleep(0.1)
+        code = poll(
+            lambda: self._produce(broker, request), lambda code: code not in RETRIABLE, self.name, DEADLINE_S
+        )
         assert code == 0, f"{self.name} is answered {code}"
         self.sequence += 1
 
@@ -131,10 +131,11 @@ def end_offset(broker: Broker, partition: int, level: IsolationLevel) -> int:
 
 def wait_until_nothing_is_open(broker: Broker, partition: int) -> None:
     """Wait until a transaction that nobody ends has been aborted, and keeps readers back no more."""
-    deadline = time.monotonic() + DEADLINE_S
-    while end_offset(broker, partition, IsolationLevel.READ_COMMITTED) < WITH_MARKER:
-        assert time.monotonic() < deadline, "readers are kept back"
-        time.sleep(0.2)
+    wait_until(
+        lambda: end_offset(broker, partition, IsolationLevel.READ_COMMITTED) >= WITH_MARKER,
+        "the abort",
+        DEADLINE_S,
+    )
 
 
 def forgets_marker(broker: Broker, partition: int) -> bool:

@@ -21,6 +21,7 @@ from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.jvm import java
 from harness.kafka import KafkaBroker
+from harness.waiting import poll
 from tests.interop.transactions.topic import PARTITIONS, Topic
 from tests.support.under_test import make_broker
 
@@ -78,12 +79,13 @@ class Copier:
 
     def until(self, holds: Callable[[], bool], what: str) -> None:
         """Return when it holds; start the copier again when it gave up."""
-        deadline = time.monotonic() + DEADLINE_S
-        while not holds():
-            if self.process.poll() is not None:
+
+        def restart_unless(held: bool) -> bool:
+            if not held and self.process.poll() is not None:
                 self.start()
-            assert time.monotonic() < deadline, f"{what}\n{self.tail()}"
-            time.sleep(0.02)
+            return held
+
+        poll(holds, restart_unless, lambda: f"{what}\n{self.tail()}", DEADLINE_S)
 
     def tail(self) -> str:
         """The end of what it wrote to standard error."""
@@ -190,9 +192,13 @@ def _check(bootstrap: str, committed: Topic, count: int, *, aborted: int) -> Non
     for number, records in committed.records.items():
         assert records == [(b"", str(value).encode()) for value in range(number, count, PARTITIONS)]
     everything = Topic(bootstrap, "target", "read_uncommitted")
-    deadline = time.monotonic() + DEADLINE_S
-    # A copier that was killed tells nobody what it had aborted: there may be more than was counted.
-    while not (everything.read() >= expected and everything.values.total() >= count + aborted):
-        assert time.monotonic() < deadline, everything.values.total()
+    # A killed copier does not report what it aborted, so there may be more than was counted.
+    poll(
+        everything.read,
+        lambda read: read >= expected and everything.values.total() >= count + aborted,
+        everything.values.total,
+        DEADLINE_S,
+        pause_s=0,
+    )
     everything.close()
     assert aborted

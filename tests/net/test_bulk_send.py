@@ -18,8 +18,8 @@ from barnabas.system.descriptors import TABLE
 from barnabas.system.disk import OsDisk, OsFile
 from barnabas.system.page_cache import PageCache
 from barnabas.system.region import FileSlice, LeasedFile
+from harness.waiting import wait_until
 from tests.net.running import TIMEOUT_S, Handler, Running, client_of
-from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
 CONTENT = random.Random(1).randbytes(5 * MIB)

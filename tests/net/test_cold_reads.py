@@ -5,7 +5,6 @@ Some file systems (tmpfs) keep everything in memory: these tests then say so and
 
 import os
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,6 +16,7 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.system.page_cache import PageCache
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request, frame_of
 
 TOPIC = "cold"
@@ -110,10 +110,7 @@ def test_f44_peers_that_leave_while_the_disk_is_read_leave_nothing_behind(broker
     for thread in leaving:
         thread.join()
     assert read_all(broker.port) == written
-    deadline = time.monotonic() + 30
-    while statistics(broker)["waiting"]:
-        assert time.monotonic() < deadline, "reads for peers that left never end"
-        time.sleep(0.01)
+    wait_until(lambda: not statistics(broker)["waiting"], "reads for peers that left end", 30)
 
 
 def leave_at_once(port: int, offset: int) -> None:

@@ -22,10 +22,10 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.frames import encode_request_header
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import LONG_RUNNING, BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request, frame_of, produce_request
 from tests.golden.exchanges import load
 from tests.net.calm_client import CalmClient
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -13,8 +13,8 @@ import pytest
 
 from barnabas.net.connection import Connection
 from barnabas.net.listener_config import UNLIMITED, ConnectionLimits
+from harness.waiting import wait_until
 from tests.net.running import Handler, Running, client_of, echo
-from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
 

@@ -8,8 +8,8 @@ import pytest
 from barnabas.net import frame_memory, handshakes
 from barnabas.net.listener_config import ConnectionLimits
 from harness.certificates import Certificates
+from harness.waiting import wait_until
 from tests.net.running import Handler, Running, client_of, echo
-from tests.support.waiting import wait_until
 
 LIMIT = 4_000_000
 

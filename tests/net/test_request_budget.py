@@ -8,8 +8,8 @@ import pytest
 from barnabas.net import frame_memory, request_budget
 from barnabas.net.listener_config import ConnectionLimits
 from harness.certificates import Certificates
+from harness.waiting import wait_until
 from tests.net.running import Handler, Running, client_of, echo
-from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("tls", [False, True])

@@ -18,6 +18,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import BarnabasBroker
 from harness.certificates import Certificates
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.net.slow_peers import (
     DOOMED,
@@ -36,7 +37,6 @@ from tests.net.slow_peers import (
     run_peers,
     waiting_fetch,
 )
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -22,8 +22,8 @@ from barnabas.net.tls_transport import HandshakeProgress, TlsTransport
 from barnabas.system.disk import OsDisk
 from barnabas.system.region import FileSlice, LeasedFile
 from harness.certificates import Certificates
+from harness.waiting import wait_until
 from tests.net.running import TIMEOUT_S, Client, Handler, Running, client_of, echo
-from tests.support.waiting import wait_until
 
 MIB = 1024 * 1024
 

@@ -21,8 +21,8 @@ from barnabas.testing import KafkaBroker, KafkaCluster
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.console import Visitor, reserved_port
 from harness.security import PASSWORD, IdentityProvider, sasl_listener
+from harness.waiting import wait_until
 from tests.registry.memory import record, text
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 JSON = {"Content-Type": "application/json", "Origin": ""}

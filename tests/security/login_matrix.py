@@ -22,9 +22,9 @@ from barnabas.server.broker import Broker, StartError
 from harness.jvm import SIMPLE_LOGGER
 from harness.kafka import KafkaBroker, free_ports
 from harness.security import write_properties
+from harness.waiting import wait_until
 from harness.wire import ClosedError, Wire
 from tests.security.login_cases import Cases
-from tests.support.waiting import wait_until
 
 RECORDING = Path(__file__).with_suffix(".json")
 REJECTED, NO_STARTUP = "rejected", "does not start"

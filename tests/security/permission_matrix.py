@@ -28,8 +28,8 @@ from harness.security import (
     sasl_listener,
     user_request,
 )
+from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.waiting import wait_until
 
 RECORDING = Path(__file__).with_suffix(".json")
 OPERATIONS = {

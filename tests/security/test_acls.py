@@ -9,9 +9,9 @@ from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.security import acl_request, add_acls
 from harness.share import ShareRequests, acquired, reset_request
+from harness.waiting import wait_until
 from harness.wire import fetch_request, produce_request
 from tests.security.secured import Secured
-from tests.support.waiting import wait_until
 
 DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 

@@ -12,8 +12,8 @@ from barnabas.cli.root import root
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.client import Credentials
 from harness.security import PASSWORD, client_properties, write_properties
+from harness.waiting import wait_until
 from tests.security.secured import Secured
-from tests.support.waiting import wait_until
 
 
 def test_users_are_created_before_the_first_start_and_changed_after_it(tmp_path):

@@ -19,9 +19,9 @@ from barnabas.sim.clock import ManualClock
 from harness.batches import build_batch
 from harness.large_requests import batch_of
 from harness.security import set_quota
+from harness.waiting import wait_until
 from harness.wire import fetch_request, produce_request
 from tests.security.secured import Secured
-from tests.support.waiting import wait_until
 
 ADMIN = {"user": "admin"}
 BATCH = build_batch([bytes(3000)])

@@ -23,9 +23,9 @@ from harness.security import (
     sasl_listener,
     user_request,
 )
+from harness.waiting import wait_until
 from harness.wire import Wire, decode_response, frame_of
 from tests.security.secured import Secured
-from tests.support.waiting import wait_until
 
 ALL_TOPICS = m.MetadataRequest(topics=None)
 

@@ -17,10 +17,10 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.records import encode_record
 from harness.large_requests import array_paths, batch_of, filled
 from harness.share import RENEW, ShareRequests, reset_request
+from harness.waiting import wait_until
 from harness.wire import fetch_request, frame_of, produce_request
 from tests.security.secured import Secured
 from tests.support.asker import UNKNOWN_ID
-from tests.support.waiting import wait_until
 
 FULL = ErrorCode.POLICY_VIOLATION
 NO_SESSION = ErrorCode.FETCH_SESSION_ID_NOT_FOUND

@@ -13,9 +13,9 @@ from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
+from harness.waiting import wait_until
 from tests.cluster import requests
 from tests.support.globbing import files
-from tests.support.waiting import wait_until
 
 PAGE = Path(__file__).parents[2] / "docs/guides/backup.md"
 BACK_UP, RESTORE = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)

@@ -15,8 +15,8 @@ from barnabas.storage.compaction.task_json import decode_answer, decode_task, en
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.child_process import ChildProcess
 from barnabas.system.disk import OsDisk
+from harness.waiting import wait_until
 from tests.support.compaction_setup import PATH, CompactedLog, LogMaker
-from tests.support.waiting import wait_until
 
 DEADLINE_S = 30
 

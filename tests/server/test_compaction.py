@@ -19,9 +19,9 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from barnabas.net.local_client import ask, socket_path
 from barnabas.protocol import messages
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.server import running
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.xdist_group("compaction")
 

@@ -7,6 +7,7 @@ from typing import Any
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages
 from harness.threaded_broker import ThreadedBroker
+from harness.waiting import poll, wait_until
 from harness.wire import Wire
 
 TOPIC = "read"
@@ -33,14 +34,14 @@ def committed(running: ThreadedBroker, group: str) -> int:
     request = messages.OffsetFetchRequest(
         groups=[messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=group, topics=None)]
     )
-    deadline = time.monotonic() + DEADLINE_S
-    while True:
-        response: Any = running.ask(request, 8)
-        (answer,) = response.groups
-        if answer.error_code == 0:
-            return int(answer.topics[0].partitions[0].committed_offset)
-        assert answer.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
-        assert time.monotonic() < deadline
+    answer = poll(
+        lambda: running.ask(request, 8).groups,
+        lambda groups: groups[0].error_code != ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        "the group is loaded",
+        DEADLINE_S,
+    )
+    assert [one.error_code for one in answer] == [0]
+    return int(answer[0].topics[0].partitions[0].committed_offset)
 
 
 def join(member_id: str = "", version: int = 3) -> messages.JoinGroupRequest:
@@ -99,12 +100,12 @@ def test_groups_are_loaded_behind_a_start_without_being_asked_for(tmp_path: Path
         find(first, "g")
         commit(first, "g", 5)
     with ThreadedBroker(tmp_path) as second:
-        deadline = time.monotonic() + DEADLINE_S
-        while second.broker.coordinators.groups is None or not list(
-            second.broker.coordinators.groups.active_shards()
-        ):
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        coordinators = second.broker.coordinators
+        wait_until(
+            lambda: coordinators.groups is not None and list(coordinators.groups.active_shards()),
+            "groups load",
+            DEADLINE_S,
+        )
 
 
 def test_a_broker_without_groups_does_not_load_their_code(tmp_path: Path) -> None:
@@ -118,11 +119,8 @@ def test_a_stop_answers_who_waits_in_a_group(tmp_path: Path) -> None:
         find(running, "g")
         peer = Wire(running.port)
         peer.send(join(), 3)
-        while (
-            not running.broker.coordinators.groups
-            or not running.broker.coordinators.groups.statistics().timers
-        ):
-            time.sleep(0.01)
+        coordinators = running.broker.coordinators
+        wait_until(lambda: coordinators.groups and coordinators.groups.statistics().timers, "the join waits")
         began = time.monotonic()
         running.broker.stop()
         assert peer.receive().error_code == ErrorCode.NOT_COORDINATOR

@@ -21,8 +21,8 @@ from barnabas.protocol import messages
 from barnabas.server.broker import StartError
 from harness.broker import BarnabasBroker
 from harness.threaded_broker import ThreadedBroker
+from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.waiting import wait_until
 
 DEADLINE_S = 60
 COORDINATOR_NOT_AVAILABLE = 15

@@ -21,8 +21,8 @@ from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_p
 from barnabas.protocol import messages
 from harness.broker import BarnabasBroker
 from harness.kafka import free_ports
+from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.xdist_group("metrics")
 

@@ -14,6 +14,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.records import encode_record
 from harness.broker import BarnabasBroker
 from harness.large_requests import array_paths, batch_of, filled
+from harness.waiting import wait_until
 from harness.wire import Wire, frame_of, produce_request
 
 EMPTY = encode_record(0, 0, None, None)
@@ -26,10 +27,10 @@ def broker(tmp_path_factory):
     with BarnabasBroker(tmp_path_factory.mktemp("limits")) as running:
         with Wire(running.port) as wire:
             wire.make_topic("wide", WIDE)
-            until(lambda: offset_at(wire, "wide", -1, WIDE - 1).error_code == 0)
+            wait_until(lambda: offset_at(wire, "wide", -1, WIDE - 1).error_code == 0, "a leader")
             for key_type in (0, 1):
                 wire.ask(m.FindCoordinatorRequest(key_type=key_type), 3)
-            until(lambda: offset_at(wire, "__transaction_state", -1, 49).error_code == 0)
+            wait_until(lambda: offset_at(wire, "__transaction_state", -1, 49).error_code == 0, "a leader")
         yield running
         assert "Traceback" not in running.log_path.read_text()
 
@@ -38,14 +39,6 @@ def broker(tmp_path_factory):
 def wire(broker):
     with Wire(broker.port) as connected:
         yield connected
-
-
-def until(condition):
-    deadline = time.monotonic() + 60
-    while not (result := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-    return result
 
 
 def ask(wire, key, version, *counts, text=lambda _: "wide", **values):
@@ -87,7 +80,7 @@ def test_a_producer_without_acks_may_leave_during_validation(broker, wire, reset
         leaving.end_offset(topic)
         leaving.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", reset, 0))
         leaving.sock.sendall(request * 3)
-    assert until(lambda: wire.end_offset(topic) == 3 * count)
+    assert wait_until(lambda: wire.end_offset(topic) == 3 * count, "all records")
 
 
 @pytest.mark.parametrize(
@@ -130,11 +123,13 @@ def test_a_wide_fetch_session_shares_one_byte_limit_and_misses_no_append(broker,
 
 def test_a_transaction_over_several_chunks_ends_in_every_partition(wire):
     wire.make_topic("txn", 150)
-    until(lambda: offset_at(wire, "txn", -1, 149).error_code == 0)
+    wait_until(lambda: offset_at(wire, "txn", -1, 149).error_code == 0, "a leader")
     producer_id = ask(wire, ApiKey.INIT_PRODUCER_ID, 4, transaction_timeout_ms=60_000).producer_id
     ask(wire, ApiKey.ADD_PARTITIONS_TO_TXN, 4, 1, 1, 150, name="txn", producer_id=producer_id)
     assert ask(wire, ApiKey.END_TXN, 3, producer_id=producer_id).error_code == 0
-    assert until(lambda: all(wire.end_offset("txn", number) == 1 for number in range(150)))
+    assert wait_until(
+        lambda: all(wire.end_offset("txn", number) == 1 for number in range(150)), "the markers"
+    )
 
 
 def test_topics_are_created_in_chunks_with_the_rules_of_one_request(wire):

@@ -17,9 +17,9 @@ from barnabas.protocol import messages
 from barnabas.system import features
 from barnabas.system.descriptors import raise_limit
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support import restricted
-from tests.support.waiting import wait_until
 
 BUSY = {
     "log.cleanup.policy": "compact",

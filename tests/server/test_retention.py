@@ -23,9 +23,9 @@ from confluent_kafka.admin import (
 from barnabas.protocol import frames, messages
 from barnabas.protocol.record_batch import iter_batches
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.server.running import broker_in
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.xdist_group("retention")
 

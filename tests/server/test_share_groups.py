@@ -29,9 +29,9 @@ from harness.share import (
     reset_request,
 )
 from harness.tiered import EARLIEST, EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
+from harness.waiting import wait_until
 from tests.scenarios.share.suite import prepare
 from tests.support.asker import UNKNOWN_ID, Asker
-from tests.support.waiting import wait_until
 
 STATE = "__share_group_state"
 SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Any
 
 from barnabas.protocol import messages as m
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.oracle.compare import to_plain
-from tests.support.waiting import wait_until
 
 CLIENT_ID = "side-by-side"
 UNKNOWN_ID = bytes(4) + bytes(range(1, 13))

@@ -14,8 +14,8 @@ from barnabas.client.security import alter_quotas
 from barnabas.net.local_client import CommandError, ask, socket_path
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
+from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request, produce_request
-from tests.support.waiting import wait_until
 
 BATCH = build_batch([b"x"])
 

@@ -7,7 +7,7 @@ from harness.batches import build_batch
 from harness.kafka import KafkaBroker
 from harness.kafka_tools import DUMP_LOG, run_tool, shared_tools
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
-from tests.support.waiting import wait_until
+from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(600)]
 

@@ -30,9 +30,9 @@ from harness.tiered import (
     statistics,
     tiered_broker,
 )
+from harness.waiting import wait_until
 from harness.wire import fetch_request
 from tests.support.globbing import files
-from tests.support.waiting import wait_until
 
 BATCHES = [
     build_batch([bytes([n]) * 1500] * 2, timestamp=TIMESTAMP_MS + 10 * n, step_ms=5) for n in range(10)

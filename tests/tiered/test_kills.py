@@ -11,8 +11,8 @@ from barnabas.base.uuids import uuid_text
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.tiered import EARLIEST, EARLIEST_LOCAL, TIERED, TieredWire, statistics, tiered_broker
+from harness.waiting import wait_until
 from harness.wire import ClosedError
-from tests.support.waiting import wait_until
 
 UPLOAD_STEPS = (
     r"put .*\.log",

@@ -8,8 +8,8 @@ from barnabas.base.uuids import uuid_text
 from barnabas.protocol import messages as m
 from harness.batches import TIMESTAMP_MS, build_batch
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, statistics, tiered_broker
+from harness.waiting import wait_until
 from tests.support.globbing import files
-from tests.support.waiting import wait_until
 
 
 def batches(first):

@@ -3,13 +3,13 @@
 import itertools
 import math
 import threading
-import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 from types import TracebackType
 
 from confluent_kafka import KafkaError, Message, Producer
 
+from harness.waiting import poll
 from tests.interop.groups.judge import Judgement, judge, owners
 from tests.interop.groups.member import Event, Kind, Member
 
@@ -168,12 +168,15 @@ class Group:
         Raises:
             AssertionError: it did not become true, or a member died of itself.
         """
-        deadline = time.monotonic() + SETTLE_TIMEOUT_S
-        while not condition(events := self.snapshot()):
-            assert time.monotonic() < deadline, f"{self.name}: not {what} in {SETTLE_TIMEOUT_S} s"
+
+        def holds() -> bool:
+            if condition(events := self.snapshot()):
+                return True
             failed = [one for one in events if one.event == "failed"]
             assert not failed, f"{self.name}: {failed}"
-            time.sleep(LOOK_EVERY_S)
+            return False
+
+        poll(holds, bool, f"{self.name}: {what}", SETTLE_TIMEOUT_S, pause_s=LOOK_EVERY_S)
 
     def settle(self, *names: str) -> None:
         """Wait until these members, and nobody else, own all partitions in equal shares."""

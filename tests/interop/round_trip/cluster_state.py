@@ -3,7 +3,6 @@
 Asked over the wire, so that both brokers are asked the same way; each must answer what the other would.
 """
 
-import time
 from typing import Any, NamedTuple
 
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicCollection, TopicPartition
@@ -17,6 +16,7 @@ from confluent_kafka.admin import (
 )
 
 from barnabas.protocol import messages as m
+from harness.waiting import poll
 from harness.wire import Wire
 from tests.interop.retrying import Broker
 
@@ -50,15 +50,16 @@ def admin_of(broker: Broker) -> AdminClient:
 
 def retried(ask: Any) -> Any:
     """Return what `ask` does, again while a broker that just started says that it is not ready."""
-    deadline = time.monotonic() + _DEADLINE_S
-    while True:
+
+    def attempt() -> Any:
         try:
             return ask()
         except KafkaException as failure:
-            error = failure.args[0]
-            if not (error.retriable() or error.code() < 0) or time.monotonic() > deadline:
-                raise
-            time.sleep(0.2)
+            if failure.args[0].retriable() or failure.args[0].code() < 0:
+                return failure
+            raise
+
+    return poll(attempt, lambda result: not isinstance(result, KafkaException), "a response", _DEADLINE_S)
 
 
 def state_of(broker: Broker, groups: list[str]) -> ClusterState:

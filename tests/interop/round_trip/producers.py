@@ -3,6 +3,7 @@
 import random
 import time
 from dataclasses import dataclass, field
+from typing import Any
 
 from confluent_kafka import Message, Producer
 
@@ -10,6 +11,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.batches import build_batch
+from harness.waiting import poll
 from harness.wire import Wire
 from tests.interop.retrying import Broker, ask
 from tests.interop.round_trip.contents import Contents, Headers, Place, digest, digest_of
@@ -100,10 +102,7 @@ class Sequenced:
         self._last[partition] = batch, end
 
     def _send(self, wire: Wire, partition: int, batch: bytes, offset: int) -> None:
-        deadline = time.monotonic() + _DEADLINE_S
-        while (answer := wire.produce(self.topic, batch, partition)).error_code in _RETRIABLE:
-            assert time.monotonic() < deadline, answer
-            time.sleep(0.1)
+        answer = poll(lambda: wire.produce(self.topic, batch, partition), _is_final, "a leader", _DEADLINE_S)
         assert (answer.error_code, answer.base_offset) == (0, offset), answer
 
 
@@ -152,14 +151,14 @@ class Transaction:
 
     @staticmethod
     def _produce(broker: Broker, request: m.ProduceRequest) -> int:
-        deadline = time.monotonic() + _DEADLINE_S
-        while True:
-            answer = ask(broker, 12, request).responses[0].partition_responses[0]
-            if answer.error_code == 0:
-                return int(answer.base_offset)
-            assert answer.error_code in _RETRIABLE, answer
-            assert time.monotonic() < deadline, answer
-            time.sleep(0.1)
+        answer = poll(
+            lambda: ask(broker, 12, request).responses[0].partition_responses[0],
+            _is_final,
+            "a leader",
+            _DEADLINE_S,
+        )
+        assert answer.error_code == 0, answer
+        return int(answer.base_offset)
 
     def end(self, broker: Broker, *, commit: bool) -> None:
         request = m.EndTxnRequest(
@@ -233,3 +232,7 @@ def write_keyed(broker: Broker, topic: str, count: int, expected: Expected, *, s
         producer.produce(topic, value, b"key-%d" % (number % 40), 0, stored)
         producer.poll(0)
     assert producer.flush(FLUSH_S) == 0
+
+
+def _is_final(response: Any) -> bool:
+    return response.error_code not in _RETRIABLE

@@ -3,13 +3,13 @@
 import random
 import subprocess
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from confluent_kafka import Producer
 
+from harness.waiting import poll
 from tests.interop.groups.member import INTEROP
 
 PARTITIONS = 3
@@ -37,13 +37,13 @@ class Processor:
             self.said.append(line.strip())
 
     def wait(self, condition: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + DEADLINE_S
-        while not condition():
-            alive = self.process.poll() is None
-            if not alive or time.monotonic() > deadline:
-                tail = self._log.read_text(errors="replace")[-3000:]
-                raise AssertionError(f"{what}: alive {alive}, said {self.said[-5:]}\n{tail}")
-            time.sleep(0.05)
+        def report() -> str:
+            tail = self._log.read_text(errors="replace")[-3000:]
+            return f"{what}: alive {self.process.poll() is None}, said {self.said[-5:]}\n{tail}"
+
+        assert poll(condition, lambda holds: holds or self.process.poll() is not None, report, DEADLINE_S), (
+            report()
+        )
 
     def done(self) -> int:
         """How many words it says to have counted and committed."""

@@ -21,13 +21,13 @@ could not be read, and a difference in writing would pass for one in reading.
 """
 
 import tarfile
-import time
 from collections.abc import Iterable
 from pathlib import Path
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from harness.kafka import KafkaBroker
+from harness.waiting import wait_until
 from tests.scenarios.core_apis.requests import TIMESTAMP_MS, batch, produce
 from tests.support.asker import Asker
 
@@ -253,7 +253,5 @@ def _wait_for_cleaner(data_dir: Path) -> None:
     """Return when all but the active segment are cleaned: the checkpoint says up to where."""
     segments = sorted((data_dir / "compacted-0").glob("*.log"))
     wanted = int(segments[-1].stem)
-    deadline = time.monotonic() + CLEANING_TIMEOUT_S
-    while f"compacted 0 {wanted}" not in (data_dir / "cleaner-offset-checkpoint").read_text():
-        assert time.monotonic() < deadline, "the cleaner does not get there"
-        time.sleep(0.1)
+    checkpoint = data_dir / "cleaner-offset-checkpoint"
+    wait_until(lambda: f"compacted 0 {wanted}" in checkpoint.read_text(), "compaction", CLEANING_TIMEOUT_S)

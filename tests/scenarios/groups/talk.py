@@ -12,6 +12,7 @@ from uuid import uuid4
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.scenarios.exchange import Exchange
 from tests.support.asker import UNKNOWN_ID
@@ -153,10 +154,7 @@ class Talk:
 
     def until(self, holds: Callable[[], bool], what: str) -> None:
         """Return when it holds."""
-        deadline = time.monotonic() + SETTLES_WITHIN_S
-        while not holds():
-            assert time.monotonic() < deadline, f"it never comes to this: {what}"
-            time.sleep(0.01)
+        wait_until(holds, what, SETTLES_WITHIN_S)
 
     def until_state(self, state: str, members: int | None = None) -> None:
         """Return when the classic group is in a state, with so many members."""

@@ -7,10 +7,10 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
 from harness.share import ACCEPT, GAP, REJECT, RELEASE, RENEW, acquired
+from harness.waiting import wait_until
 from harness.wire import produce_request
 from tests.scenarios.share.talk import LONG_MS
 from tests.support.asker import UNKNOWN_ID
-from tests.support.waiting import wait_until
 
 ONLY_ACKS = {"max_wait_ms": 0, "min_bytes": 0, "max_bytes": 0, "max_records": 0, "batch_size": 0}
 

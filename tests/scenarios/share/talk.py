@@ -10,10 +10,10 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
 from harness import share
 from harness.batches import build_batch
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.oracle.compare import to_plain
 from tests.support.asker import CLOSED, Asker
-from tests.support.waiting import wait_until
 
 LONG_MS = 20_000
 

@@ -9,12 +9,13 @@ they are written. How often is chance, so such a request is asked again, and onl
 """
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches
+from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support.replica_setup import batch
 
@@ -68,7 +69,7 @@ class Talk:
         made = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=3, replication_factor=1)
         answer = self.aside(m.CreateTopicsRequest(topics=[made], timeout_ms=10_000), 7)
         assert answer.topics[0].error_code == 0, answer
-        self._until(self._is_led, "the topic has leaders")
+        wait_until(self._is_led, "the topic has leaders", SETTLES_WITHIN_S)
 
     def close(self) -> None:
         """Hang up."""
@@ -219,7 +220,7 @@ class Talk:
             state = self.aside(asked, 0).transaction_states[0].transaction_state
             return not str(state).startswith("Prepare")
 
-        self._until(holds, "the markers are written")
+        wait_until(holds, "the markers are written", SETTLES_WITHIN_S)
 
     # Offsets -----------------------------------------------------------------------------------------
 
@@ -318,12 +319,6 @@ class Talk:
     def _is_led(self) -> bool:
         # A leader that Metadata tells of may not know yet that it is one; asked for producers, it says so.
         return all(partition.error_code == 0 for partition in self._described())
-
-    def _until(self, holds: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + SETTLES_WITHIN_S
-        while not holds():
-            assert time.monotonic() < deadline, f"it never comes to this: {what}"
-            time.sleep(0.02)
 
     # Plain data --------------------------------------------------------------------------------------
 
