@@ -98,7 +98,7 @@ def test_a_listener_has_its_own_settings_before_the_shared_ones(tmp_path: Path) 
     [
         ([], "SSL: a TLS listener needs a key and a certificate"),
         (["ssl.keystore.location=/nowhere.pem", "ssl.keystore.type=PEM"], "cannot read /nowhere.pem"),
-        (["ssl.enabled.protocols=SSLv3", "ssl.keystore.location=x"], "SSLv3 is none of"),
+        (["ssl.enabled.protocols=SSLv3", "ssl.keystore.location=x"], "SSLv3 is not one of"),
     ],
 )
 def test_tls_that_cannot_be_stops_the_start_with_words(tmp_path: Path, given: list[str], words: str) -> None:

@@ -1,8 +1,7 @@
-"""Taking connections: which listeners are polled, up to which limits, and how fast.
+"""Accepts connections within the connection limits and creation rates (KIP-612).
 
-A listener that may take nobody is not polled, since a level-triggered epoll would tell of it for ever; who
-waits then waits in the kernel's backlog, as with Apache Kafka. Closing them at once instead would make
-clients come back in a hurry.
+A listener at a limit is removed from the level-triggered poller, so new clients wait in the kernel's backlog,
+as with Apache Kafka. Closing them instead would cause a reconnect storm.
 """
 
 import logging
@@ -29,24 +28,21 @@ log = logging.getLogger(__name__)
 ACCEPTS_PER_TURN_MAX = 64
 
 ACCEPT_PAUSE_MS = 1000
-"""Without a free descriptor, accepting pauses this long, or until a connection closes."""
+"""When out of file descriptors, accepting pauses this long or until a connection closes."""
 
 Address = tuple[str, int]
 Opened = Callable[[Listener, Transport, Address, Address], None]
 
 
 class Acceptor:
-    """The listeners of one loop.
+    """The listeners of one event loop.
 
     Args:
-        polled: the loop's poller.
-        call_later: the loop's.
-        opened: makes a connection; raises OSError when it cannot be polled, and the transport is closed then.
+        opened: creates a connection; closes the transport and raises OSError if it cannot be polled.
 
     Attributes:
-        counts: connections against their limits.
-        listeners: all that were added, closed ones too.
-        failures: accepts that failed for want of a descriptor or memory.
+        listeners: includes closed ones.
+        failures: accepts that failed for lack of file descriptors or memory.
     """
 
     def __init__(
@@ -70,13 +66,13 @@ class Acceptor:
         self._opened = opened
         self._rate = Bucket()
         self._open_listeners: dict[int, Listener] = {}
-        self._handshakes: Handshakes | None = None  # made with the first TLS listener
-        self._paused: dict[Listener, Timer] = {}  # no descriptor was left
-        self._rate_timers: dict[Listener, Timer] = {}  # who must not take connections so fast
+        self._handshakes: Handshakes | None = None  # created for the first TLS listener
+        self._paused: dict[Listener, Timer] = {}  # out of file descriptors
+        self._rate_timers: dict[Listener, Timer] = {}  # over a creation rate
         self._set_rate(self._rate, limits.connection_creation_rate)
 
     def add(self, listener: Listener) -> None:
-        """Take connections of a bound listener from now on."""
+        """Start accepting on a bound listener."""
         if listener.traffic.tls is not None:
             self._tls_handshakes()
         self._open_listeners[listener.fd] = listener
@@ -84,30 +80,30 @@ class Acceptor:
         self._poll_listeners()
 
     def limit(self, limits: ConnectionLimits) -> None:
-        """Take over other limits over all listeners."""
+        """Apply new broker-wide limits."""
         self.counts.limits = limits
         self._set_rate(self._rate, limits.connection_creation_rate)
 
     def limit_listener(self, listener: Listener, max_connections: int, creation_rate: int) -> None:
-        """Take over other limits of one listener."""
+        """Apply new limits to one listener."""
         listener.max_connections = max_connections
         self._set_rate(listener.traffic.rate, creation_rate)
 
     def _set_rate(self, bucket: Bucket, per_s: int) -> None:
         bucket.set_rate(None if per_s == UNLIMITED else per_s, self._clock.monotonic_ms())
         bucket.window_s = self.counts.limits.creation_window_ms / 1000
-        self._forget_waits()
+        self._cancel_rate_timers()
         self._poll_listeners()
 
     def closed(self, address: str) -> None:
-        """A connection of an address is gone: there is room for another."""
+        """Release a closed connection's slot and resume paused listeners."""
         self.counts.release(address)
         while self._paused:
             self._paused.popitem()[1].cancel()
         self._poll_listeners()
 
     def handle(self, fd: int, turn: int) -> bool:
-        """Handle what epoll tells of a descriptor; False when it is neither a listener nor in a handshake."""
+        """Handle a poller event; return False if the descriptor is not a listener or a handshake."""
         listener = self._open_listeners.get(fd)
         if listener is not None:
             self._accept(listener)
@@ -118,19 +114,19 @@ class Acceptor:
         return True
 
     def close(self) -> None:
-        """Listen no longer and give up handshakes; connections stay. Closing twice is harmless."""
+        """Close the listeners and abort handshakes, but keep established connections. Idempotent."""
         for listener in self._open_listeners.values():
             if listener.is_polled:
                 self._poller.unregister(listener.fd)
                 listener.is_polled = False
             listener.close()
         self._open_listeners.clear()
-        self._forget_waits()
+        self._cancel_rate_timers()
         if self._handshakes is not None:
             self._handshakes.close_all()
 
     def _poll_listeners(self) -> None:
-        """Poll each listener that may take a connection, and no other."""
+        """Poll exactly those listeners that may accept a connection."""
         for listener in self._open_listeners.values():
             wanted = (
                 (not self.counts.is_full or listener.is_local)
@@ -149,13 +145,13 @@ class Acceptor:
             listener.is_polled = wanted
 
     def _accept(self, listener: Listener) -> None:
-        """Take the waiting connections of a listener, up to the turn's share and the limits."""
+        """Accept pending connections, up to the limits and ACCEPTS_PER_TURN_MAX."""
         now_ms = self._clock.monotonic_ms()
         for _ in range(ACCEPTS_PER_TURN_MAX):
             if (self.counts.is_full and not listener.is_local) or listener.is_full:
                 self._poll_listeners()
                 return
-            if not listener.is_local and self._must_wait(listener, now_ms):
+            if not listener.is_local and self._throttle_if_over_rate(listener, now_ms):
                 return
             try:
                 if not listener.is_local:
@@ -167,11 +163,11 @@ class Acceptor:
                 if error.errno in descriptors.SHORTAGES:
                     self._pause(listener, error)
                     return
-                continue  # the peer gave up before it was its turn
+                continue  # the peer disconnected while in the backlog
             if not listener.is_local:
                 self._rate.take(1, now_ms)
                 listener.traffic.rate.take(1, now_ms)
-            if not self.admits or not self._has_room_for(peer[0]):
+            if not self.admits or not self._admit(peer[0]):
                 accepted.close()
                 continue
             try:
@@ -180,11 +176,11 @@ class Acceptor:
                     self._open(listener, PlaintextTransport(accepted), local, peer)
                 else:
                     self._tls_handshakes().begin(listener, accepted, local, peer)
-            except OSError:  # the peer gave up already
+            except OSError:  # the peer has already disconnected
                 accepted.close()
                 self._drop_peer(peer[0])
 
-    def _has_room_for(self, host: str) -> bool:
+    def _admit(self, host: str) -> bool:
         if self.counts.admit(host):
             return True
         message = "Rejected connection from %s: the address has its maximum of %d connections"
@@ -204,8 +200,8 @@ class Acceptor:
             )
         return self._handshakes
 
-    def _must_wait(self, listener: Listener, now_ms: int) -> bool:
-        """Tell whether connections come faster than they may; then poll the listener again in time."""
+    def _throttle_if_over_rate(self, listener: Listener, now_ms: int) -> bool:
+        """Return whether a creation rate is exceeded, and if so suspend the listener until it is not."""
         wait_ms = max(self._rate.wait_ms(now_ms, 1), listener.traffic.rate.wait_ms(now_ms, 1))
         if wait_ms == 0:
             return False
@@ -214,12 +210,12 @@ class Acceptor:
             del self._rate_timers[listener]
             self._poll_listeners()
 
-        log.debug("%s waits %d ms (max.connection.creation.rate)", listener.config.name, wait_ms)
+        log.debug("Throttling %s for %d ms (max.connection.creation.rate)", listener.config.name, wait_ms)
         self._rate_timers[listener] = self._call_later(wait_ms, resume)
         self._poll_listeners()
         return True
 
-    def _forget_waits(self) -> None:
+    def _cancel_rate_timers(self) -> None:
         for timer in self._rate_timers.values():
             timer.cancel()
         self._rate_timers.clear()
@@ -227,17 +223,17 @@ class Acceptor:
     def _open(self, listener: Listener, transport: Transport, local: Address, peer: Address) -> None:
         try:
             self._opened(listener, transport, local, peer)
-        except OSError as error:  # the user's limit of watches, or memory
+        except OSError as error:  # out of epoll watches or memory
             self.counts.release(peer[0])
             self._pause(listener, error)
 
     def _drop_peer(self, address: str) -> None:
-        """There will be no connection for who was counted already."""
+        """Release the slot of a peer that never became a connection."""
         self.counts.release(address)
         self._poll_listeners()
 
     def _pause(self, listener: Listener, error: OSError) -> None:
-        """Without a descriptor the listener would stay readable and the loop would spin."""
+        """Stop polling a listener that cannot accept: it stays readable, so the loop would spin."""
         self.failures += 1
         self._throttle.warning(
             log,

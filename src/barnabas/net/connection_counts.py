@@ -1,17 +1,16 @@
-"""How many connections there are, over all and per address, against their limits."""
+"""Connection counts, in total and per address, checked against their limits."""
 
 from barnabas.net.listener_config import ConnectionLimits
 
 LOCAL_PEER = ""
-"""The address of who comes by a socket in the file system: a tool of the broker's own user, never counted."""
+"""The address of admin socket clients, which are not counted."""
 
 
 class ConnectionCounts:
-    """Counts of one loop's connections.
+    """The open connections of one event loop.
 
     Attributes:
-        total: connections now.
-        refused_per_ip: connections closed at once for max.connections.per.ip.
+        refused_per_ip: connections rejected by max.connections.per.ip.
     """
 
     __slots__ = ("_per_ip", "limits", "refused_per_ip", "total")
@@ -28,11 +27,11 @@ class ConnectionCounts:
         return self.total >= self.limits.max_connections
 
     def of(self, address: str) -> int:
-        """Return the connections of an address."""
+        """Return the number of connections from an address."""
         return self._per_ip.get(address, 0)
 
     def admit(self, address: str) -> bool:
-        """Count a connection unless its address has as many as it may."""
+        """Count a new connection; return False if its address is at its limit."""
         if address == LOCAL_PEER:
             return True
         count = self._per_ip.get(address, 0)
@@ -44,7 +43,7 @@ class ConnectionCounts:
         return True
 
     def release(self, address: str) -> None:
-        """Uncount a closed one."""
+        """Stop counting a closed connection."""
         if address == LOCAL_PEER:
             return
         self.total -= 1

@@ -1,9 +1,8 @@
-"""The distinguished name of a peer's certificate, spelled as Java's X500Principal.getName() spells it.
+"""Formats a certificate's subject as Java's X500Principal.getName() does.
 
-That is the name Kafka's ACLs and `ssl.principal.mapping.rules` are written for: RFC 2253, most specific part
-first, nine attributes by keyword, any other as its number and the value's bytes in hexadecimal. Python's
-ssl gives names as text without the types of the values, which the last needs, so the certificate is read
-here; OpenSSL has verified it before.
+ACLs and `ssl.principal.mapping.rules` expect that form (RFC 2253): most specific part first, nine attributes
+by keyword, and others as an OID with hex-encoded DER. Python's `ssl` drops the value types that this needs,
+so the certificate is parsed here, after OpenSSL has verified it.
 """
 
 from barnabas.net.tls_der import SEQUENCE, SET, Element, sequence
@@ -33,22 +32,18 @@ _ESCAPED = {ord(one): "\\" + one for one in ',=+<>#;"\\'} | {0: r"\00"}
 
 
 class CertificateError(ValueError):
-    """Bytes that are no certificate."""
+    """A malformed certificate."""
 
 
 def subject_of(certificate: bytes) -> str:
-    """Return the subject of a certificate in DER.
-
-    Raises:
-        CertificateError: it is none.
-    """
+    """Return the subject of a DER certificate, or raise CertificateError."""
     try:
         fields = sequence(certificate)[0].children()
         # The serial number, signature algorithm, issuer and validity come first.
         subject = fields[5 if fields[0].tag == _VERSION else 4]
         parts = ["+".join(map(_attribute, part.children(SEQUENCE))) for part in subject.children(SET)]
     except (IndexError, ValueError) as error:
-        raise CertificateError(f"no certificate: {error}") from None
+        raise CertificateError(f"malformed certificate: {error}") from None
     return ",".join(reversed(parts))
 
 

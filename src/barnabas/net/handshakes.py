@@ -1,9 +1,7 @@
-"""TLS handshakes under way: connections that are not connections yet.
+"""TLS handshakes in progress. A socket becomes a `Connection` only after its handshake.
 
-They live beside the loop's connections, so that those know nothing of handshakes and an event of one costs
-what it always did. A handshake holds up nobody: it is stepped when its peer has sent something, a bounded
-number of steps a turn (one costs up to a millisecond of arithmetic), and it has a deadline. Handing the
-arithmetic to a thread was rejected: it saves the loop that millisecond and costs a change of threads a step.
+A handshake advances when its socket is ready, and has a deadline. A step can take a millisecond of CPU time,
+so the steps per event loop iteration are limited.
 """
 
 import logging
@@ -21,7 +19,7 @@ from barnabas.system.poller import EPOLLIN, EPOLLOUT, Poller
 log = logging.getLogger(__name__)
 
 STEPS_PER_TURN_MAX = 16
-"""Some 10 ms when all of them sign with an RSA key; who is left is told of by the next turn's epoll."""
+"""About 10 ms with RSA keys. The next poll reports the remaining sockets again."""
 
 Address = tuple[str, int]
 
@@ -31,7 +29,7 @@ _REASONS = {
     "HTTP_REQUEST": "the peer speaks HTTP",
     "HTTPS_PROXY_REQUEST": "the peer speaks HTTP",
     "WRONG_VERSION_NUMBER": "the peer does not speak TLS",
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client shows no certificate and ssl.client.auth is required",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client sent no certificate and ssl.client.auth is required",
     "TLSV1_ALERT_UNKNOWN_CA": "the client does not trust our certificate",
     "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "the client does not accept our certificate",
     "UNSUPPORTED_PROTOCOL": "the client offers no version of TLS in ssl.enabled.protocols",
@@ -54,13 +52,11 @@ class _Handshake:
 
 
 class Handshakes:
-    """The handshakes of one loop.
+    """The handshakes of one event loop.
 
     Args:
-        polled: the loop's poller.
-        call_later: the loop's.
-        opened: takes over a transport whose handshake is done; it is polled no more.
-        dropped: told the peer's address when there will be no connection.
+        opened: receives the transport after a successful handshake, unregistered from the poller.
+        dropped: receives the peer's address after a failed one.
     """
 
     def __init__(
@@ -77,26 +73,24 @@ class Handshakes:
         self._opened = opened
         self._dropped = dropped
         self._throttle = throttle
-        self._under_way: dict[int, _Handshake] = {}
-        self._turn = 0
+        self._in_progress: dict[int, _Handshake] = {}
+        self._iteration = 0
         self._steps = 0
 
     def __len__(self) -> int:
-        return len(self._under_way)
+        return len(self._in_progress)
 
     def __contains__(self, fd: int) -> bool:
-        return fd in self._under_way
+        return fd in self._in_progress
 
     def begin(self, listener: Listener, accepted: socket.socket, local: Address, peer: Address) -> None:
-        """Wait for an accepted connection's handshake.
-
-        Raises:
-            OSError: it cannot be polled; it is closed then.
-        """
+        """Start the handshake of an accepted socket. If it cannot be polled, close it and raise OSError."""
         tls = listener.traffic.tls
         assert tls is not None
-        if len(self._under_way) >= TLS_HANDSHAKES_MAX:
-            self._fail(next(iter(self._under_way)), f"it is the oldest of {TLS_HANDSHAKES_MAX} under way")
+        if len(self._in_progress) >= TLS_HANDSHAKES_MAX:
+            self._fail(
+                next(iter(self._in_progress)), f"evicted as the oldest of {TLS_HANDSHAKES_MAX} handshakes"
+            )
         fd = accepted.fileno()
         try:
             transport = TlsTransport(accepted, tls.context)
@@ -107,41 +101,41 @@ class Handshakes:
             raise
         timeout_ms = tls.config.handshake_timeout_ms
         timer = self._call_later(timeout_ms, lambda: self._expire(fd, timeout_ms))
-        self._under_way[fd] = _Handshake(transport, listener, local, peer, timer)
+        self._in_progress[fd] = _Handshake(transport, listener, local, peer, timer)
         listener.traffic.handshaking += 1
 
     def step(self, fd: int, turn: int) -> None:
-        """Go on with a handshake that epoll tells of, if this turn may spend more on handshakes."""
-        if turn != self._turn:
-            self._turn, self._steps = turn, 0
+        """Advance a handshake whose socket is ready, unless this iteration has used up its steps."""
+        if turn != self._iteration:
+            self._iteration, self._steps = turn, 0
         if self._steps >= STEPS_PER_TURN_MAX:
             return
         self._steps += 1
-        handshake = self._under_way[fd]
+        handshake = self._in_progress[fd]
         try:
             progress = handshake.transport.handshake()
         except OSError as error:
             self._fail(fd, _explain(error))
             return
         if progress is HandshakeProgress.DONE:
-            self._take(fd)
+            self._remove(fd)
             self._opened(handshake.listener, handshake.transport, handshake.local, handshake.peer)
         elif _INTEREST[progress] != handshake.interest:
             handshake.interest = _INTEREST[progress]
             self._poller.modify(fd, handshake.interest)
 
     def close_all(self) -> None:
-        """The loop ends: hang up on all of them."""
-        for fd in list(self._under_way):
-            handshake = self._take(fd)
+        """Abort all handshakes."""
+        for fd in list(self._in_progress):
+            handshake = self._remove(fd)
             handshake.transport.abandon()
             self._dropped(handshake.peer[0])
 
     def _expire(self, fd: int, timeout_ms: int) -> None:
-        self._fail(fd, f"not done after {timeout_ms} ms (ssl.handshake.timeout.ms)")
+        self._fail(fd, f"timed out after {timeout_ms} ms (ssl.handshake.timeout.ms)")
 
     def _fail(self, fd: int, why: str) -> None:
-        handshake = self._take(fd)
+        handshake = self._remove(fd)
         handshake.listener.traffic.handshakes_failed += 1
         local, peer = handshake.local, handshake.peer
         self._throttle.warning(
@@ -155,8 +149,8 @@ class Handshakes:
         handshake.transport.abandon()
         self._dropped(peer[0])
 
-    def _take(self, fd: int) -> _Handshake:
-        handshake = self._under_way.pop(fd)
+    def _remove(self, fd: int) -> _Handshake:
+        handshake = self._in_progress.pop(fd)
         handshake.timer.cancel()
         handshake.listener.traffic.handshaking -= 1
         self._poller.unregister(fd)
@@ -164,9 +158,9 @@ class Handshakes:
 
 
 def _explain(error: OSError) -> str:
-    """Return why a handshake failed, in words that tell a user what to change."""
+    """Return the cause of a failed handshake in terms that a user can act on."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"the client's certificate is refused: {error.verify_message}"
+        return f"the client's certificate was rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLEOFError | ConnectionError):
         return "the peer closed the connection"
     reason = getattr(error, "reason", None)

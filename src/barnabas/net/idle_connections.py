@@ -1,9 +1,7 @@
-"""Who has been idle for too long (connections.max.idle.ms), without a timer per request.
+"""Finds connections that exceed connections.max.idle.ms, without a timer per request.
 
-Connections lie in buckets by the time at which they would be idle for too long if nothing moved. A
-bucket that comes due is looked through: whoever was active meanwhile moves to a later bucket, so a
-connection is touched once per idle time however many requests it makes. A heap would keep closed
-connections until their deadline; a list ordered by activity would be touched by every request.
+Connections are bucketed by idle deadline. When a bucket expires, those that were active in the meantime move
+to a later one. Each connection is thus visited once per idle period, however many requests it sends.
 """
 
 from typing import Generic, Protocol, TypeVar
@@ -12,40 +10,36 @@ BUCKETS_PER_IDLE_TIME = 16
 
 
 class Idler(Protocol):
-    """What can be idle."""
+    """A connection whose idle time is tracked."""
 
     active_ms: int
     idle_bucket: int
 
     @property
     def request_in_hand(self) -> bool:
-        """Whoever waits for an answer is not idle."""
+        """A connection with a request in flight is not idle."""
 
 
 IdlerT = TypeVar("IdlerT", bound=Idler)
 
 
 class IdleConnections(Generic[IdlerT]):
-    """Connections by when to look at them next."""
+    """Connections bucketed by idle deadline."""
 
     __slots__ = ("_buckets", "_max_idle_ms", "_width_ms")
 
     def __init__(self, max_idle_ms: int) -> None:
-        """Make an empty one.
-
-        Args:
-            max_idle_ms: at least 1.
-        """
+        """`max_idle_ms` must be at least 1."""
         self._max_idle_ms = max_idle_ms
         self._width_ms = max(1, max_idle_ms // BUCKETS_PER_IDLE_TIME)
         self._buckets: dict[int, set[IdlerT]] = {}
 
     def add(self, connection: IdlerT) -> None:
-        """Watch a connection, active now."""
+        """Start tracking a connection."""
         self._place(connection, connection.active_ms)
 
     def discard(self, connection: IdlerT) -> None:
-        """Watch it no longer; harmless when it is not watched."""
+        """Stop tracking a connection, if it is tracked."""
         bucket = self._buckets.get(connection.idle_bucket)
         if bucket is not None:
             bucket.discard(connection)
@@ -53,11 +47,11 @@ class IdleConnections(Generic[IdlerT]):
                 del self._buckets[connection.idle_bucket]
 
     def next_look_ms(self) -> int | None:
-        """When the next bucket comes due; None when nobody is watched. At most 18 buckets are asked."""
+        """Return when the next of at most 18 buckets expires, or None if there is none."""
         return (min(self._buckets) + 1) * self._width_ms if self._buckets else None
 
     def take_idle(self, now_ms: int) -> list[IdlerT]:
-        """Return who was idle for the whole idle time, oldest first, and watch them no longer."""
+        """Remove and return the connections that have timed out, oldest first."""
         due = sorted(number for number in self._buckets if (number + 1) * self._width_ms <= now_ms)
         idle = []
         for number in due:

@@ -1,7 +1,7 @@
-"""A listening socket: bound with words for what goes wrong, and the connections it took.
+"""A listening TCP socket and its statistics.
 
-Socket options are set on the listening socket, since accepted sockets inherit them: no calls
-per connection. Buffer sizes must be set there anyway, before the window is negotiated.
+Socket options are set on the listening socket: accepted sockets inherit them, and buffer sizes must be set
+before the TCP window is negotiated.
 """
 
 import errno
@@ -16,7 +16,7 @@ from barnabas.net.listener_traffic import ListenerTraffic
 
 
 class ListenError(OSError):
-    """A listener could not be bound; the text says which and why."""
+    """A listener could not be bound."""
 
     def __str__(self) -> str:
         return self.strerror or super().__str__()
@@ -24,20 +24,16 @@ class ListenError(OSError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerStatistics:
-    """What a listener's connections did since it was bound. Bytes of slices are told by how they went (F41).
+    """Totals over a listener's connections since it was bound.
 
     Attributes:
-        accepted: connections taken.
-        connections: open now.
-        requests_received: whole requests handed to the handler.
-        reads: calls that received bytes.
-        bytes_received, bytes_sent: both with the frames' lengths.
-        sends: calls that sent from memory.
-        send_files: sendfile calls.
-        partial_sends: calls of either kind that the socket took only a part of.
-        zero_copy_bytes: slice bytes sent by sendfile.
-        staged_bytes: slice bytes that were read and copied.
-        handshakes_failed: TLS handshakes that did not become a connection, and failed SASL logins.
+        connections: currently open.
+        reads: system calls that received bytes.
+        bytes_received, bytes_sent: including length prefixes.
+        sends, send_files: system calls that sent from memory, and sendfile calls.
+        partial_sends: calls of either kind that sent only part of their data.
+        zero_copy_bytes, staged_bytes: log bytes sent by sendfile, and by copying (F41).
+        handshakes_failed: failed TLS handshakes and SASL logins.
     """
 
     name: str
@@ -58,13 +54,13 @@ class ListenerStatistics:
 
 
 class Listener:
-    """A bound listener; `Reactor.listen` makes it.
+    """A bound listener, created by `Reactor.listen`.
 
     Attributes:
-        host, port: what it is bound to; the port is the real one when 0 was asked for.
+        host, port: the bound address, with the actual port if 0 was configured.
         admits: decides whether an address may open another connection now.
-        is_local: whether it serves this machine's tools, beside the limits for clients.
-        is_polled: whether the loop waits for its connections; kept by the loop.
+        is_local: whether this is the admin socket, which is exempt from client limits.
+        is_polled: maintained by the acceptor.
     """
 
     __slots__ = (
@@ -98,7 +94,7 @@ class Listener:
         self.is_local = False
         self.max_connections = config.max_connections
         if config.tls is not None:
-            from barnabas.net.tls_context import ListenerTls  # noqa: PLC0415 - ssl costs plain starts 5 ms
+            from barnabas.net.tls_context import ListenerTls  # noqa: PLC0415 - ssl adds 5 ms to startup
 
             self.traffic.tls = ListenerTls(config.tls)
         self._socket = _bind(config)
@@ -115,11 +111,11 @@ class Listener:
         return self.fd >= 0
 
     def accept(self) -> tuple[socket.socket, tuple[str, int]]:
-        """Return the next connection, non-blocking, and its peer's address and port.
+        """Return the next non-blocking socket and its peer's address.
 
         Raises:
-            BlockingIOError: there is none.
-            OSError: the connection died before it was taken, or there is no descriptor for it.
+            BlockingIOError: no connection is pending.
+            OSError: the connection was reset or rejected, or file descriptors ran out.
         """
         accepted, address = self._socket.accept()
         peer = plain_address(address or "")
@@ -131,12 +127,12 @@ class Listener:
         return accepted, peer
 
     def close(self) -> None:
-        """Listen no longer; connections stay. Closing twice is harmless."""
+        """Stop listening, but keep established connections. Idempotent."""
         self.fd = -1
         self._socket.close()
 
     def statistics(self) -> ListenerStatistics:
-        """Return what its connections did; costs a look at each open one."""
+        """Return the totals. Takes time proportional to the open connections."""
         traffic = self.traffic
         output = traffic.output
         live = traffic.connections
@@ -160,10 +156,7 @@ class Listener:
 
 
 def plain_address(address: str | tuple[str, int] | tuple[str, int, int, int]) -> tuple[str, int]:
-    """Return host and port; an IPv4 peer of a dual-stack listener gets its IPv4 address.
-
-    What comes by a socket in the file system has a path, or nothing, for its host, and no port.
-    """
+    """Return host and port, unmapping IPv4-mapped addresses. A Unix socket has its path and port 0."""
     if isinstance(address, str):
         return address, 0
     host = address[0]
@@ -175,42 +168,42 @@ def plain_address(address: str | tuple[str, int] | tuple[str, int, int, int]) ->
 def _bind(config: ListenerConfig) -> socket.socket:
     family, address = _resolve(config)
     try:
-        made = socket.socket(family, socket.SOCK_STREAM)
+        sock = socket.socket(family, socket.SOCK_STREAM)
     except OSError as error:
         raise _listen_error(config, error) from error
     try:
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if family == socket.AF_INET6:
-            # Only the wildcard means both families, as it does in Java.
-            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0 if address[0] == "::" else 1)
+            # As in Java, only the wildcard address is dual-stack.
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0 if address[0] == "::" else 1)
         if config.socket_receive_buffer_bytes != OS_DEFAULT_BUFFER:
-            made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, config.socket_receive_buffer_bytes)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, config.socket_receive_buffer_bytes)
         if config.socket_send_buffer_bytes != OS_DEFAULT_BUFFER:
-            made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, config.socket_send_buffer_bytes)
-        made.setblocking(False)
-        made.bind(address)
-        made.listen(config.socket_listen_backlog_size)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, config.socket_send_buffer_bytes)
+        sock.setblocking(False)
+        sock.bind(address)
+        sock.listen(config.socket_listen_backlog_size)
     except OSError as error:
-        made.close()
+        sock.close()
         raise _listen_error(config, error) from error
-    return made
+    return sock
 
 
 def _resolve(config: ListenerConfig) -> tuple[int, tuple[str, int]]:
-    """Return the one address to bind: the name's first IPv4 one, else its first, as Java does."""
+    """Return the address to bind. Like Java, prefer the host's first IPv4 address."""
     if not config.host:
         family = socket.AF_INET6 if _has_ipv6() else socket.AF_INET
         return family, ("::" if family == socket.AF_INET6 else "0.0.0.0", config.port)
-    # As bytes a plain host name does not import the codec for international ones.
+    # Passing bytes avoids importing the IDNA codec.
     host = config.host.encode("ascii") if config.host.isascii() else config.host
     try:
         found = socket.getaddrinfo(
             host, config.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE | socket.AI_ADDRCONFIG
         )
     except (OSError, UnicodeError):
-        # A numeric address of a family without a configured interface, ::1 in some containers.
+        # AI_ADDRCONFIG rejects a family without a configured interface, such as ::1 in some containers.
         try:
             found = socket.getaddrinfo(host, config.port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
@@ -244,5 +237,5 @@ def _listen_error(config: ListenerConfig, error: OSError) -> ListenError:
     elif error.errno == errno.EADDRNOTAVAIL:
         text += "; no interface has this address"
     elif error.errno == errno.EACCES:
-        text += "; ports below 1024 need a privilege"
+        text += "; ports below 1024 need root or CAP_NET_BIND_SERVICE"
     return ListenError(error.errno, text)

@@ -1,7 +1,6 @@
-"""What a listener and the loop can be told, under Kafka's configuration names.
+"""Listener settings and connection limits, named after Kafka's configuration keys.
 
-The defaults are Apache Kafka's, save where a comment says otherwise. Values are checked when the
-object is made, so that a listener never fails half-way through a bind for a wrong number.
+Defaults are Apache Kafka's unless noted. Values are validated on construction, before anything is bound.
 """
 
 from collections.abc import Mapping
@@ -16,39 +15,33 @@ UNLIMITED = 2**31 - 1
 OS_DEFAULT_BUFFER = -1
 
 STAGING_BYTES = 128 * 1024
-"""What one copied piece of a slice takes; larger pieces were not faster."""
+"""The most that is copied from a file slice at a time. Larger buffers were no faster."""
 
 
 class FetchMode(Enum):
-    """How file slices go out (F41); the bytes on the wire are the same."""
+    """How file slices are sent (F41). The bytes on the wire are the same."""
 
     AUTO = "auto"
-    """Copy small slices, sendfile from `zero_copy_min_bytes` upwards."""
+    """Copy small slices; use sendfile from `zero_copy_min_bytes`."""
     ZERO_COPY = "zero_copy"
-    """sendfile always."""
+    """Always use sendfile."""
     HEAP = "heap"
-    """Read through a staging buffer always."""
+    """Always copy through a staging buffer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerConfig:
-    """One listener.
+    """The settings of one listener.
 
     Attributes:
-        name: the listener's name, as in `listeners`.
-        host: address or name to bind; empty binds all interfaces (IPv6 and IPv4 where there is IPv6).
+        host: empty binds all interfaces, dual-stack if IPv6 is available.
         port: 0 picks a free one.
-        fetch_mode: F41.
-        zero_copy_min_bytes: with AUTO, slices of this size and more go by sendfile. On loopback both ways
-            cost the same between 64 and 128 KiB.
+        zero_copy_min_bytes: on loopback, sendfile and copying break even between 64 and 128 KiB.
         socket_request_max_bytes: a longer frame closes the connection.
-        socket_send_buffer_bytes: SO_SNDBUF; -1 leaves it to the system.
-        socket_receive_buffer_bytes: SO_RCVBUF; -1 leaves it to the system.
-        socket_listen_backlog_size: connections the kernel holds before they are accepted.
-        max_connections: of this listener; further ones stay in the backlog until one closes.
-        connection_creation_rate: connections a second of this listener; further ones wait in the backlog.
+        socket_send_buffer_bytes, socket_receive_buffer_bytes: -1 for the system default.
+        max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
         tls: None for plaintext.
-        tls_read_bytes: what is read of a slice at once to be encrypted, at most STAGING_BYTES.
+        tls_read_bytes: read from a slice at a time for encryption; at most STAGING_BYTES.
     """
 
     name: str = "PLAINTEXT"
@@ -81,16 +74,14 @@ class ListenerConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConnectionLimits:
-    """Limits over all listeners of a broker.
+    """Broker-wide connection limits.
 
     Attributes:
-        max_connections: further connections stay in the backlog until one closes.
-        max_connections_per_ip: a further one from that address is closed at once.
-        max_connections_per_ip_overrides: address -> its own limit. Names are resolved by the caller.
-        connections_max_idle_ms: a connection without traffic and without a request in hand is closed
-            after this, up to a sixteenth later; -1 never.
-        connection_creation_rate: connections a second; further ones wait in the backlog.
-        creation_window_ms: over which such rates hold, the listeners' too.
+        max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
+        max_connections_per_ip: excess connections are closed at once.
+        max_connections_per_ip_overrides: limits by address. The caller resolves host names.
+        connections_max_idle_ms: enforced up to a sixteenth late; -1 disables it.
+        creation_window_ms: the window of all creation rates, including those of listeners.
         queued_max_request_bytes: memory for large requests being received; 0 or less for no limit.
         memory_bytes_max: for the requests and responses of all connections; see `memory_limit`.
     """
@@ -111,7 +102,7 @@ class ConnectionLimits:
             _require(limit >= 0, f"max.connections.per.ip.overrides of {address} must be at least 0")
 
     def per_ip(self, address: str) -> int:
-        """Return how many connections an address may have."""
+        """Return the connection limit of an address."""
         return self.max_connections_per_ip_overrides.get(address, self.max_connections_per_ip)
 
 

@@ -1,7 +1,6 @@
-"""What the connections of one listener share.
+"""State shared by the connections of one listener.
 
-Counters of every request are kept by the connection that counts them and summed here when it closes:
-one addition per request less, and each connection's own figures for free.
+Per-request counters live in each connection and are added here when it closes, which saves work per request.
 """
 
 from typing import TYPE_CHECKING
@@ -18,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class ListenerTraffic:
-    """What the connections of one listener share: settings, counters, and the sums of the closed ones."""
+    """Shared settings and counters."""
 
     __slots__ = (
         "bytes_received",
@@ -49,18 +48,18 @@ class ListenerTraffic:
         }[config.fetch_mode]
         self.staging_bytes = STAGING_BYTES if config.tls is None else config.tls_read_bytes
         self.output = OutputCounters()
-        self.run_sender: RunBlocking | None = None  # set by the loop, if it has sender threads
+        self.run_sender: RunBlocking | None = None  # set by the reactor, if it has sender threads
         self.tls: ListenerTls | None = None
         self.rate = Bucket(config.connection_creation_rate, window_s=10, initial_s=10)
-        self.handshaking = 0  # accepted, but their handshake is not done
+        self.handshaking = 0  # TLS handshakes in progress
         self.handshakes_failed = 0
         self.reads = 0
-        self.requests_received = 0  # this and the next two: of connections that are closed
+        self.requests_received = 0  # this and the next two count closed connections only
         self.bytes_received = 0
         self.bytes_sent = 0
 
     def retire(self, connection: "Connection") -> None:
-        """Keep the sums of a connection that closes."""
+        """Add the counters of a closing connection to the totals."""
         self.connections.discard(connection)
         self.requests_received += connection.requests_received
         self.bytes_received += connection.bytes_received

@@ -1,10 +1,7 @@
-"""A listening socket in the file system: how tools on this machine ask a running broker about itself.
+"""The admin socket: a Unix socket through which local tools query a running broker.
 
-Frames are those of the protocol, a length and that many bytes, so that a connection's machinery and its
-bounds serve here too. The socket lies in the first log directory and belongs to the broker's user alone;
-whoever knows where the data are can find the broker that has them open. Rejected: a socket under the user's
-runtime directory, which services and containers often lack, and an abstract one, which any user may take
-first.
+It uses the Kafka protocol's length-prefixed framing, so `Connection` and its limits apply. It is in the first
+log directory, where anyone who knows the data can find it, and only the broker's user may connect.
 """
 
 import os
@@ -29,19 +26,14 @@ _MODE = 0o600
 
 
 class LocalListener(Listener):
-    """A listener on a path; `Reactor.add_listener` takes it."""
+    """A Unix socket listener, for `Reactor.add_listener`."""
 
     __slots__ = ("_path",)
 
     def __init__(self, path: str, handler: ConnectionHandler) -> None:
-        """Bind and listen; a socket that a killed broker left behind is replaced.
+        """Bind and listen, or raise ListenError.
 
-        The caller holds the lock of the directory, so nobody else listens on the path.
-
-        Args:
-            path: of the socket; its directory exists.
-        Raises:
-            ListenError: it cannot be bound.
+        The caller holds the directory's lock, so an existing socket is stale and is replaced.
         """
         self.config = ListenerConfig(
             name="LOCAL", port=0, socket_request_max_bytes=REQUEST_BYTES_MAX, max_connections=CONNECTIONS_MAX
@@ -59,30 +51,30 @@ class LocalListener(Listener):
         self.host, self.port = path, 0
 
     def close(self) -> None:
-        """Listen no longer and take the socket out of the directory; closing twice is harmless."""
+        """Stop listening and unlink the socket. Idempotent."""
         if self.fd >= 0:
             with suppress(OSError):
                 os.unlink(self._path)
         super().close()
 
 
-def _bind_path(made: socket.socket, path: str) -> None:
+def _bind_path(sock: socket.socket, path: str) -> None:
     with reachable(path) as short:
-        made.bind(short)
+        sock.bind(short)
 
 
 def _bind(path: str) -> socket.socket:
-    made = retrying(socket.socket, socket.AF_UNIX, socket.SOCK_STREAM)
+    sock = retrying(socket.socket, socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        made.setblocking(False)
+        sock.setblocking(False)
         with suppress(FileNotFoundError):
             if stat.S_ISSOCK(os.lstat(path).st_mode):
                 retrying(os.unlink, path)
-        retrying(_bind_path, made, path)
+        retrying(_bind_path, sock, path)
         os.chmod(path, _MODE)  # nobody can connect before listen()
-        made.listen(CONNECTIONS_MAX)
+        sock.listen(CONNECTIONS_MAX)
     except OSError as error:
-        made.close()
-        text = f"cannot make the socket {path}: {os.strerror(error.errno or 0)}"
+        sock.close()
+        text = f"cannot create the socket {path}: {os.strerror(error.errno or 0)}"
         raise ListenError(error.errno, text) from error
-    return made
+    return sock

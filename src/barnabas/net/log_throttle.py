@@ -1,7 +1,6 @@
-"""At most so many lines per cause and minute, so that hostile peers cannot fill the disk with our log.
+"""Limits repeated log messages, so that hostile peers cannot fill the disk.
 
-The cause is the line's format string: the same fault of 10,000 peers is one cause. What was left out is
-counted and told by the first line of a later period.
+Messages are counted by format string. The first message of a later period reports how many were suppressed.
 """
 
 import logging
@@ -12,7 +11,7 @@ PERIOD_MS = 60_000
 
 
 class LogThrottle:
-    """Counts lines per cause. There are as many causes as there are calls in the source."""
+    """Counts messages per format string, so its size is bounded by the call sites."""
 
     __slots__ = ("_counts", "_now_ms", "_period_start_ms")
 
@@ -22,12 +21,12 @@ class LogThrottle:
         self._counts: dict[str, int] = {}
 
     def warning(self, logger: logging.Logger, message: str, *args: object) -> None:
-        """Log at WARNING unless this cause has had its lines."""
+        """Log at WARNING unless the message is over its limit."""
         if self._admit(logger, message):
             logger.warning(message, *args)
 
     def exception(self, logger: logging.Logger, message: str, *args: object) -> None:
-        """Log at ERROR with the traceback of the exception being handled, likewise."""
+        """Log at ERROR with the current traceback unless the message is over its limit."""
         if self._admit(logger, message):
             logger.exception(message, *args)
 
@@ -36,7 +35,7 @@ class LogThrottle:
         if now_ms - self._period_start_ms >= PERIOD_MS:
             for cause, count in self._counts.items():
                 if count > LINES_PER_PERIOD_MAX:
-                    logger.warning("Left out %d lines like: %s", count - LINES_PER_PERIOD_MAX, cause)
+                    logger.warning("Suppressed %d messages like: %s", count - LINES_PER_PERIOD_MAX, cause)
             self._counts.clear()
             self._period_start_ms = now_ms
         count = self._counts[message] = self._counts.get(message, 0) + 1

@@ -62,7 +62,7 @@ class OutboundConnection:
             try:
                 self._flush(self._transport)
             except OSError:
-                self._watch(EPOLLOUT, self._exchange)  # which meets the error again and reports it
+                self._watch(EPOLLOUT, self._exchange)  # which hits the error again and reports it
 
     def close(self) -> None:
         """Drop the connection and whatever is unsent."""
@@ -180,7 +180,7 @@ class OutboundConnection:
             sent = 0
         self._unsent = self._unsent[sent:]
         # A writable socket is also how bytes buffered inside OpenSSL get another iteration.
-        goes_on = self._unsent or transport.wants_room or transport.has_unread
-        interest = EPOLLIN | EPOLLOUT if goes_on else EPOLLIN
+        needs_write = self._unsent or transport.wants_room or transport.has_unread
+        interest = EPOLLIN | EPOLLOUT if needs_write else EPOLLIN
         if interest != self._interest:
             self._watch(interest, self._exchange)

@@ -1,7 +1,6 @@
-"""What a TLS listener is told, under Kafka's names; without importing ssl, so that plain listeners need not.
+"""TLS settings, named after Kafka's. Does not import `ssl`, which plaintext listeners do not need.
 
-Key and certificates come as Apache Kafka takes them: a file with both in PEM (KIP-651), their texts in the
-configuration itself, or a PKCS12 store. Where stores are read, `tls_stores.py` says what of that is possible.
+Keys and certificates come from a PEM file, inline PEM (KIP-651) or a PKCS12 store; see `tls_stores.py`.
 """
 
 from dataclasses import dataclass
@@ -13,20 +12,19 @@ PROTOCOLS = ("TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3")
 HANDSHAKE_TIMEOUT_MS = 10_000
 
 TLS_READ_BYTES = 64 * 1024
-"""Four records, and the size of the loop's staging buffer. From 16 to 128 KiB no size cost measurably less
-processor time than another."""
+"""Four TLS records, the size of the staging buffer. CPU cost measured the same from 16 to 128 KiB."""
 
 
 class TlsConfigError(ValueError):
-    """A TLS listener cannot be as it is configured; the text says why and what to do."""
+    """An invalid TLS configuration. The message says how to fix it."""
 
 
 class ClientAuth(Enum):
-    """`ssl.client.auth`: whether a client shows a certificate."""
+    """`ssl.client.auth`: whether clients must present a certificate."""
 
     NONE = "none"
     REQUESTED = "requested"
-    """It may; one that does not verify is refused."""
+    """Optional, but an invalid certificate is rejected."""
     REQUIRED = "required"
 
 
@@ -36,11 +34,10 @@ class StoreConfig:
 
     Attributes:
         prefix: ssl.keystore or ssl.truststore, for messages.
-        type: PEM, PKCS12 or JKS; by JKS Kafka's users mean either of the latter, since Java reads both.
-        location: path of the store.
-        password: of the store; for keys in PEM see TlsConfig.key_password.
-        key: private key as PEM text; key stores only.
-        certificates: certificate chain or trusted certificates as PEM text.
+        type: PEM, PKCS12 or JKS. As in Java, JKS also accepts a PKCS12 file.
+        password: of the store; PEM keys use TlsConfig.key_password.
+        key: inline PEM private key; key stores only.
+        certificates: inline PEM certificate chain or trusted certificates.
     """
 
     prefix: str
@@ -57,14 +54,12 @@ class StoreConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsConfig:
-    """How a listener does TLS.
+    """The TLS settings of a listener or an outbound connection.
 
     Attributes:
-        key_password: of the private key.
-        enabled_protocols: of PROTOCOLS.
-        cipher_suites: names of the IANA, as Java has them, or of OpenSSL; empty: the library's choice.
-        handshake_timeout_ms: who has not finished the handshake by then is hung up on.
-        is_client: for outgoing connections, which need no key.
+        enabled_protocols: a subset of PROTOCOLS.
+        cipher_suites: IANA or OpenSSL names; empty for OpenSSL's defaults.
+        is_client: for outbound connections, which need no key.
     """
 
     keystore: StoreConfig
@@ -82,7 +77,7 @@ class TlsConfig:
         unknown = [name for name in self.enabled_protocols if name not in PROTOCOLS]
         if unknown:
             raise TlsConfigError(
-                f"ssl.enabled.protocols: {', '.join(unknown)} is none of {', '.join(PROTOCOLS)}"
+                f"ssl.enabled.protocols: {', '.join(unknown)} is not one of {', '.join(PROTOCOLS)}"
             )
         if not self.keystore.is_set and not self.is_client:
             raise TlsConfigError(

@@ -1,4 +1,4 @@
-"""From a TLS configuration to OpenSSL's context. Imported only when there is a TLS listener."""
+"""Builds OpenSSL contexts from TLS settings. Imported only when TLS is used."""
 
 import logging
 import os
@@ -41,41 +41,25 @@ ssbzSibBsu/6iGtCOGEoXJf//////////wIBAg==
 
 
 class ListenerTls:
-    """What a listener's new connections do their handshakes with.
-
-    Attributes:
-        config: as it holds now.
-        context: OpenSSL's, made of it.
-    """
+    """A listener's current TLS settings and the context for its new connections."""
 
     __slots__ = ("_stamps", "config", "context")
 
     def __init__(self, config: TlsConfig) -> None:
-        """Read the stores.
-
-        Raises:
-            TlsConfigError: they cannot be used.
-        """
+        """Load the stores, or raise TlsConfigError."""
         self.config = config
         self.context = make_context(config)
         self._stamps = _stamps(config)
 
     def check(self, config: TlsConfig) -> None:
-        """Try what `renew` would take over.
-
-        Raises:
-            TlsConfigError: it cannot be used.
-        """
+        """Raise TlsConfigError if `renew` would."""
         if config != self.config or _stamps(config) != self._stamps:
             make_context(config)
 
     def renew(self, config: TlsConfig) -> bool:
-        """Take over another configuration, or stores that have changed; return whether there was any.
+        """Reload if the settings or store files changed, and return whether they did.
 
-        Connections that are there stay as they are.
-
-        Raises:
-            TlsConfigError: that cannot be used; what was there stays.
+        Established connections are unaffected. On TlsConfigError the previous context stays in use.
         """
         stamps = _stamps(config)
         if config == self.config and stamps == self._stamps:
@@ -86,7 +70,7 @@ class ListenerTls:
 
 
 def _stamps(config: TlsConfig) -> tuple[tuple[int, int, int] | None, ...]:
-    """Return what tells that the stores' files have changed: time, length and number."""
+    """Return each store file's modification time, size and inode."""
     found: list[tuple[int, int, int] | None] = []
     for path in (config.keystore.location, config.truststore.location):
         try:
@@ -98,11 +82,7 @@ def _stamps(config: TlsConfig) -> tuple[tuple[int, int, int] | None, ...]:
 
 
 def make_context(config: TlsConfig) -> ssl.SSLContext:
-    """Read the stores and return a server's context.
-
-    Raises:
-        TlsConfigError: something of it cannot be.
-    """
+    """Read the stores and return a server's context, or raise TlsConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     _set_versions_and_suites(context, config)
@@ -135,14 +115,14 @@ def _set_versions_and_suites(context: ssl.SSLContext, config: TlsConfig) -> None
         elif _TLS_1_3 in enabled and set(wanted) != modern:
             raise TlsConfigError(
                 "ssl.cipher.suites: Python cannot choose among the suites of TLS 1.3: name all of "
-                f"{', '.join(sorted(modern))}, or none and so leave TLS 1.3 out"
+                f"{', '.join(sorted(modern))}, or none to disable TLS 1.3"
             )
         if not older:
             enabled = [name for name in enabled if name == _TLS_1_3]
         if not enabled:
             raise TlsConfigError("ssl.cipher.suites names no suite of a version in ssl.enabled.protocols")
         for name in older:
-            _set_ciphers(context, name)  # alone: of several, unknown ones are passed over in silence
+            _set_ciphers(context, name)  # one by one: OpenSSL ignores unknown names in a list
         if older:
             _set_ciphers(context, ":".join(older))
             if any(suite["kea"] == "kx-dhe" for suite in context.get_ciphers()):
@@ -150,7 +130,7 @@ def _set_versions_and_suites(context: ssl.SSLContext, config: TlsConfig) -> None
                     context.load_dh_params(path)
     lowest, highest = PROTOCOLS.index(enabled[0]), PROTOCOLS.index(enabled[-1])
     if highest - lowest >= len(enabled):
-        raise TlsConfigError("ssl.enabled.protocols: a version between the oldest and the newest is left out")
+        raise TlsConfigError("ssl.enabled.protocols: the versions must be consecutive")
     context.maximum_version = _VERSIONS[enabled[-1]]
     context.minimum_version = _VERSIONS[enabled[0]]
 
@@ -163,7 +143,7 @@ def _set_ciphers(context: ssl.SSLContext, names: str) -> None:
 
 
 def openssl_name(suite: str) -> str:
-    """Return OpenSSL's name of a suite before TLS 1.3, given the IANA's, which Java uses; others stay."""
+    """Translate the IANA name of a pre-1.3 cipher suite to OpenSSL's. Other names are unchanged."""
     if not suite.startswith("TLS_") or "_WITH_" not in suite:
         return suite
     exchange, _, rest = suite.removeprefix("TLS_").partition("_WITH_")
@@ -175,7 +155,7 @@ def openssl_name(suite: str) -> str:
 def _load_key(context: ssl.SSLContext, key: KeyPem) -> None:
     try:
         with private_file(key.text.encode("utf-8")) as path:  # OpenSSL loads keys only from files
-            # Without a password OpenSSL would ask on the terminal.
+            # Without a password OpenSSL would prompt on the terminal.
             context.load_cert_chain(path, password=key.password or "")
     except (ssl.SSLError, OSError, ValueError) as error:
         reason = getattr(error, "reason", None) or str(error)
@@ -185,7 +165,7 @@ def _load_key(context: ssl.SSLContext, key: KeyPem) -> None:
 
 
 def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
-    # Java trusts whatever certificate is in its store, an intermediate authority's too.
+    # Java trusts every certificate in its store, including intermediate CAs.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if not config.truststore.is_set:
         context.set_default_verify_paths()

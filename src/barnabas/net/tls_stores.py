@@ -1,8 +1,7 @@
-"""Keys and certificates out of the stores that Kafka's users have, as PEM texts.
+"""Reads key stores and trust stores, and returns their content as PEM.
 
-PEM needs no library. PKCS12 is read by `cryptography` where that is installed (the extra `pkcs12`), since
-Python's ssl cannot. Java's own JKS is refused with the command that converts it: no maintained library
-reads it, and Java itself has written PKCS12 by default since version 9.
+PKCS12 needs `cryptography` (the `pkcs12` extra). JKS is rejected with a conversion command: no maintained
+library reads it, and Java has defaulted to PKCS12 since version 9.
 """
 
 import codecs
@@ -16,7 +15,7 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
 
 STORE_BYTES_MAX = 16 * 1024 * 1024
-"""More than all public authorities together; a wrong path must not fill memory."""
+"""Larger than a bundle of all public CAs. A wrong path must not exhaust memory."""
 
 _JKS_MAGICS = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _ASN1_SEQUENCE = b"\x30"
@@ -37,23 +36,19 @@ class KeyPem(NamedTuple):
 
 
 def read_key(store: StoreConfig, key_password: str | None) -> KeyPem:
-    """Return a key store's private key and certificates.
-
-    Raises:
-        TlsConfigError: the store cannot be read, or lacks one of them.
-    """
+    """Return a key store's private key and certificate chain, or raise TlsConfigError."""
     if store.type.upper() == "PEM":
         text = _pem_text(store)
         if _KEY_LABEL not in text:
-            raise TlsConfigError(f"{_place(store)} holds no private key in PEM")
+            raise TlsConfigError(f"{_describe(store)} holds no private key in PEM")
         if _CERTIFICATE_BEGIN not in text:
-            raise TlsConfigError(f"{_place(store)} holds no certificate in PEM")
+            raise TlsConfigError(f"{_describe(store)} holds no certificate in PEM")
         if key_password is None and any(mark in text for mark in _ENCRYPTED):
-            raise TlsConfigError(f"the private key in {_place(store)} is encrypted: set ssl.key.password")
-        return KeyPem(_on_lines(text, store), key_password)
+            raise TlsConfigError(f"the private key in {_describe(store)} is encrypted: set ssl.key.password")
+        return KeyPem(_rewrap_pem(text, store), key_password)
     _, found = _read_pkcs12(store)
     if found.key is None:
-        raise TlsConfigError(f"{_place(store)} holds no private key")
+        raise TlsConfigError(f"{_describe(store)} holds no private key")
     from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - optional
 
     key = found.key.private_bytes(
@@ -63,14 +58,10 @@ def read_key(store: StoreConfig, key_password: str | None) -> KeyPem:
 
 
 def read_trusted(store: StoreConfig) -> str:
-    """Return a trust store's certificates.
-
-    Raises:
-        TlsConfigError: the store cannot be read, or holds none.
-    """
-    text = _on_lines(_pem_text(store), store) if store.type.upper() == "PEM" else _trusted_pkcs12(store)
+    """Return a trust store's certificates. Raise TlsConfigError if it is unreadable or empty."""
+    text = _rewrap_pem(_pem_text(store), store) if store.type.upper() == "PEM" else _trusted_pkcs12(store)
     if _CERTIFICATE_BEGIN not in text:
-        raise TlsConfigError(f"{_place(store)} holds no certificate")
+        raise TlsConfigError(f"{_describe(store)} holds no certificate")
     return text
 
 
@@ -78,7 +69,7 @@ def _pem_text(store: StoreConfig) -> str:
     if store.location is None:
         return f"{store.key or ''}\n{store.certificates or ''}"
     if store.key is not None or store.certificates is not None:
-        raise TlsConfigError(f"{store.prefix}.location and PEM texts are both set: set one of them")
+        raise TlsConfigError(f"{store.prefix}.location and inline PEM are both set: set one of them")
     data = _read(store, store.location)
     is_utf_16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     text = data.decode("utf-16" if is_utf_16 else "utf-8", "replace")
@@ -87,8 +78,8 @@ def _pem_text(store: StoreConfig) -> str:
     return text
 
 
-def _on_lines(text: str, store: StoreConfig) -> str:
-    """Return only the PEM blocks, as OpenSSL wants them: a properties file may join their lines."""
+def _rewrap_pem(text: str, store: StoreConfig) -> str:
+    """Return only the PEM blocks, rewrapped for OpenSSL: a properties file may join their lines."""
     found = []
     for block in re.finditer(_PEM_BLOCK, text):
         is_commented_out, label, body, end = block.groups()
@@ -99,7 +90,7 @@ def _on_lines(text: str, store: StoreConfig) -> str:
         packed = "".join(re.sub(_PEM_HEADER, "", body).split())
         if not end or not re.fullmatch("[A-Za-z0-9+/=]+", packed):
             line = len(re.split("\r\n?|\n", text[: block.start()]))
-            raise TlsConfigError(f"{_place(store)}: the PEM block at line {line} is incomplete or corrupt")
+            raise TlsConfigError(f"{_describe(store)}: the PEM block at line {line} is incomplete or corrupt")
         lines = [packed[i : i + _PEM_LINE_CHARS] for i in range(0, len(packed), _PEM_LINE_CHARS)]
         found += [f"-----BEGIN {label}-----", *filter(None, [headers]), *lines, end]
     return "".join(f"{line}\n" for line in found)
@@ -143,9 +134,11 @@ def _certificates(found: "PKCS12KeyAndCertificates") -> list[bytes]:
 def _read_pkcs12(store: StoreConfig) -> tuple[bytes, "PKCS12KeyAndCertificates"]:
     """Return a PKCS12 file's bytes and its verified content."""
     if store.type.upper() not in ("PKCS12", "JKS"):
-        raise TlsConfigError(f"{store.prefix}.type={store.type}: only PEM, PKCS12 and JKS are known")
+        raise TlsConfigError(f"{store.prefix}.type={store.type}: only PEM, PKCS12 and JKS are supported")
     if store.location is None:
-        raise TlsConfigError(f"{store.prefix}.type={store.type} needs {store.prefix}.location; texts are PEM")
+        raise TlsConfigError(
+            f"{store.prefix}.type={store.type} needs {store.prefix}.location; only PEM is inline"
+        )
     data = _read(store, store.location)
     if data.startswith(_JKS_MAGICS):
         raise TlsConfigError(
@@ -179,11 +172,11 @@ def _read(store: StoreConfig, path: str) -> bytes:
     except OSError as error:
         raise TlsConfigError(f"{store.prefix}.location: cannot read {path}: {error.strerror}") from None
     if len(data) > STORE_BYTES_MAX:
-        raise TlsConfigError(f"{store.prefix}.location: {path} is larger than any store")
+        raise TlsConfigError(f"{store.prefix}.location: {path} is too large to be a store")
     return data
 
 
-def _place(store: StoreConfig) -> str:
+def _describe(store: StoreConfig) -> str:
     if store.location is not None:
         return store.location
     return f"{store.prefix}.key and {store.prefix}.certificate.chain" if store.key else store.prefix

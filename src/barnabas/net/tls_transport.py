@@ -1,15 +1,12 @@
-"""TLS over a non-blocking socket: the handshake, then the same contract as plaintext.
+"""The `Transport` contract over TLS on a non-blocking socket.
 
-OpenSSL works on the socket itself. Its memory buffers were rejected: each byte would be copied twice more,
-and kernel TLS, which gives sendfile back to TLS, needs the socket. For that day `zero_copy` is an
-attribute that a transport may set once its handshake is over; connection and output already ask it.
+OpenSSL works directly on the socket. The differences from plaintext are:
 
-What differs from a socket, and is kept from whoever uses the contract:
-
-- A record that was begun must be finished with the same bytes. They are kept here until then, one record at
-  most, and the next send goes on with them whatever it brings: by the contract those are the same bytes.
-- OpenSSL may hold bytes that epoll does not know of: `has_unread` tells.
-- Reading may need room to write in (key updates of TLS 1.3), during which `wants_room`.
+- A partly written record must be retried with the same bytes. The transport keeps that one record; by the
+  contract, the next send starts with the same bytes.
+- OpenSSL may buffer received bytes that the poller cannot see: `has_unread`.
+- A read may need to write, for a TLS 1.3 key update: `wants_room`.
+- `zero_copy` is False. With kernel TLS, a transport could set it after the handshake.
 """
 
 import socket
@@ -41,12 +38,12 @@ class HandshakeProgress(Enum):
 
 
 class TlsTransport:
-    """A connected socket that speaks TLS.
+    """A connected TLS socket.
 
     Attributes:
-        has_unread: whether received bytes wait here that epoll cannot tell of.
-        wants_room: whether reading goes on only when the socket can be written.
-        peer_distinguished_name: of the client's certificate, None without one; known after the handshake.
+        has_unread: whether input is buffered here, invisible to the poller.
+        wants_room: whether reading is blocked until the socket is writable.
+        peer_distinguished_name: set by the handshake if the peer presents a certificate.
     """
 
     __slots__ = (
@@ -65,7 +62,7 @@ class TlsTransport:
     def __init__(
         self, connected: socket.socket, context: ssl.SSLContext, server_hostname: str | None = None
     ) -> None:
-        """Take over a connected, non-blocking socket; as a client if the server is named."""
+        """Wrap a connected, non-blocking socket: as a client if `server_hostname` is given."""
         self.zero_copy = False
         self.has_unread = False
         self.wants_room = False
@@ -86,11 +83,7 @@ class TlsTransport:
         self._write = self._socket.write
 
     def handshake(self) -> HandshakeProgress:
-        """Go on with the handshake.
-
-        Raises:
-            OSError: it failed; the peer was told, as far as that is possible.
-        """
+        """Advance the handshake. On failure, send the peer an alert if possible and raise OSError."""
         try:
             self._socket.do_handshake()
         except ssl.SSLWantReadError:
@@ -113,9 +106,9 @@ class TlsTransport:
         return self._fd
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
-        """As the contract says; fills the buffer as long as whole records keep coming."""
+        """Fill the buffer for as long as full-size records keep arriving."""
         if self._is_shut:
-            return self._socket.recv_into(buffer)  # to be dropped, whatever it is
+            return self._socket.recv_into(buffer)  # the caller discards it
         self.wants_room = self.has_unread = False
         view = memoryview(buffer)
         length = len(view)
@@ -125,7 +118,7 @@ class TlsTransport:
                 count = self._read(length - filled, view[filled:])
                 filled += count
                 if count != RECORD_BYTES_MAX:
-                    # Hardly more is there; if it is, epoll tells, save for the end of TLS before that of TCP.
+                    # Probably drained. The poller reports more data, but not an already read close_notify.
                     self.has_unread = count == 0 and filled > 0
                     break
         except ssl.SSLWantReadError:
@@ -136,7 +129,7 @@ class TlsTransport:
             if not filled:
                 raise BlockingIOError from None
         except ssl.SSLEOFError:
-            # No goodbye from TLS. Frames have lengths, so that nothing can be cut off unseen.
+            # EOF without close_notify is safe: length prefixes reveal any truncation.
             self.has_unread = filled > 0
             return filled
         if filled == length:
@@ -161,23 +154,23 @@ class TlsTransport:
             if not sent:
                 raise BlockingIOError from None
         except ssl.SSLWantReadError:
-            raise ConnectionAbortedError("the peer began another handshake") from None
+            raise ConnectionAbortedError("the peer attempted TLS renegotiation") from None
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError) as error:
             raise BrokenPipeError(str(error)) from None
         return sent
 
-    def send_parts(self, parts: Sequence[Buffer], more: bool) -> int:  # noqa: ARG002 - records have no more to come
+    def send_parts(self, parts: Sequence[Buffer], more: bool) -> int:  # noqa: ARG002 - TLS has no MSG_MORE
         return self.send(parts[0] if len(parts) == 1 else b"".join(parts))
 
     def send_file(self, fd: int, position: int, length: int) -> int:  # noqa: ARG002
-        raise AssertionError("TLS without the kernel's help cannot send from the page cache")
+        raise AssertionError("sendfile needs kernel TLS")
 
     def cork(self, on: bool) -> None:
         if HAS_CORK:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
 
     def finish_sending(self) -> None:
-        if not self._say_goodbye():
+        if not self._send_close_notify():
             raise BlockingIOError
         self._is_shut = True
         with suppress(OSError):
@@ -185,13 +178,13 @@ class TlsTransport:
 
     def close(self) -> None:
         if self._socket.fileno() >= 0:
-            self._say_goodbye()
+            self._send_close_notify()
             self._socket.close()
 
     def abandon(self) -> None:
-        """Close after a failed handshake, such that the alert that told the peer why is not overtaken."""
+        """Close after a failed handshake, without a TCP reset that would discard our alert."""
         with suppress(OSError):
-            # Of the socket itself: closing with unread bytes makes the kernel send a reset.
+            # Drain the raw socket: closing it with unread bytes sends a reset.
             self._socket.shutdown(socket.SHUT_WR)
             unread = bytearray(_LINGER_READ_BYTES)
             for _ in range(_LINGER_READS_MAX):
@@ -200,7 +193,7 @@ class TlsTransport:
         self._is_shut = True
         self._socket.close()
 
-    def _say_goodbye(self) -> bool:
+    def _send_close_notify(self) -> bool:
         """Send close_notify without waiting for the peer's; return False if the socket has no room for it."""
         if not self._is_shut and self._retry is None:
             try:

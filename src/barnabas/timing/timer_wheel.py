@@ -1,13 +1,9 @@
-"""A hierarchical timing wheel: any number of timers, each added and cancelled in constant time (F30).
+"""A hierarchical timing wheel, with O(1) insertion and cancellation (F30).
 
-The first wheel has 20 buckets of 1 ms; each further wheel has 20 buckets as wide as the whole wheel
-below and is made when a deadline first needs it. Buckets are doubly linked rings through the timers
-themselves, so cancelling unlinks two pointers and frees the timer at once. A bit mask per wheel tells
-the occupied buckets and each bucket remembers its earliest deadline, so an idle owner sleeps until
-exactly that deadline: nothing ticks, and a lone timer is woken for once and not once per wheel.
-
-A heap would be shorter, but a cancelled fetch (nearly all are: data comes first) would stay in it,
-with its connection's memory, until its deadline passed.
+The first wheel has 20 buckets of 1 ms. Each overflow wheel, created on demand, has 20 buckets that each span
+the whole wheel below. A bucket is a circular doubly linked list of its timers, so a cancelled timer is freed
+at once. Each wheel has a bitmap of occupied buckets and each bucket records its earliest deadline, so the
+event loop sleeps until exactly that deadline instead of ticking.
 """
 
 from collections.abc import Callable
@@ -20,12 +16,12 @@ TICK_MS: Final = 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TimerWheelStatistics:
-    """What a wheel holds and did.
+    """Counters of a timing wheel.
 
     Attributes:
-        waiting: timers that are neither fired nor cancelled.
-        wheels: wheels made so far, the first included.
-        fired: timers fired since the start.
+        waiting: pending timers.
+        wheels: levels created so far.
+        fired: timers fired since startup.
     """
 
     waiting: int
@@ -34,12 +30,11 @@ class TimerWheelStatistics:
 
 
 class Timer:
-    """One deadline; subclass it to save an object per timer, or let `TimerWheel.add` make one."""
+    """A deadline. Subclass it to avoid an allocation per timer, or use `TimerWheel.add`."""
 
     __slots__ = ("_bucket", "_next", "_previous", "deadline_ms")
 
-    # Links are unset while the timer waits nowhere: an unset slot costs nothing to make and
-    # touching it is an error, not a None that travels on.
+    # The links stay unset until the timer is scheduled: that costs nothing, and misuse raises.
     _bucket: "_Bucket | None"
     _next: "Timer"
     _previous: "Timer"
@@ -49,16 +44,16 @@ class Timer:
         self._bucket = None
 
     def fire(self) -> None:
-        """Do what the deadline is for. The timer is out of the wheel by then."""
+        """Called on expiry, after the timer has left the wheel."""
         raise NotImplementedError
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a wheel holds it: neither fired nor cancelled."""
+        """Whether the timer is pending."""
         return self._bucket is not None
 
     def cancel(self) -> bool:
-        """Take it out of its wheel, in constant time; False when it was not waiting."""
+        """Remove the timer from its wheel; return False if it was not pending."""
         bucket = self._bucket
         if bucket is None:
             return False
@@ -79,9 +74,9 @@ class _CallbackTimer(Timer):
 
 
 class _Bucket(Timer):
-    """A ring of timers around a head that is no timer. `earliest_ms` never lies after a member's deadline.
+    """The sentinel of a circular list of timers.
 
-    It may lie before all of them once the earliest was cancelled: finding the next would cost a walk.
+    Invariant: `earliest_ms` <= every member's deadline. Cancellation does not update it, which would be O(n).
     """
 
     __slots__ = ("earliest_ms", "level", "slot_bit", "wheel")
@@ -120,7 +115,7 @@ class _Bucket(Timer):
         previous._next = following
         following._previous = previous
         timer._bucket = None
-        # Links to neighbours would keep those alive for as long as somebody holds this one.
+        # Otherwise a reference to this timer would keep its neighbours alive.
         timer._previous = timer._next = self
         if self._next is self:
             self.wheel._next_is_known = False
@@ -137,7 +132,7 @@ class _Bucket(Timer):
 
 
 class _Level:
-    """One wheel: bucket `tick % BUCKETS` holds deadlines whose tick, counted in `tick_ms`, is that one."""
+    """One wheel. A deadline is stored in bucket `deadline_ms // tick_ms % BUCKETS`."""
 
     __slots__ = ("buckets", "occupied", "tick", "tick_ms")
 
@@ -148,7 +143,7 @@ class _Level:
         self.buckets = [_Bucket(wheel, self, slot) for slot in range(BUCKETS)]
 
     def first_occupied(self) -> _Bucket | None:
-        """The occupied bucket whose time comes first, counted from the current tick round the wheel."""
+        """Return the first occupied bucket at or after the current tick."""
         if not self.occupied:
             return None
         shift = self.tick % BUCKETS
@@ -156,8 +151,8 @@ class _Level:
         slot = (shift + (rotated & -rotated).bit_length() - 1) % BUCKETS
         return self.buckets[slot]
 
-    def passed(self, tick: int) -> list[Timer]:
-        """Move on to `tick` and take out every timer of the buckets between, the new one included."""
+    def advance(self, tick: int) -> list[Timer]:
+        """Advance to `tick` and remove the timers of every bucket up to and including it."""
         taken: list[Timer] = []
         if self.occupied:
             for passed_tick in range(max(self.tick + 1, tick - BUCKETS + 1), tick + 1):
@@ -173,11 +168,7 @@ def _deadline(timer: Timer) -> int:
 
 
 class TimerWheel:
-    """Timers of one event loop. Times are milliseconds of one monotonic clock.
-
-    Args:
-        now_ms: where that clock stands.
-    """
+    """The timers of one event loop. All times are monotonic milliseconds."""
 
     __slots__ = ("_due", "_fired", "_levels", "_next_is_known", "_next_ms", "_now_ms", "_waiting")
 
@@ -194,32 +185,26 @@ class TimerWheel:
         return self._waiting
 
     def add(self, deadline_ms: int, callback: Callable[[], None]) -> Timer:
-        """Call `callback` from the first `advance` whose now is at or after `deadline_ms`.
-
-        One that has passed already is called by the next `advance`, never from here.
-        """
+        """Call `callback` from the first `advance` at or after `deadline_ms`, never from this call."""
         timer = _CallbackTimer(deadline_ms, callback)
         self.add_timer(timer)
         return timer
 
     def add_timer(self, timer: Timer) -> None:
-        """Let a timer of the caller's own make wait; it must not be waiting already."""
-        assert timer._bucket is None, "this timer is waiting already"
+        """Schedule a timer that is not pending."""
+        assert timer._bucket is None, "the timer is already pending"
         self._waiting += 1
         self._place(timer)
 
     def advance(self, now_ms: int, fires_max: int | None = None) -> int:
-        """Fire what is due and return how many fired.
+        """Fire expired timers by deadline, FIFO among equals, and return their number.
 
-        Earliest deadline first, in the order added among equals. Timers that a callback adds wait for the
-        next call even when already due, so that a callback which re-arms itself cannot hold the loop.
+        Timers added by a callback wait for the next call, so one that re-arms itself cannot starve the loop.
+        If a callback raises, the exception propagates and the remaining timers stay due.
 
         Args:
-            now_ms: going back is ignored.
-            fires_max: leave the rest for the next call; `next_deadline_ms` then lies in the past.
-
-        Raises:
-            whatever a callback raises; the timers behind it stay due.
+            now_ms: ignored if earlier than before.
+            fires_max: the rest stay due for the next call.
         """
         if now_ms > self._now_ms:
             self._collect(now_ms)
@@ -240,13 +225,12 @@ class TimerWheel:
         return fired
 
     def next_deadline_ms(self) -> int | None:
-        """Return when `advance` should be called next; None while nothing waits.
+        """Return when to call `advance` next, or None if no timer is pending.
 
-        Never late. Early only when the earliest timer of a bucket was cancelled: one call too many,
-        which then tells a later time.
+        Never late, but early if the earliest timer of a bucket was cancelled.
         """
         if not self._next_is_known:
-            # The loop asks twice a turn, and most turns move no timer.
+            # Called twice per event loop iteration, and most iterations change no timer.
             self._next_ms = self._find_next_ms()
             self._next_is_known = True
         return self._next_ms
@@ -281,15 +265,15 @@ class TimerWheel:
         level.buckets[deadline_ms // level.tick_ms % BUCKETS].link(timer)
 
     def _collect(self, now_ms: int) -> None:
-        """Move to `now_ms`: what is due goes into the due ring by deadline, the rest one wheel down."""
+        """Advance to `now_ms`: queue expired timers by deadline and cascade the rest to lower wheels."""
         self._now_ms = now_ms
         self._next_is_known = False
         taken: list[Timer] = []
         for level in self._levels:
             tick = now_ms // level.tick_ms
             if tick == level.tick:
-                break  # wider wheels cannot have moved either
-            taken += level.passed(tick)
+                break  # higher wheels cannot have advanced either
+            taken += level.advance(tick)
         taken.sort(key=_deadline)
         for timer in taken:
             self._place(timer)

@@ -105,4 +105,4 @@ def test_the_throttle_counts_what_it_left_out(caplog: pytest.LogCaptureFixture) 
     assert len(caplog.records) == LINES_PER_PERIOD_MAX + 1
     now[0] = PERIOD_MS
     throttle.warning(logger, "cause %d", 1)
-    assert f"Left out {100 - LINES_PER_PERIOD_MAX} lines" in caplog.records[-2].getMessage()
+    assert f"Suppressed {100 - LINES_PER_PERIOD_MAX} messages" in caplog.records[-2].getMessage()

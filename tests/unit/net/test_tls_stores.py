@@ -110,7 +110,7 @@ def test_pkcs12_without_its_library_tells_how_to_convert(
         (b"", "PEM", "no private key"),
         (b"-----BEGIN PRIVATE KEY-----", "PEM", "no certificate"),
         (b"x", "BKS", "only PEM, PKCS12 and JKS"),
-        (bytes(STORE_BYTES_MAX + 1), "PEM", "larger than any store"),
+        (bytes(STORE_BYTES_MAX + 1), "PEM", "too large to be a store"),
         (None, "PEM", "cannot read .*store: No such file"),
     ],
 )
@@ -215,8 +215,8 @@ def test_suites_and_versions_that_cannot_be_are_refused(certificates: Certificat
         ({"cipher_suites": modern[:1]}, "cannot choose among the suites"),
         ({"cipher_suites": ("TLS_NO_SUCH_SUITE",)}, "has no suite"),
         ({"cipher_suites": modern, "enabled_protocols": ("TLSv1.2",)}, "names no suite"),
-        ({"enabled_protocols": ("TLSv1.1", "TLSv1.3")}, "between"),
-        ({"enabled_protocols": ("SSLv3",)}, "SSLv3 is none of"),
+        ({"enabled_protocols": ("TLSv1.1", "TLSv1.3")}, "consecutive"),
+        ({"enabled_protocols": ("SSLv3",)}, "SSLv3 is not one of"),
         ({"handshake_timeout_ms": 0}, "at least 1"),
     ):
         with pytest.raises(TlsConfigError, match=words):
