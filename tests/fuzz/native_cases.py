@@ -14,13 +14,13 @@ import sys
 import sysconfig
 import tempfile
 from pathlib import Path
-from types import SimpleNamespace
 
 from barnabas import native
 from barnabas.base.errors import DecodeError
+from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
 from barnabas.coordinator.groups.record_codec import encode_offset_commit_in_python
-from barnabas.fetch import encoding
-from barnabas.handlers.api import produce_encoding
+from barnabas.fetch.response import NATIVE_VERSIONS
+from barnabas.handlers.api import api_00_produce
 from barnabas.protocol import messages, schema
 from barnabas.protocol.native_decoder import MESSAGES
 from barnabas.protocol.record_batch_builder import encode_records_in_python
@@ -29,7 +29,9 @@ from barnabas.protocol.record_walk import walk_records_in_python
 from barnabas.protocol.records import encode_record
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
+from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.system.region import FileSlice, LeasedFile
 from tests.support.message_values import random_message, random_scalar
 
 EDGES = [b"", b"\0", b"\1", b"\x7f", b"\x80", b"\xff"] + [
@@ -93,7 +95,7 @@ def response_cases(rng):
     def numbers(*kinds):
         return [random_scalar(f"int{bits}", rng) for bits in kinds]
 
-    version = rng.choice(sorted(produce_encoding.DIRECT_VERSIONS))
+    version = rng.choice(sorted(api_00_produce.NATIVE_VERSIONS))
     topics = random_message(schema.load("ProduceRequest"), version, rng).topic_data
     partitions = [
         FetchPartition(topic.name, topic.topic_id, data.index, 0, 0)
@@ -102,8 +104,9 @@ def response_cases(rng):
     ]
     appended = [AppendPartitionResult(*numbers(16, 64, 64, 64, 64)) for _ in partitions]
     fetched = [FetchPartitionResult(*numbers(16, 64, 64, 64)) for _ in partitions]
+    leased = LeasedFile(MemoryDisk().open("records", create=True))
     for result in fetched:
-        result.records = rng.choice((None, SimpleNamespace(length=1 << rng.randrange(31))))
+        result.records = rng.choice((None, FileSlice(leased, 0, 1 << rng.randrange(31))))
         result.aborted_transactions = rng.choice((None, (), [AbortedTransaction(*numbers(64, 64, 8, 8))] * 2))
         result.preferred_read_replica = rng.randrange(-1, 3)
     if partitions and rng.random() < 0.2:
@@ -111,9 +114,14 @@ def response_cases(rng):
         details = ("leader_id", 0), ("error_message", ""), ("record_errors", [1])
         setattr(rng.choice(appended), *rng.choice(details))
     arguments = version, b"head", topics, appended
-    yield native.extension.encode_produce_response, produce_encoding.encode_response_in_python, arguments
-    arguments = rng.choice(sorted(encoding.DIRECT_VERSIONS)), b"", *numbers(32), partitions, fetched
-    yield native.extension.encode_fetch_response, encoding.encode_response_in_python, arguments
+    yield native.extension.encode_produce_response, encode_produce_response, arguments
+    arguments = rng.choice(sorted(NATIVE_VERSIONS)), b"", *numbers(32), partitions, fetched
+    yield encode_fetch_response_in_c, encode_fetch_response, arguments
+
+
+def encode_fetch_response_in_c(*arguments):
+    parts = native.extension.encode_fetch_response(*arguments)
+    return parts and [part for part in parts if len(part)]
 
 
 def commit_cases(rng):

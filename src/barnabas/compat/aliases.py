@@ -22,7 +22,6 @@ _API_MODULES = """
     api_78_share_fetch api_79_share_acknowledge api_90_describe_share_group_offsets
     api_91_alter_share_group_offsets api_92_delete_share_group_offsets broker_loggers gathered_groups
     group_requests metadata_bytes share_requests share_state transaction_requests transactional_produce
-    produce_encoding
 """
 
 MODULES: dict[str, str] = {
@@ -165,7 +164,24 @@ NAMES: dict[str, dict[str, str]] = {
     "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
     "replica.manager": {".compat.adapters": "ReplicaManager"},
     "handlers.api.api_01_fetch": {".compat.adapters": "FIRST_WITH_ZSTD fetch_params"},
-    "replica.fetch": {".fetch.shared_reads": "SharedOutcome"},
+    "replica.fetch": {".compat.fetch": "SharedOutcome"},
+    "replica.cold_lookups": {".compat.fetch": "Asked Fetch", ".fetch.service": "Respond"},
+    "timing.purgatory": {".compat.fetch": "FIRST_TRIES_MAX Held"},
+    "fetch.shared_reads": {".compat.fetch": "Key READS_MAX SharedOutcome SharedRead SharedReads key_of"},
+    "fetch.delayed_fetch": {
+        ".fetch.delayed_fetch": "reason_to_answer=reason_to_respond "
+        "reason_to_answer_now=reason_to_respond_now"
+    },
+    "fetch.encoding": {
+        ".compat.fetch": "RESPONSE_START_BYTES response_start encode_response=encode_fetch_response "
+        "encode_response_in_python=encode_fetch_response",
+        ".fetch.response": "DIRECT_VERSIONS=NATIVE_VERSIONS FIRST_WITH_TOPIC_IDS",
+    },
+    "handlers.produce_encoding": {
+        ".compat.fetch": "encode_response=encode_produce_response "
+        "encode_response_in_python=encode_produce_response",
+        ".handlers.api.api_00_produce": "DIRECT_VERSIONS=NATIVE_VERSIONS FIRST_WITH_TOPIC_IDS",
+    },
     "protocol.fetch_codec": {
         ".compat.codecs": "empty_response plain_response=fetch_response request_decoder=fetch_decoder "
         "response_start",
@@ -173,7 +189,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "protocol.produce_codec": {
         ".compat.codecs": "plain_response=produce_response request_decoder=produce_decoder",
-        ".handlers.api.produce_encoding": "PLAIN_RESPONSE_VERSIONS=DIRECT_VERSIONS",
+        ".handlers.produce_encoding": "PLAIN_RESPONSE_VERSIONS=DIRECT_VERSIONS",
     },
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
@@ -186,6 +202,9 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
     "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
+    "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
+    "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},
+    "timing.purgatory": {"Purgatory": {".compat.fetch": "has_more_to_try"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.log_manager": {
         "LogManager": {

@@ -7,8 +7,7 @@ from functools import partial
 from typing import Any
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch import encoding
-from barnabas.handlers.api import produce_encoding
+from barnabas.compat import fetch
 from barnabas.protocol import messages, schema
 from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.native_decoder import native_decoder
@@ -27,11 +26,11 @@ produce_decoder = partial(_request_decoder, "ProduceRequest")
 
 
 def response_start(session_id: int) -> bytes:
-    return encoding.response_start(session_id)
+    return fetch.response_start(session_id)
 
 
 def empty_response(version: int, prefix: bytes, session_id: int) -> Any:
-    return encoding.encode_response(version, prefix, session_id, (), ())
+    return fetch.encode_fetch_response(version, prefix, session_id, (), ())
 
 
 def fetch_response(
@@ -43,7 +42,7 @@ def fetch_response(
     result = FetchPartitionResult(error_code, high_watermark, last_stable_offset, log_start_offset)
     result.records, result.preferred_read_replica = records, preferred_read_replica
     result.aborted_transactions = () if read_committed else None
-    return encoding.encode_response(version, prefix, session_id, [requested], [result])
+    return fetch.encode_fetch_response(version, prefix, session_id, [requested], [result])
 
 
 def produce_response(
@@ -53,4 +52,4 @@ def produce_response(
     data = messages.ProduceRequestPartitionProduceData(index=partition)
     requested = messages.ProduceRequestTopicProduceData(name=topic, topic_id=topic_id, partition_data=[data])
     result = AppendPartitionResult(error_code, base_offset, -1, log_append_time_ms, log_start_offset)
-    return produce_encoding.encode_response(version, prefix, [requested], [result])
+    return fetch.encode_produce_response(version, prefix, [requested], [result])

@@ -4,6 +4,6 @@ request.py        limits and isolation; the session (session.py, session_cache.p
                   or the requested partitions (partitions.py)
 service.py        read once, then respond or wait
 reader.py         one pass over the partitions under the byte limit (verifier.py checks CRCs if enabled)
-delayed_fetch.py  what ends the wait; fetches woken together share one read (shared_reads.py)
-response.py       results and file slices become the response (encoding.py)
+delayed_fetch.py  what ends the wait
+response.py       results and file slices become the response
 """

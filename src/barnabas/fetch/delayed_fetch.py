@@ -1,9 +1,7 @@
-"""A fetch that waits for min_bytes (F24-F27).
+"""A parked fetch, and the conditions for responding to a fetch (F15, F24-F27).
 
-It keeps what was asked and where each partition's offset lies, nothing of what the first read found:
-answering reads again, so records written meanwhile are included. Whether to answer is decided from offsets
-and positions alone, no byte of the log is read for it. How to answer is a closure of whoever parked it,
-so nothing here points up.
+A parked fetch keeps its request and the position of each fetch offset, but no records. Offsets and positions
+alone decide when the wait ends, so the check does not read the log.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,7 +10,6 @@ from typing import Final, Protocol
 
 from barnabas.base.errors import ErrorCode
 from barnabas.fetch.session_partitions import SessionPartitions
-from barnabas.fetch.shared_reads import SharedRead, SharedReads, key_of
 from barnabas.replica.fetch import NO_LEADER_EPOCH, FetchOutcome, FetchParams, FetchPartition, FetchReason
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
@@ -21,11 +18,7 @@ from barnabas.storage.remote_tier import REMOTE_SEGMENT
 from barnabas.timing.purgatory import DelayedOperation, Purgatory
 
 IsThrottled = Callable[[Partition, int], bool]
-"""Whether replication of a partition to a follower is over its quota now."""
-
-_NONE: Final = ErrorCode.NONE
-_ONLINE: Final = PartitionState.ONLINE
-_ENOUGH_BYTES: Final = FetchReason.ENOUGH_BYTES
+"""Whether replication of a partition to a follower is over its quota."""
 
 _CASE_OF_STATE: Final = {
     PartitionState.OFFLINE: FetchReason.CASE_D_LOG_DIR_OFFLINE,
@@ -49,7 +42,7 @@ class FastFetch(Protocol):
         watched: tuple[Partition, ...],
         positions: tuple[LogOffsetMetadata, ...],
     ) -> int:
-        """Return what it could read now (F26), or -1 if `reason_to_answer` must decide."""
+        """Return what it could read now (F26), or -1 if `reason_to_respond` must decide."""
 
     def complete(self, params: FetchParams, requests: Sequence[FetchPartition]) -> bool:
         """Read again and respond. After False nothing has changed."""
@@ -59,30 +52,23 @@ class DelayedFetch(DelayedOperation):
     """One parked fetch.
 
     Args:
-        watched: the partitions, one per request in `requests`; also the watch keys.
-        positions: where each fetch offset lies.
-        respond: the caller's, for `answer`.
+        watched: the partition of each entry of `requests`; also the watch keys.
+        positions: the position of each fetch offset.
         parked_us: monotonic time.
         answer: reads again and calls `respond`.
-        is_throttled: None when nothing throttles followers.
-        shared_reads: what others have read in this turn; None when nothing of it may be for this fetch.
-        fast: None unless the fast path has parked it.
-
-    Attributes:
-        shared_read: what it is answered with; None: it has to be read.
+        is_throttled: None never throttles followers.
+        fast: set if the fast path parked the fetch.
     """
 
     __slots__ = (
-        "_answer",
         "_is_throttled",
-        "_shared_reads",
+        "_serve",
         "fast",
         "params",
         "parked_us",
         "positions",
         "requests",
         "respond",
-        "shared_read",
         "watched",
     )
 
@@ -98,7 +84,7 @@ class DelayedFetch(DelayedOperation):
         parked_us: int,
         answer: "Callable[[DelayedFetch, FetchReason], None]",
         is_throttled: IsThrottled | None = None,
-        shared_reads: SharedReads | None = None,
+        shared_reads: object = None,  # noqa: ARG002 - accepted for compatibility
         fast: FastFetch | None = None,
     ) -> None:
         super().__init__(deadline_ms)
@@ -109,13 +95,11 @@ class DelayedFetch(DelayedOperation):
         self.positions = positions
         self.respond = respond
         self.parked_us = parked_us
-        self._answer = answer
+        self._serve = answer
         self._is_throttled = is_throttled
-        self._shared_reads = shared_reads
-        self.shared_read: SharedRead | None = None
 
     def to_read(self) -> Sequence[FetchPartition]:
-        """Return what the answer reads."""
+        """Return the partitions to read when the wait ends."""
         return self.requests
 
     def try_complete(self) -> bool:
@@ -123,49 +107,37 @@ class DelayedFetch(DelayedOperation):
             available = self.fast.available_bytes(self.params, self.requests, self.watched, self.positions)
             if available >= 0:
                 return available >= self.params.min_bytes and self.complete(FetchReason.CASE_G_ENOUGH_BYTES)
-        shared_reads = self._shared_reads
-        if shared_reads is not None and shared_reads.by_key:
-            params = self.params
-            read = shared_reads.find(self.watched[0], key_of(params, self.requests[0]))
-            if (
-                read is not None
-                and read.reason is not None
-                and read.min_bytes == params.min_bytes
-                and read.position == self.positions[0]
-            ):
-                self.shared_read = read
-                return self.complete(read.reason)
-        reason = reason_to_answer(
+        reason = reason_to_respond(
             self.params, self.requests, self.watched, self.positions, self._is_throttled
         )
         return reason is not None and self.complete(reason)
 
     def on_complete(self, reason: Enum | None) -> None:
         assert reason is None or isinstance(reason, FetchReason)
-        self._answer(self, reason or FetchReason.TIMEOUT)
-        self._let_go()
+        self._serve(self, reason or FetchReason.TIMEOUT)
+        self._release()
 
     def on_cancel(self) -> None:
-        self._let_go()
+        self._release()
 
-    def _let_go(self) -> None:
-        # A capped pass may still hold this operation: the connection behind `respond` is free at once (F31).
-        del self.respond, self._answer
-        self.shared_read = self.fast = None
+    def _release(self) -> None:
+        # The purgatory's queue may still hold this operation, which must not keep the connection (F31).
+        del self.respond, self._serve
+        self.fast = None
 
 
 class DelayedSessionFetch(DelayedFetch):
-    """One parked fetch of a session: it watches what was read, and the session for the quiet partitions.
+    """A parked fetch of a session. It watches the partitions that it read, and the session for the others.
 
-    Of these it watches one that changes as if it had read it: where its offset lies is known.
+    A quiet partition that changes joins the watched ones, at the position that the session remembers.
     """
 
-    __slots__ = ("_followed", "_marks_seen", "_purgatory_of_all", "_session")
+    __slots__ = ("_fetch_purgatory", "_followed", "_marks_seen", "_session")
 
     def follow(self, session: SessionPartitions, purgatory: Purgatory) -> None:
         """Call once, before it waits in `purgatory` with the session among its keys."""
         self._session = session
-        self._purgatory_of_all = purgatory
+        self._fetch_purgatory = purgatory
         self._marks_seen = session.marks
         self._followed = dict.fromkeys(self.requests)
         session.wake = purgatory.check_later
@@ -175,10 +147,10 @@ class DelayedSessionFetch(DelayedFetch):
 
     def try_complete(self) -> bool:
         if self._session.marks != self._marks_seen:
-            self._watch_what_changed()
+            self._watch_changed_partitions()
         return super().try_complete()
 
-    def _watch_what_changed(self) -> None:
+    def _watch_changed_partitions(self) -> None:
         self._marks_seen = self._session.marks
         changed = [
             (partition, partition.hosted)
@@ -190,53 +162,53 @@ class DelayedSessionFetch(DelayedFetch):
         self.requests = [*self.requests, *(partition for partition, _ in changed)]
         self.positions = (*self.positions, *(partition.position for partition, _ in changed))
         self.watched = (*self.watched, *hosted)
-        self._purgatory_of_all.watch_also(self, hosted)
+        self._fetch_purgatory.watch_also(self, hosted)
 
 
-def reason_to_answer_now(
+def reason_to_respond_now(
     params: FetchParams,
     asked: int,
     records_bytes: int,
     notable: FetchReason | None,
 ) -> FetchReason | None:
-    """Return which condition of F15 holds after the first read, None when the fetch must wait.
+    """Return why to respond after the first read (F15), or None if the fetch must be parked.
 
     Args:
-        asked: how many partitions, also those of a session that need no reading.
-        notable: an error, a diverging epoch or a preferred replica, as `FetchReader.read` tells it.
+        asked: the number of partitions, including a session's quiet ones.
+        notable: an error, a diverging epoch or a preferred replica, from `FetchReader.read`.
     """
     if params.max_wait_ms <= 0:
         return FetchReason.NO_WAIT
     if not asked:
         return FetchReason.NOTHING_REQUESTED
     if records_bytes >= params.min_bytes:
-        return _ENOUGH_BYTES
+        return FetchReason.ENOUGH_BYTES
     return notable
 
 
-def reason_to_answer(
+def reason_to_respond(
     params: FetchParams,
     requests: Sequence[FetchPartition],
     partitions: Sequence[Partition],
     positions: Sequence[LogOffsetMetadata],
     is_throttled: IsThrottled | None,
 ) -> FetchReason | None:
-    """Return which case of F27 holds, None while the fetch must wait."""
+    """Return why a parked fetch completes (F27), or None while it must keep waiting."""
     available_bytes = 0
     isolation = params.isolation
     only_leader = params.fetch_only_leader
     for request, partition, position in zip(requests, partitions, positions, strict=True):
-        if partition.state is not _ONLINE:
+        if partition.state is not PartitionState.ONLINE:
             return _CASE_OF_STATE[partition.state]
         error = partition.access_error(request.current_leader_epoch, only_leader)
-        if error is not _NONE:
+        if error is not ErrorCode.NONE:
             return _CASE_OF_ERROR[error]
         bound_offset, bound_segment, bound_position = partition.bound(isolation)
         offset, segment, start = position
         if offset > bound_offset:
             return FetchReason.CASE_F_OTHER_SEGMENT
-        # At equal offsets the segments may differ after a roll: that is no case F. A place that is not known
-        # is neither on an older segment nor on the same.
+        # After a roll, equal offsets can be in different segments; that is not case F. An unknown position
+        # counts neither as an older segment nor as the same one.
         if (
             offset < bound_offset
             and segment != UNKNOWN_SEGMENT != bound_segment

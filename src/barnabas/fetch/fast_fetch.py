@@ -13,9 +13,9 @@ from typing import Any, Final
 
 from barnabas.base.errors import ApiError
 from barnabas.fetch.context import FetchContext
-from barnabas.fetch.encoding import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.permissions import Permitted, permitted_topics
 from barnabas.fetch.request import FIRST_WITH_RACK, PendingFetch
+from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session import FINAL_EPOCH, FetchSession
 from barnabas.replica.fetch import (

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from sys import getsizeof
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from barnabas.base.errors import ErrorCode
 from barnabas.fetch.permissions import DENIED, NOTHING, Permitted
@@ -23,9 +23,6 @@ K = TypeVar("K")
 
 PartitionKey = tuple[str | bytes, int]
 """(topic id or name, partition): which of the two depends on the request's version."""
-
-_UNKNOWN_ID: Final = ErrorCode.UNKNOWN_TOPIC_ID
-_UNKNOWN_PARTITION: Final = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
 def asked_partitions(
@@ -97,13 +94,13 @@ def sort_out(
         else:
             topic = topics_by_id.get(partition.topic_id)
             if topic is None:
-                unknown.append((partition, DENIED if permitted is NOTHING else _UNKNOWN_ID))
+                unknown.append((partition, DENIED if permitted is NOTHING else ErrorCode.UNKNOWN_TOPIC_ID))
                 continue
             partition.topic = topic.name
         if permitted is not None and not permitted[partition.topic]:
             missing.append((partition, DENIED))
         elif topic is None or partition.partition not in topic.partitions:
-            missing.append((partition, _UNKNOWN_PARTITION))
+            missing.append((partition, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
         else:
             readable.append(partition)
     if not in_order:

@@ -1,4 +1,4 @@
-"""The ACL checks of a fetch (F9). They precede the read, so shared reads need not know about principals."""
+"""The ACL checks of a fetch (F9)."""
 
 from __future__ import annotations
 

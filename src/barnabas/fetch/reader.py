@@ -1,8 +1,6 @@
-"""One pass over the partitions of a fetch: what is there now, under one shared byte limit (F6, F7, F10).
+"""One pass over the partitions of a fetch, under one shared byte limit (F6, F7, F10).
 
-Used for the first read and again when a parked fetch is answered. Whether to answer or to wait is not
-decided here. Followers and consumers that another replica may suit better leave the straight path: they
-read through `_read_specially`, so that a plain consumer pays for neither.
+It serves the first read and the read after a wakeup. `service.py` decides whether to respond.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,21 +29,20 @@ if TYPE_CHECKING:
     from barnabas.fetch.verifier import FetchVerifier
 
 SelectReplica = Callable[[ClientMetadata, Partition, int], int | None]
-"""Which replica a consumer should rather read from, given its metadata and fetch offset (KIP-392)."""
+"""Returns the preferred read replica for a consumer and its fetch offset (KIP-392)."""
 
-_NONE: Final = ErrorCode.NONE
-_LEADER_TOLD_ON: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH))
+_ERRORS_WITH_LEADER: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH))
 
 
 class FetchReader:
-    """Reads for fetches.
+    """Finds the file slices for a fetch.
 
     Args:
-        watermark_moved: called when a follower's fetch moved a watermark of a partition.
-        select_replica: None: consumers are never sent elsewhere.
-        is_throttled: None: followers are never throttled.
-        cold_tries_max: how often a fetch is set aside for what is not in memory (F44); 0: never.
-        verifier: checks what is served; None serves it as it lies there.
+        watermark_moved: called when a follower's fetch has moved a partition's watermark.
+        select_replica: None never redirects consumers.
+        is_throttled: None never throttles followers.
+        cold_tries_max: how often a read may be deferred for data that is not in memory (F44).
+        verifier: checks CRCs; None serves records unchecked.
 
     Attributes:
         remote_wait_ms: `remote.fetch.max.wait.ms`; 0 without tiered storage.
@@ -87,7 +84,7 @@ class FetchReader:
 
     @property
     def selects_replicas(self) -> bool:
-        """Whether a consumer may be sent to another replica, so that a fetch must say who asks (KIP-392)."""
+        """Whether consumers may be redirected, so that a fetch needs its client metadata (KIP-392)."""
         return self._select_replica is not None
 
     def read(
@@ -99,54 +96,48 @@ class FetchReader:
         counted: bool = True,
         records_bytes: int = 0,
     ) -> tuple[list[FetchPartitionResult], int, FetchReason | None]:
-        """Read all partitions under the one shared limit (F6, F7).
+        """Read the partitions in order (F6, F7).
 
         Args:
+            is_first: False after a wakeup.
             counted: False keeps the read out of the metrics.
-            records_bytes: what earlier partitions of the same fetch have used of the limit.
+            records_bytes: how much of the limit earlier partitions of the same fetch have used.
 
         Returns:
-            the results, the bytes of all records, and what of F15 besides bytes asks for an answer at once.
+            The results, the total bytes of records, and any reason besides bytes to respond at once (F15).
 
         Raises:
-            ColdReadError: look-ups met cold pages, of all partitions together. Only when `is_first`, and
-                not after too many tries.
+            ColdReadError: lookups need pages that are not in memory. Only on a first read with tries left.
         """
-        by_name = self._partitions.by_name
-        left = max(0, params.max_bytes - records_bytes) if records_bytes else params.max_bytes
-        notable: FetchReason | None = None
         results: list[FetchPartitionResult] = []
+        urgent: FetchReason | None = None
         cold: ColdReadError | None = None
         params.may_wait = params.cold_tries >= self._cold_tries_max or not is_first
-        is_plain = self._select_replica is None and not params.is_from_follower and self._verifier is None
         try:
             for request in requests:
-                partition = by_name.get((request.topic, request.partition))
-                max_bytes = request.max_bytes if request.max_bytes < left else left
-                if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
-                    result = FetchPartitionResult(self._lookup_error(request, partition))
-                else:
-                    partition.traffic.fetches += counted
-                    try:
-                        if is_plain:
-                            result = partition.read(request, params, max_bytes, records_bytes == 0)
-                        else:
-                            result = self._read_specially(
-                                partition, request, params, max_bytes, records_bytes == 0, is_first=is_first
+                partition = self._partitions.by_name.get((request.topic, request.partition))
+                try:
+                    if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
+                        result = FetchPartitionResult(self._lookup_error(request, partition))
+                    else:
+                        partition.traffic.fetches += counted
+                        result = self._read_partition(partition, request, params, records_bytes, is_first)
+                        if self._verifier is not None and _has_local_records(result):
+                            again = partial(
+                                self._read_partition, partition, request, params, records_bytes, is_first
                             )
-                    except ApiError as error:
-                        result = FetchPartitionResult(error.code)
-                    except ColdReadError as met:
-                        # The others are looked up all the same: all helpers are then sent at once.
-                        cold = met if cold is None else cold.joined(met)
-                        continue
+                            result = self._verifier.verified(partition, request, params, result, again)
+                except ApiError as error:
+                    result = FetchPartitionResult(error.code)
+                except ColdReadError as error:
+                    # Continue, so that the pages of all partitions are loaded in parallel.
+                    cold = error if cold is None else cold.joined(error)
+                    continue
                 results.append(result)
-                records = result.records
-                if records is not None:
-                    records_bytes += records.length
-                    left = left - records.length if left > records.length else 0
+                if result.records is not None:
+                    records_bytes += result.records.length
                 elif result.offset_metadata is UNKNOWN_OFFSET_METADATA:
-                    notable = self._what_is_notable(request, result, notable)
+                    urgent = self._urgent_reason(request, result, urgent)
         except BaseException:
             release_records(results)
             if cold is not None:
@@ -155,7 +146,7 @@ class FetchReader:
         if cold is not None:
             release_records(results)
             raise cold
-        return results, records_bytes, notable
+        return results, records_bytes, urgent
 
     def wait_for_downloads(self, params: FetchParams, results: Sequence[FetchPartitionResult]) -> None:
         """Give an empty fetch of remote offsets the broker's wait instead of its own, as Kafka does."""
@@ -165,12 +156,12 @@ class FetchReader:
                 params.min_bytes = max(params.min_bytes, 1)
                 return
 
-    def _what_is_notable(
+    def _urgent_reason(
         self, request: FetchPartition, result: FetchPartitionResult, so_far: FetchReason | None
     ) -> FetchReason | None:
-        """Return what of F15 a result without a position calls for; an error outranks the rest."""
-        if result.error_code is not _NONE:
-            if result.error_code in _LEADER_TOLD_ON:
+        """Return why a result without a position ends the fetch (F15). An error takes precedence."""
+        if result.error_code is not ErrorCode.NONE:
+            if result.error_code in _ERRORS_WITH_LEADER:
                 leader = self._partitions.leader_of(request.topic, request.partition)
                 result.leader_id, result.leader_epoch = leader
             return FetchReason.ERROR
@@ -178,7 +169,29 @@ class FetchReader:
             return so_far or FetchReason.DIVERGING_EPOCH
         return so_far or FetchReason.PREFERRED_REPLICA
 
-    def _read_specially(
+    def _read_partition(
+        self,
+        partition: Partition,
+        request: FetchPartition,
+        params: FetchParams,
+        used_bytes: int,
+        is_first: bool,
+    ) -> FetchPartitionResult:
+        """Read one partition within what earlier ones have left of the fetch's limit."""
+        max_bytes = min(request.max_bytes, max(0, params.max_bytes - used_bytes))
+        min_one_message = used_bytes == 0
+        if params.is_from_follower:
+            return self._read_for_follower(
+                partition, request, params, max_bytes, min_one_message, is_first=is_first
+            )
+        client = params.client_metadata
+        if self._select_replica is not None and client is not None and partition.is_leader:
+            preferred = self._select_replica(client, partition, request.fetch_offset)
+            if preferred is not None and preferred != self._local_id:
+                return _redirect(partition, request, preferred)
+        return partition.read(request, params, max_bytes, min_one_message)
+
+    def _read_for_follower(
         self,
         partition: Partition,
         request: FetchPartition,
@@ -188,38 +201,11 @@ class FetchReader:
         *,
         is_first: bool,
     ) -> FetchPartitionResult:
-        """Read for a follower or a consumer that another replica may suit better; check what is to be."""
-        result = self._read_for(partition, request, params, max_bytes, min_one_message, is_first=is_first)
-        if self._verifier is None or result.records is None:
-            return result
-        if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
-            return result  # checked when it was uploaded and again when it was downloaded
-        read = partial(
-            self._read_for, partition, request, params, max_bytes, min_one_message, is_first=is_first
-        )
-        return self._verifier.verified(partition, request, params, result, read)
-
-    def _read_for(
-        self,
-        partition: Partition,
-        request: FetchPartition,
-        params: FetchParams,
-        max_bytes: int,
-        min_one_message: bool,
-        *,
-        is_first: bool,
-    ) -> FetchPartitionResult:
-        """Read for a follower, or for a consumer that another replica may suit better.
-
-        Args:
-            is_first: not for a parked fetch, whose first read told the follower's state already.
-        """
-        if not params.is_from_follower:
-            return self._read_or_redirect(partition, request, params, max_bytes, min_one_message)
+        """Read, and on the first read also record the follower's progress."""
         if self._is_throttled is not None and self._is_throttled(partition, params.replica_id):
             max_bytes, min_one_message = 0, False
         error = partition.access_error(request.current_leader_epoch, only_leader=True)
-        if error is not _NONE:
+        if error is not ErrorCode.NONE:
             return FetchPartitionResult(error)
         follower = partition.follower_for(request, params.replica_id)
         log_end_offset = partition.log.log_end_offset
@@ -230,7 +216,7 @@ class FetchReader:
                 return FetchPartitionResult(moved_away, log_start_offset=result.log_start_offset)
             return result
         result = partition.read(request, params, max_bytes, min_one_message)
-        if not is_first or result.error_code is not _NONE or result.diverging_epoch is not None:
+        if not is_first or result.error_code is not ErrorCode.NONE or result.diverging_epoch is not None:
             return result
         try:
             moved = partition.update_follower_fetch_state(
@@ -248,35 +234,29 @@ class FetchReader:
             self._watermark_moved(partition)
         return result
 
-    def _read_or_redirect(
-        self,
-        partition: Partition,
-        request: FetchPartition,
-        params: FetchParams,
-        max_bytes: int,
-        min_one_message: bool,
-    ) -> FetchPartitionResult:
-        client = params.client_metadata
-        if self._select_replica is not None and client is not None and partition.is_leader:
-            preferred = self._select_replica(client, partition, request.fetch_offset)
-            if preferred is not None and preferred != self._local_id:
-                error = partition.access_error(request.current_leader_epoch, only_leader=False)
-                if error is not _NONE:
-                    return FetchPartitionResult(error)
-                snapshot = partition.offset_snapshot()
-                return FetchPartitionResult(
-                    _NONE,
-                    snapshot.high_watermark.message_offset,
-                    snapshot.last_stable_offset.message_offset,
-                    snapshot.log_start_offset,
-                    preferred_read_replica=preferred,
-                )
-        return partition.read(request, params, max_bytes, min_one_message)
-
     def _lookup_error(self, request: FetchPartition, found: Partition | None) -> ErrorCode:
-        """Return why the partition asked for is not there, or is another one of that name (F9, F10)."""
+        """Return the error for a partition that is not hosted here or has another topic id (F9, F10)."""
         if found is not None:
             return state_error(found.state) or ErrorCode.INCONSISTENT_TOPIC_ID
         if not request.topic and request.topic_id != NULL_UUID:
             return ErrorCode.UNKNOWN_TOPIC_ID
         return self._partitions.missing_error(request.topic, request.partition)
+
+
+def _has_local_records(result: FetchPartitionResult) -> bool:
+    """Remote records need no CRC check: they were verified on upload and again on download."""
+    return result.records is not None and result.offset_metadata.segment_base_offset != REMOTE_SEGMENT
+
+
+def _redirect(partition: Partition, request: FetchPartition, replica_id: int) -> FetchPartitionResult:
+    """Return the partition's offsets and the replica that the consumer should read from (KIP-392)."""
+    if error := partition.access_error(request.current_leader_epoch, only_leader=False):
+        return FetchPartitionResult(error)
+    snapshot = partition.offset_snapshot()
+    return FetchPartitionResult(
+        ErrorCode.NONE,
+        snapshot.high_watermark.message_offset,
+        snapshot.last_stable_offset.message_offset,
+        snapshot.log_start_offset,
+        preferred_read_replica=replica_id,
+    )

@@ -15,14 +15,12 @@ from itertools import chain
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import FAILED_SESSION_CHARS_MAX, FAILED_SESSION_PARTITIONS_MAX, FETCH_PARTITIONS_MAX
 from barnabas.fetch.context import FetchContext
-from barnabas.fetch.encoding import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.partitions import PartitionKey, asked_partitions, sort_out
 from barnabas.fetch.permissions import NOTHING, log_denials, permitted_topics, without_revoked
-from barnabas.fetch.response import Failed, write_response
+from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, Failed, write_response
 from barnabas.fetch.service import Requested, Respond
 from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, FetchSession
 from barnabas.fetch.session_cache import INVALID_SESSION_ID
-from barnabas.fetch.shared_reads import SharedOutcome
 from barnabas.protocol import messages
 from barnabas.replica.fetch import (
     UNTOLD_CLIENT,
@@ -241,8 +239,7 @@ class PendingFetch:
             context.services.fetches.settle(session.reading, outcome)
         elif self._epoch == INITIAL_EPOCH and self.fits_session(False):
             session_id = self._open_session(outcome)
-        shared = outcome.read if type(outcome) is SharedOutcome else None
-        write_response(context, session_id, partitions, results, self._failed, self._from_follower, shared)
+        write_response(context, session_id, partitions, results, self._failed, self._from_follower)
 
     def _open_session(self, outcome: FetchOutcome) -> int:
         """Return the id of a new session that knows what the client is sent; 0 when there is no slot."""

@@ -1,4 +1,4 @@
-"""The one writer of Fetch responses. Records stay file slices: no record byte is copied here (F40)."""
+"""Builds and sends Fetch responses. Records stay file slices, so none is copied here (F40)."""
 
 from __future__ import annotations
 
@@ -8,56 +8,38 @@ from functools import cache, partial
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
 from barnabas.fetch.context import FetchContext
-from barnabas.fetch.encoding import (
-    DIRECT_VERSIONS,
-    FIRST_WITH_TOPIC_IDS,
-    RESPONSE_START_BYTES,
-    encode_response,
-    response_start,
-)
-from barnabas.fetch.session_cache import INVALID_SESSION_ID
-from barnabas.fetch.shared_reads import SharedRead
+from barnabas.native import extension
 from barnabas.protocol import messages
-from barnabas.replica.fetch import (
-    FetchPartition,
-    FetchPartitionResult,
-    release_records,
-)
+from barnabas.replica.fetch import FetchPartition, FetchPartitionResult, release_records
 from barnabas.timing.steps import Steps, in_thread
 
+NATIVE_VERSIONS = frozenset(range(11, 19))
+"""The versions that the C extension can encode."""
+
+FIRST_WITH_TOPIC_IDS = 13
 _LAST_WITHOUT_STORAGE_ERROR = 5
 _FIRST_WITH_LEADERS = 16
 
 Failed = Sequence[tuple[FetchPartition, ErrorCode]]
-"""Requested partitions that do not exist."""
+"""Requested partitions that do not exist or may not be read."""
 
 
-def write_response(  # noqa: PLR0917 - keyword arguments are slower, and this runs for every fetch
+def write_response(  # noqa: PLR0917 - a released signature
     context: FetchContext,
     session_id: int,
     partitions: Sequence[FetchPartition],
     results: Sequence[FetchPartitionResult],
     failed: Failed,
     from_follower: bool,
-    shared: SharedRead | None,
+    shared: object = None,  # noqa: ARG001 - accepted for compatibility
 ) -> None:
-    """Send the results, then the failed partitions (F8). The connection takes over the slices.
-
-    The encoding is the cheapest that applies; all give the same bytes. The request log needs message objects.
-
-    Args:
-        shared: the read that the result is a copy of, if fetches were woken together.
-    """
+    """Send the results, then the failed partitions (F8). The connection takes over the slices."""
     version = context.api_version
     is_large = len(results) + len(failed) > INLINE_FETCH_PARTITIONS_MAX
-    if not failed and not is_large and version in DIRECT_VERSIONS and context.log_entry is None:
+    if extension and version in NATIVE_VERSIONS and not (failed or is_large or context.log_entry):
         header = context.served.pack_header(context.correlation_id)
-        if shared is not None and results and _has_shared_body(context, shared, partitions, results):
-            release_records(results)
-            context.respond_parts((header + response_start(session_id) + shared.body,))
-            return
-        parts = encode_response(version, header, session_id, partitions, results)
-        if parts is not None:
+        parts = extension.encode_fetch_response(version, header, session_id, partitions, results)
+        if parts is not None:  # otherwise a result needs a tagged field
             context.respond_parts(parts)
             return
     response = messages.FetchResponse(session_id=session_id)
@@ -86,23 +68,6 @@ def _write_large(
     yield from context.respond_large(response)
 
 
-def _has_shared_body(
-    context: FetchContext,
-    read: SharedRead,
-    partitions: Sequence[FetchPartition],
-    results: Sequence[FetchPartitionResult],
-) -> bool:
-    """Make `read.body` fit this version and listener; False when the listener sends from the file (F41)."""
-    served, traffic = context.served, context.connection.traffic
-    if read.body_served is not served or read.body_traffic is not traffic:
-        parts = encode_response(context.api_version, b"", INVALID_SESSION_ID, partitions, results)
-        whole = None if parts is None else context.connection.copied(parts)
-        if whole is None:
-            return False
-        read.body, read.body_served, read.body_traffic = whole[RESPONSE_START_BYTES:], served, traffic
-    return True
-
-
 def _topics(
     version: int,
     partitions: Sequence[FetchPartition],
@@ -115,7 +80,7 @@ def _topics(
         for partition, result in zip(partitions, results, strict=True)
     ]
     if failed:
-        # Many missing topics fail alike, and each entry is four objects.
+        # Equal entries share their objects, which saves memory when many topics are missing.
         failed_data = cache(failed_partition)
         entries += [(partition, failed_data(partition.partition, code)) for partition, code in failed]
     topics: list[messages.FetchResponseFetchableTopicResponse] = []

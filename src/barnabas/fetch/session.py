@@ -40,8 +40,6 @@ FINAL_EPOCH: Final = -1
 
 EPOCH_MAX: Final = 2**31 - 1
 
-_NONE: Final = ErrorCode.NONE
-
 
 def next_session_epoch(epoch: int) -> int:
     """Return the epoch of the request after this one: from the largest on to 1, since 0 is a full fetch."""
@@ -241,7 +239,7 @@ class FetchSession:
             elif (
                 partition.told_high_watermark == high_watermark
                 and partition.told_log_start_offset == result.log_start_offset
-                and result.error_code is _NONE
+                and result.error_code is ErrorCode.NONE
                 and result.preferred_read_replica == NO_PREFERRED_REPLICA
                 and result.diverging_epoch is None
             ):

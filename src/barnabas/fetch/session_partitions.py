@@ -28,7 +28,7 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
 from barnabas.base.errors import ErrorCode
 from barnabas.replica.fetch import FetchIsolation, FetchPartition, FetchPartitionResult
@@ -38,8 +38,6 @@ from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA, LogOffsetM
 if TYPE_CHECKING:
     from barnabas.replica.partition import Partition
 
-_NONE: Final = ErrorCode.NONE
-_TXN_COMMITTED: Final = FetchIsolation.TXN_COMMITTED
 
 MARKED_AT_ONCE_MAX = 16
 MARKED_PER_TURN = 256
@@ -266,11 +264,13 @@ class SessionPartitions:
         how = self._how
         read = cast("Sequence[SessionPartition]", partitions)
         for partition, result in zip(read, results, strict=True):
-            bound = result.last_stable_offset if how is _TXN_COMMITTED else result.high_watermark
+            bound = (
+                result.last_stable_offset if how is FetchIsolation.TXN_COMMITTED else result.high_watermark
+            )
             if (
                 result.records is None
                 and partition.fetch_offset == bound  # beyond it, no fetch waits (F27, case F)
-                and result.error_code is _NONE
+                and result.error_code is ErrorCode.NONE
                 and result.offset_metadata is not UNKNOWN_OFFSET_METADATA
             ):
                 found = hosted[partition.topic, partition.partition]
@@ -302,5 +302,9 @@ class SessionPartitions:
         self._marked[partition] = None
         assert partition.hosted is not None
         partition.hosted.traffic.fetches += partition.reads_spared
+        self.notify()
+
+    def notify(self) -> None:
+        """Make a parked fetch of this session check which partitions have changed."""
         self.marks += 1
         self.wake(self)

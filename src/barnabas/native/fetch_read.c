@@ -1,5 +1,5 @@
 /* One partition of a fetch: its checks, its bounds and its slice. The references are Partition.read in
- * replica/partition.py and reason_to_answer in fetch/delayed_fetch.py. */
+ * replica/partition.py and reason_to_respond in fetch/delayed_fetch.py. */
 #include "fast_path.h"
 
 typedef struct {

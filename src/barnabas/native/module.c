@@ -4,8 +4,8 @@
 static PyMethodDef functions[] = {
     {"walk_records", walk_records, METH_VARARGS, "See protocol/record_walk.py."},
     {"locate_records", locate_records, METH_VARARGS, "See protocol/record_places.py."},
-    {"encode_fetch_response", encode_fetch_response, METH_VARARGS, "See fetch/encoding.py."},
-    {"encode_produce_response", encode_produce_response, METH_VARARGS, "See handlers/api/produce_encoding.py."},
+    {"encode_fetch_response", encode_fetch_response, METH_VARARGS, "See fetch/response.py."},
+    {"encode_produce_response", encode_produce_response, METH_VARARGS, "See handlers/api/api_00_produce.py."},
     {"decode_message", decode_message, METH_VARARGS, "See protocol/native_decoder.py."},
     {"encode_offset_commit", encode_offset_commit, METH_VARARGS, "See coordinator/groups/record_codec.py."},
     {"encode_records", encode_records, METH_O, "See protocol/record_batch_builder.py."},

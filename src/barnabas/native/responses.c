@@ -1,4 +1,4 @@
-/* Fetch and Produce responses. The references are fetch/encoding.py and handlers/api/produce_encoding.py. */
+/* Fetch and Produce responses. The references are the generated encoders. */
 #include "wire.h"
 
 /* A new reference to an attribute, whose name is interned on first use; NULL after a failure. */

@@ -9,7 +9,6 @@ Rejected: one wait for both. With acks=-1 a slow disk would use up the time that
 """
 
 from collections.abc import Callable, Hashable, Sequence
-from typing import Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
@@ -28,11 +27,6 @@ from barnabas.replica.produce import (
 from barnabas.storage.batch_validation import RecordsRejectedError
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.timing.purgatory import Purgatory
-
-# Looking a member up in its enum costs as much as a small call.
-_NONE: Final = ErrorCode.NONE
-_APPENDED: Final = AppendReason.APPENDED
-_CLIENT: Final = AppendOrigin.CLIENT
 
 
 class Appends:
@@ -95,7 +89,7 @@ class Appends:
                 if (
                     partition is None
                     or request.topic_id not in (partition.topic_id, NULL_UUID)
-                    or (request.topic in INTERNAL_TOPICS and origin is _CLIENT)
+                    or (request.topic in INTERNAL_TOPICS and origin is AppendOrigin.CLIENT)
                 ):
                     raise self._no_such_partition(request, partition)
                 info, high_watermark_moved = partition.append_as_leader(
@@ -114,7 +108,7 @@ class Appends:
             self._wake(partition, high_watermark_moved)
             appended = True
             result = AppendPartitionResult(
-                _NONE,
+                ErrorCode.NONE,
                 info.first_offset,
                 info.last_offset,
                 info.log_append_time_ms,
@@ -135,7 +129,9 @@ class Appends:
         elif waiting:
             self._answer_when_replicated(timeout_ms, waiting, results, respond, owner)
         else:
-            respond(AppendOutcome(results, _APPENDED if appended else AppendReason.NOTHING_APPENDED))
+            respond(
+                AppendOutcome(results, AppendReason.APPENDED if appended else AppendReason.NOTHING_APPENDED)
+            )
 
     def _answer_when_synced(  # noqa: PLR0917 - what the request knows by now
         self,
@@ -150,11 +146,13 @@ class Appends:
         appended = [
             (result, by_name[request.topic, request.partition], result.last_offset + 1)
             for request, result in zip(partitions, results, strict=True)
-            if result.error_code is _NONE
+            if result.error_code is ErrorCode.NONE
         ]
 
         def synced(parked_us: int) -> None:
-            waiting = [entry for entry in appended if entry[0].error_code is _NONE] if acks == -1 else []
+            waiting = (
+                [entry for entry in appended if entry[0].error_code is ErrorCode.NONE] if acks == -1 else []
+            )
             if waiting:
                 self._answer_when_replicated(timeout_ms, waiting, results, respond, owner, parked_us)
             else:

@@ -39,13 +39,6 @@ from barnabas.system.disk import Buffer
 NO_LEADER: Final = -1
 LATEST_PRODUCE_VERSION: Final = 13
 
-# Looking a member up in its enum costs as much as a small call.
-_NONE: Final = ErrorCode.NONE
-_ONLINE: Final = PartitionState.ONLINE
-_OUT_OF_RANGE: Final = ErrorCode.OFFSET_OUT_OF_RANGE
-_LOG_END: Final = FetchIsolation.LOG_END
-_TXN_COMMITTED: Final = FetchIsolation.TXN_COMMITTED
-
 
 class Partition:
     """A partition this broker hosts. Compared by identity: a topic made again has new ones.
@@ -186,20 +179,20 @@ class Partition:
     def check_leader_epoch(self, current_leader_epoch: int) -> ErrorCode:
         """Compare the epoch a client believes in with ours; -1 is not compared (F11)."""
         if current_leader_epoch in (NO_LEADER_EPOCH, self.leader_epoch):
-            return _NONE
+            return ErrorCode.NONE
         if current_leader_epoch < self.leader_epoch:
             return ErrorCode.FENCED_LEADER_EPOCH
         return ErrorCode.UNKNOWN_LEADER_EPOCH
 
     def access_error(self, current_leader_epoch: int, only_leader: bool) -> ErrorCode:
         """Return why a request may not be served here, in the order of F10: state, epoch, leadership."""
-        if self.state is not _ONLINE:
+        if self.state is not PartitionState.ONLINE:
             return state_error(self.state)
         if current_leader_epoch not in (NO_LEADER_EPOCH, self.leader_epoch):
             return self.check_leader_epoch(current_leader_epoch)
         if only_leader and self.leader_id != self.local_id:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
-        return _NONE
+        return ErrorCode.NONE
 
     # Bounds
 
@@ -229,9 +222,9 @@ class Partition:
 
     def bound(self, isolation: FetchIsolation) -> LogOffsetMetadata:
         """Return the exclusive end of what a fetch of this isolation may read (F5)."""
-        if isolation is _LOG_END:
+        if isolation is FetchIsolation.LOG_END:
             return self.log.log_end_offset_metadata
-        if isolation is _TXN_COMMITTED:
+        if isolation is FetchIsolation.TXN_COMMITTED:
             return self.last_stable_offset_metadata()
         return self.high_watermark_metadata()
 
@@ -250,7 +243,7 @@ class Partition:
         It stops before what `flush.messages` wants synced first, never goes back here, and stays put while
         the ISR is below min.insync.replicas (KIP-966).
         """
-        if self.leader_id != self.local_id or (not self.replica_set.all_in_sync and self.is_under_min_isr):
+        if self.leader_id != self.local_id or self.is_under_min_isr:
             return False
         log = self.log
         reached = log.durability.held or log.log_end_offset_metadata
@@ -310,38 +303,33 @@ class Partition:
             min_one_message: return the first batch whole even above max_bytes (F7).
         """
         error = self.access_error(request.current_leader_epoch, params.fetch_only_leader)
-        if error is not _NONE:
+        if error is not ErrorCode.NONE:
             return FetchPartitionResult(error)
         log = self.log
         log_start_offset = log.log_start_offset
-        log_end = log.log_end_offset_metadata
-        high_watermark = self._high_watermark
-        if high_watermark.segment_base_offset < log.places_from:
-            high_watermark = self.high_watermark_metadata()
+        high_watermark = self.high_watermark_metadata()
         stable = high_watermark if log.first_unstable_offset is None else self.last_stable_offset_metadata()
-        isolation = params.isolation
-        if isolation is _LOG_END:
-            bound = log_end
-        else:
-            bound = stable if isolation is _TXN_COMMITTED else high_watermark
+        log_end = log.log_end_offset_metadata
+        is_read_committed = params.isolation is FetchIsolation.TXN_COMMITTED
         fetch_offset = request.fetch_offset
         if request.last_fetched_epoch != NO_LEADER_EPOCH:
             diverging = self.diverging_epoch(request.last_fetched_epoch, fetch_offset)
             if diverging is not None:
                 if diverging[1] < 0 or fetch_offset < log_start_offset:
-                    return FetchPartitionResult(_OUT_OF_RANGE)
+                    return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
                 return FetchPartitionResult(
-                    _NONE,
+                    ErrorCode.NONE,
                     high_watermark.message_offset,
                     stable.message_offset,
                     log_start_offset,
                     diverging_epoch=diverging,
                 )
         if not log_start_offset <= fetch_offset <= log_end.message_offset:
-            return FetchPartitionResult(_OUT_OF_RANGE)
+            return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
         result = FetchPartitionResult(
-            _NONE, high_watermark.message_offset, stable.message_offset, log_start_offset
+            ErrorCode.NONE, high_watermark.message_offset, stable.message_offset, log_start_offset
         )
+        bound = self.bound(params.isolation)
         bound_offset = bound.message_offset
         if fetch_offset < bound_offset:
             try:
@@ -350,7 +338,7 @@ class Partition:
                     bound,
                     max_bytes,
                     min_one_message=min_one_message,
-                    include_aborted=isolation is _TXN_COMMITTED,
+                    include_aborted=is_read_committed,
                     may_wait=params.may_wait,
                 )
             except ApiError as failure:
@@ -365,7 +353,7 @@ class Partition:
             result.aborted_transactions = data.aborted_transactions
             return result
         result.offset_metadata = bound if fetch_offset == bound_offset else log.offset_metadata(fetch_offset)
-        if isolation is _TXN_COMMITTED:
+        if is_read_committed:
             result.aborted_transactions = ()
         return result
 
@@ -413,9 +401,9 @@ class Partition:
             ApiError: not the leader, too few in-sync replicas for acks=-1 (P1), what validation says (P2),
                 or what the log says (P4).
         """
-        if self.state is not _ONLINE or self.leader_id != self.local_id:
+        if self.state is not PartitionState.ONLINE or self.leader_id != self.local_id:
             raise ApiError(self.access_error(NO_LEADER_EPOCH, only_leader=True))
-        if acks == -1 and not self.replica_set.all_in_sync and self.is_under_min_isr:
+        if acks == -1 and self.is_under_min_isr:
             raise ApiError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 f"The size of the current ISR {len(self.replica_set.isr)} of {self.topic}-{self.partition} "
@@ -423,9 +411,8 @@ class Partition:
             )
         log = self.log
         if validated is None:
-            rules = self._rules if log.config is self._rules_config else self.validation_rules()
             header, parts = validate_produced_records(
-                records, rules, api_version=request_version, now_ms=now_ms, origin=origin
+                records, self.validation_rules(), api_version=request_version, now_ms=now_ms, origin=origin
             )
         else:
             header, parts = appended_at(validated, now_ms)
@@ -442,21 +429,21 @@ class Partition:
             With which error it cannot be acknowledged, or None while that must wait.
         """
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
-        if error is not _NONE:
+        if error is not ErrorCode.NONE:
             return error
         held = self.log.durability.held
-        return None if held is not None and held.message_offset < required_offset else _NONE
+        return None if held is not None and held.message_offset < required_offset else ErrorCode.NONE
 
     def has_replicated(self, required_offset: int) -> ErrorCode | None:
         """Tell whether acks=-1 may be answered: with which error, or None while it must wait (P1)."""
-        if self.state is not _ONLINE or self.leader_id != self.local_id:
+        if self.state is not PartitionState.ONLINE or self.leader_id != self.local_id:
             return self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if self._high_watermark.message_offset < required_offset:
             return None
-        if not self.replica_set.all_in_sync and self.is_under_min_isr:
+        if self.is_under_min_isr:
             # The records are there, but fewer replicas have them than the topic promises.
             return ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
-        return _NONE
+        return ErrorCode.NONE
 
     def delete_records(self, offset: int) -> int:
         """Advance the log start; return the offset that `-1` stood for, or the one given.
@@ -465,7 +452,7 @@ class Partition:
             ApiError: not the leader; the topic is only compacted (44); beyond the high watermark (1).
         """
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
-        if error is not _NONE:
+        if error is not ErrorCode.NONE:
             raise ApiError(error)
         if not self.log.config.delete:
             raise ApiError(
@@ -475,7 +462,8 @@ class Partition:
         wanted = self.high_watermark if offset == -1 else offset
         if wanted < 0:
             raise ApiError(
-                _OUT_OF_RANGE, f"The offset {wanted} for {self.topic}-{self.partition} is not valid"
+                ErrorCode.OFFSET_OUT_OF_RANGE,
+                f"The offset {wanted} for {self.topic}-{self.partition} is not valid",
             )
         self.log.delete_records(wanted, self.high_watermark)
         return wanted

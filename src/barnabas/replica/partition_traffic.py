@@ -55,8 +55,7 @@ def count_out(
     requests: Sequence[FetchPartition],
     results: Sequence[FetchPartitionResult],
 ) -> None:
-    """Count what a fetch is answered with."""
+    """Add the records of a fetch response to `bytes_out` of the partitions that still exist."""
     for request, result in zip(requests, results, strict=True):
-        if result.records is not None:
-            traffic = partitions[request.topic, request.partition].traffic
-            traffic.bytes_out += result.records.length
+        if result.records is not None and (partition := partitions.get((request.topic, request.partition))):
+            partition.traffic.bytes_out += result.records.length

@@ -6,7 +6,6 @@ hundred produces in one iteration, try each waiting fetch once. Fetches themselv
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
@@ -41,12 +40,9 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.cold_reads import ColdReads
-from barnabas.timing.purgatory import TRIES_MAX_PER_TURN, Held, Purgatory
+from barnabas.timing.purgatory import TRIES_MAX_PER_TURN, Purgatory
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
-
-# Looking a member up in its enum costs as much as a small call.
-_NONE: Final = ErrorCode.NONE
 
 
 class ReplicaManager:
@@ -60,7 +56,6 @@ class ReplicaManager:
         log_config_for: the effective log configuration of a topic as the image has it now.
         tries_max_per_turn: waiting operations tried in one turn of the loop.
         cold_reads: who brings in what a look-up needs (F44); None: look-ups wait for the disk.
-        held: see Purgatory, for the owners of fetches.
         steps: spreads long work over loop iterations; without it, it runs at once.
 
     Attributes:
@@ -84,7 +79,7 @@ class ReplicaManager:
         log_config_for: Callable[[str], LogConfig],
         tries_max_per_turn: int = TRIES_MAX_PER_TURN,
         cold_reads: ColdReads | None = None,
-        held: Held | None = None,
+        held: object = None,  # noqa: ARG002 - accepted for compatibility
         steps: StepRunner | None = None,
     ) -> None:
         self.steps = steps or StepRunner()
@@ -102,7 +97,7 @@ class ReplicaManager:
             call_soon=call_soon,
         )
         self.list_offsets = OffsetsByTime(self.partitions, self.cold_lookups, self.steps).list_offsets
-        self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn, held=held)
+        self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn)
         self._produces = Purgatory("Produce", wheel, call_soon, tries_max=tries_max_per_turn)
         self.append = Appends(self.partitions, self._produces, clock, self._wake).append
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
@@ -197,7 +192,7 @@ class ReplicaManager:
         self, partition: Partition, timeout_ms: int, then: Callable[[ErrorCode], None]
     ) -> None:
         """Call back when the high watermark has reached the present log end offset, or with an error."""
-        result = AppendPartitionResult(_NONE)
+        result = AppendPartitionResult(ErrorCode.NONE)
         waiting = [(result, partition, partition.log.log_end_offset)]
         self.when_replicated(waiting, timeout_ms, lambda _: then(result.error_code))
 
@@ -262,7 +257,7 @@ class ReplicaManager:
             except ApiError as error:
                 results.append(DeleteRecordsResult(error.code))
                 continue
-            results.append(DeleteRecordsResult(_NONE, partition.low_watermark()))
+            results.append(DeleteRecordsResult(ErrorCode.NONE, partition.low_watermark()))
             moved.append((results[-1], partition, wanted))
         directories = [partition.log.directory for _, partition, _ in moved]
 

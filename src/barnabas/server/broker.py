@@ -339,7 +339,6 @@ class Broker:
             image=self._controller.image,
             log_config_for=self._log_config,
             cold_reads=self._cold_reads,
-            held=self._reactor,
             steps=self._steps,
         )
         if self._cluster is None:

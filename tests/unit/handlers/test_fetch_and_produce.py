@@ -3,8 +3,9 @@
 import pytest
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch.encoding import DIRECT_VERSIONS
+from barnabas.fetch.response import NATIVE_VERSIONS
 from barnabas.handlers.request import RequestContext
+from barnabas.native import extension
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchPartitionResult, FetchReason
@@ -72,7 +73,8 @@ def test_f8_records_are_empty_never_null(peer, replicas, version):
         assert bytes(data.records) == b""
 
 
-@pytest.mark.parametrize("version", sorted(DIRECT_VERSIONS))
+@pytest.mark.skipif(extension is None, reason="compares the C encoder with the generated one")
+@pytest.mark.parametrize("version", sorted(NATIVE_VERSIONS))
 @pytest.mark.parametrize("fields", [{}, {"aborted_transactions": []}, {"preferred_read_replica": 3}])
 def test_one_partition_is_answered_alike_with_and_without_a_message(
     peer, replicas, monkeypatch, version, fields
@@ -81,7 +83,7 @@ def test_one_partition_is_answered_alike_with_and_without_a_message(
     with monkeypatch.context() as without_messages:
         without_messages.setattr(RequestContext, "respond", None)
         peer.send(_fetch(_topic("events", 1), version=version), version)
-    monkeypatch.setattr("barnabas.fetch.response.DIRECT_VERSIONS", ())
+    monkeypatch.setattr("barnabas.fetch.response.NATIVE_VERSIONS", ())
     peer.send(_fetch(_topic("events", 1), version=version), version)
     plain, message = peer.connection.sent
     assert plain == message

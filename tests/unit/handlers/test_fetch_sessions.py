@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch.encoding import DIRECT_VERSIONS
+from barnabas.fetch.response import NATIVE_VERSIONS
 from barnabas.fetch.session_cache import FetchSessionCache, closes_session
 from barnabas.protocol import frames
 from barnabas.protocol.api_keys import ApiKey
@@ -407,7 +407,7 @@ def test_f37_partitions_are_the_same_objects_from_request_to_request(reader):
     assert lists[0] is lists[1] is lists[2]
 
 
-@pytest.mark.parametrize("version", sorted(DIRECT_VERSIONS))
+@pytest.mark.parametrize("version", sorted(NATIVE_VERSIONS))
 @pytest.mark.parametrize("appended", [0, 1])
 def test_short_answers_are_the_same_with_and_without_a_message(services, monkeypatch, version, appended):
     reader = Reader(services, version)
@@ -415,7 +415,7 @@ def test_short_answers_are_the_same_with_and_without_a_message(services, monkeyp
     session_id = opened(reader, reader.topic("a", 0))
     reader.append("a", 0, appended)
     reader.fetch(session_id, 1)
-    monkeypatch.setattr("barnabas.fetch.response.DIRECT_VERSIONS", ())
+    monkeypatch.setattr("barnabas.fetch.response.NATIVE_VERSIONS", ())
     reader.fetch(session_id, 2)
     short, message = reader.peer.connection.sent[-2:]
     assert b"".join(short) == b"".join(message)

@@ -8,9 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from barnabas.base.errors import DecodeError
-from barnabas.fetch import encoding
-from barnabas.fetch.response import _topics
-from barnabas.handlers.api import produce_encoding
+from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
+from barnabas.fetch.response import NATIVE_VERSIONS, _topics
+from barnabas.handlers.api import api_00_produce
+from barnabas.native import accelerated
 from barnabas.protocol import fetch_codec, messages, produce_codec
 from barnabas.protocol.messages import Message
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
@@ -252,20 +253,20 @@ def test_f8_fetch_responses_of_many_partitions(rows, is_long):
     results = [FetchPartitionResult(0, offset, 5, 6, records=records) for _, _, offset, records, _ in rows]
     for result, (*_, count) in zip(results, rows, strict=True):
         result.aborted_transactions = None if count < 0 else [AbortedTransaction(1, 2, 3, 4)] * count
-    for version in encoding.DIRECT_VERSIONS:
+    for version in NATIVE_VERSIONS:
         message = messages.FetchResponse(session_id=9, responses=_topics(version, partitions, results, ()))
-        for encode in encoding.encode_response, encoding.encode_response_in_python:
+        for encode in accelerated("encode_fetch_response", encode_fetch_response), encode_fetch_response:
             direct = encode(version, b"prefix", 9, partitions, results)
             assert _flat(direct) == _flat(message.encode_parts(version, b"prefix"))
 
 
 @examples
-@given(produce_requests, st.sampled_from(sorted(produce_encoding.DIRECT_VERSIONS)))
+@given(produce_requests, st.sampled_from(sorted(api_00_produce.NATIVE_VERSIONS)))
 def test_produce_responses_of_many_partitions(produced, version):
     topics = produced.topic_data * 3
     indexes = [[data.index for data in topic.partition_data] for topic in topics]
     results = [AppendPartitionResult(base_offset=number) for number in range(sum(map(len, indexes)))]
-    direct = produce_encoding.encode_response(version, b"", topics, results)
+    direct = accelerated("encode_produce_response", encode_produce_response)(version, b"", topics, results)
     response = messages.ProduceResponse.decode(direct, version)
     assert response.encode(version) == direct
     assert [[one.index for one in topic.partition_responses] for topic in response.responses] == indexes

@@ -1,9 +1,8 @@
 """The simplest of operations, a purgatory, and a loop whose turns a test takes."""
 
 from collections import deque
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable
 from enum import Enum
-from types import SimpleNamespace
 
 from barnabas.timing.purgatory import DelayedOperation, Purgatory
 from barnabas.timing.timer_wheel import TimerWheel
@@ -65,18 +64,7 @@ class Setup:
     def __init__(self, tries_max: int = 64) -> None:
         self.turns = Turns()
         self.wheel = TimerWheel(0)
-        self.held: list[list[Hashable]] = []  # those that are held back, by turn
-
-        def hold_back(owners: Sequence[Hashable]) -> None:
-            self.held.append(list(owners))
-
-        self.purgatory = Purgatory(
-            "Fetch",
-            self.wheel,
-            self.turns.call_soon,
-            tries_max=tries_max,
-            held=SimpleNamespace(hold_back=hold_back, let_go=self.held.clear),
-        )
+        self.purgatory = Purgatory("Fetch", self.wheel, self.turns.call_soon, tries_max=tries_max)
 
     def park(self, *keys: str, owner: str | None = None, deadline_ms: int = 1_000) -> Wait:
         wait = Wait(deadline_ms)

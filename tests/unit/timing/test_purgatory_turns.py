@@ -1,10 +1,9 @@
-"""What a turn of the loop tries of those who wait in a purgatory, in which order, and who is held back."""
+"""Which watchers a purgatory tries in one event loop iteration, and in which order."""
 
 from enum import Enum
 
 import pytest
 
-from barnabas.timing.purgatory import FIRST_TRIES_MAX
 from tests.unit.timing.purgatory_setup import Reason, Setup, Wait
 
 
@@ -46,7 +45,7 @@ def test_wakes_are_capped_per_turn_and_all_wake_in_order_of_arrival() -> None:
     setup.assert_empty()
 
 
-def test_the_first_of_a_crowd_is_answered_in_a_turn_of_its_own() -> None:
+def test_each_iteration_uses_all_its_tries() -> None:
     setup = Setup(tries_max=10)
     few = [setup.park("few") for _ in range(10)]
     crowd = [setup.park("crowd") for _ in range(25)]
@@ -59,7 +58,7 @@ def test_the_first_of_a_crowd_is_answered_in_a_turn_of_its_own() -> None:
     woken = []
     while setup.turns.turn():
         woken.append(sum(len(wait.ended) for wait in crowd) - sum(woken))
-    assert woken == [FIRST_TRIES_MAX, 10, 10, 4]
+    assert woken == [10, 10, 5]
     setup.assert_empty()
 
 
@@ -107,11 +106,10 @@ def test_operations_that_leave_amid_a_pass_are_passed_over() -> None:
         wait.ready = True
     setup.purgatory.check_later("a")
     setup.turns.turn()
-    setup.turns.turn()
     for n in range(6):
         setup.purgatory.cancel_owner(f"connection {n}")
     setup.turns.run()
-    assert [wait.ended for wait in waits] == [[Reason.CONDITION]] * 3 + [["cancelled"]] * 3
+    assert [wait.ended for wait in waits] == [[Reason.CONDITION]] * 2 + [["cancelled"]] * 4
 
 
 def test_an_answer_that_parks_again_or_ends_others_does_not_disturb_the_pass() -> None:
@@ -164,64 +162,6 @@ def test_an_operation_that_raises_is_reported_and_the_others_still_wake() -> Non
         setup.turns.turn()
     setup.turns.run()
     assert all(wait.ended == [Reason.CONDITION] for wait in waits)
-
-
-def test_who_was_answered_is_held_back_while_others_still_wait() -> None:
-    setup = Setup(tries_max=4)
-    waits = [setup.park("p", owner=f"c{number}") for number in range(10)]
-    for wait in waits:
-        wait.ready = True
-    setup.purgatory.check_later("p")
-    setup.turns.turn()
-    assert setup.held == [["c0"]]
-    setup.turns.turn()
-    assert setup.held == [["c0"], ["c1", "c2", "c3", "c4"]]
-    setup.turns.turn()
-    assert setup.held == [["c0"], ["c1", "c2", "c3", "c4"], ["c5", "c6", "c7", "c8"]]
-    setup.turns.turn()
-    assert setup.held == []
-    assert not setup.turns.turn()
-    setup.assert_empty()
-
-
-def test_nobody_is_held_back_who_was_not_answered_or_has_no_owner() -> None:
-    setup = Setup(tries_max=4)
-    waits = [setup.park("p", owner=f"c{number}" if number % 2 else None) for number in range(10)]
-    waits[0].ready = waits[1].ready = True
-    setup.purgatory.check_later("p")
-    setup.turns.turn()
-    assert setup.held == [[]]
-    setup.turns.turn()
-    assert setup.held == [[], ["c1"]]
-    setup.turns.run()
-    assert setup.held == []
-
-
-def test_a_turn_that_has_tried_everybody_holds_nobody_back() -> None:
-    setup = Setup(tries_max=4)
-    waits = [setup.park("p", owner=f"c{number}") for number in range(4)]
-    for wait in waits:
-        wait.ready = True
-    setup.purgatory.check_later("p")
-    setup.turns.run()
-    assert setup.held == []
-
-
-def test_nobody_is_held_back_by_those_who_come_later() -> None:
-    """However much is woken meanwhile: no longer than it takes to try all who waited."""
-    setup = Setup(tries_max=4)
-    for number in range(12):
-        setup.park("p0", owner=f"c{number}").ready = True
-    setup.purgatory.check_later("p0")
-    longest = held_for = 0
-    for turn in range(1, 60):
-        for number in range(8):
-            setup.park(f"p{turn}", owner=f"l{turn}-{number}").ready = True
-        setup.purgatory.check_later(f"p{turn}")
-        setup.turns.turn()
-        held_for = held_for + 1 if any("c0" in owners for owners in setup.held) else 0
-        longest = max(longest, held_for)
-    assert 0 < longest <= (12 + 8) // 4 + 1
 
 
 def test_who_was_tried_in_vain_comes_last_and_only_once_in_a_pass() -> None:

@@ -2,7 +2,7 @@
 
 The answer itself is not worked out here: `FetchReader.read`, the code that serves clients, reads first, and
 the steps then lead to what it found, asking the same pure pieces that it asked (`Partition.access_error`,
-`Segments.floor`, `LogSegment.find`, `reason_to_answer` and so on). Where the steps and the answer part, the
+`Segments.floor`, `LogSegment.find`, `reason_to_respond` and so on). Where the steps and the answer part, the
 explanation is refused as wrong (`ExplainError`). An observer in the reading code was rejected: every
 fetch would pay for it.
 
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.diagnostics.explain.log import LogRead, explain_log_read
-from barnabas.fetch.delayed_fetch import reason_to_answer, reason_to_answer_now
+from barnabas.fetch.delayed_fetch import reason_to_respond, reason_to_respond_now
 from barnabas.replica.fetch import (
     CONSUMER_REPLICA_ID,
     NO_LEADER_EPOCH,
@@ -129,7 +129,7 @@ def explain_fetch(
         place = None if records is None else (records.path, records.position, records.length)
         if not records_bytes:
             reader.wait_for_downloads(params, results)
-        reason = reason_to_answer_now(params, len(requests), records_bytes, notable)
+        reason = reason_to_respond_now(params, len(requests), records_bytes, notable)
         decision: list[ExplainStep]
         if reason is not None:
             decision = [_answered_now(params, records_bytes, reason)]
@@ -473,7 +473,7 @@ def _second_look(
     """Try the fetch as one that waits is tried, before it is watched for (F25)."""
     watched = [partitions.by_name[request.topic, request.partition] for request in requests]
     positions = [result.offset_metadata for result in results]
-    reason = reason_to_answer(params, requests, watched, positions, None)
+    reason = reason_to_respond(params, requests, watched, positions, None)
     facts = _decision_facts(params, records_bytes)
     have = _have(params, records_bytes)
     if reason is not None:

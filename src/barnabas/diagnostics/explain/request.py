@@ -21,10 +21,10 @@ from barnabas.diagnostics.explain.client import authorization, throttling
 from barnabas.diagnostics.explain.partition import ExplainStep, FetchExplanation, explain_fetch
 from barnabas.diagnostics.explain.query import FetchQuestion
 from barnabas.diagnostics.explain.transactions import HolderOf, held_back
-from barnabas.fetch.encoding import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.partitions import asked_partitions, sort_out
 from barnabas.fetch.permissions import DENIED
 from barnabas.fetch.request import FIRST_WITH_REPLICA_STATE, fetch_params
+from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, FetchSession
 from barnabas.fetch.session_cache import INVALID_SESSION_ID, FetchSessionCache
 from barnabas.handlers.services import HandlerSettings

@@ -13,7 +13,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.fetch.delayed_fetch import reason_to_answer
+from barnabas.fetch.delayed_fetch import reason_to_respond
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.share.batches import Batches
 from barnabas.fetch.share.in_flight import Demand
@@ -170,7 +170,7 @@ class Delivery:
         results, _, notable = self._fetches.reader.read(self._params, requests, is_first=True, counted=False)
         release_records(results)
         positions = [result.offset_metadata for result in results]
-        return bool(notable or reason_to_answer(self._params, requests, list(ready), positions, None))
+        return bool(notable or reason_to_respond(self._params, requests, list(ready), positions, None))
 
     def _acquire(
         self, share: SharePartition, request: FetchPartition, max_records: int, used_bytes: int

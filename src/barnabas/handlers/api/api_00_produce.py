@@ -22,10 +22,10 @@ from types import MappingProxyType
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.handlers.api.produce_encoding import DIRECT_VERSIONS, FIRST_WITH_TOPIC_IDS, encode_response
 from barnabas.handlers.brokers import NamedLeaders
 from barnabas.handlers.pipeline import survive_failover
 from barnabas.handlers.request import RequestContext
+from barnabas.native import extension
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CODEC_MASK, HEADER_BYTES, TRANSACTIONAL_BIT
 from barnabas.replica.produce import AppendOutcome, AppendPartition, AppendPartitionResult
@@ -34,7 +34,10 @@ from barnabas.storage.batch_validation import QUICK_BYTES_MAX, SlowValidationErr
 from barnabas.system.disk import Buffer
 from barnabas.timing.steps import Steps, in_thread
 
-_NONE = ErrorCode.NONE
+NATIVE_VERSIONS = frozenset(range(9, 14))
+"""The versions whose response the C extension can encode."""
+
+FIRST_WITH_TOPIC_IDS = 13
 _NOTHING_REFUSED: Mapping[int, AppendPartitionResult] = MappingProxyType({})
 _LOW_ATTRIBUTES_POSITION = ATTRIBUTES_POSITION + 1
 _PRODUCER_ID_POSITION = 43
@@ -226,10 +229,15 @@ class _PendingProduce:
                 context.respond_nothing()
             return
         version = context.api_version
-        if version in DIRECT_VERSIONS and not self.unknown and context.is_whole and context.log_entry is None:
+        if (
+            extension
+            and version in NATIVE_VERSIONS
+            and context.is_whole
+            and not (self.unknown or context.log_entry)
+        ):
             header = context.served.pack_header(context.correlation_id)
-            encoded = encode_response(version, header, self.request.topic_data, results)
-            if encoded is not None:
+            encoded = extension.encode_produce_response(version, header, self.request.topic_data, results)
+            if encoded is not None:  # otherwise an error has details
                 context.respond_parts((encoded,))
                 return
         context.respond(self._response(outcome))

@@ -15,9 +15,8 @@ Versions
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError
-from barnabas.fetch.encoding import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.request import serve_fetch
-from barnabas.fetch.response import failed_partition
+from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, failed_partition
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 

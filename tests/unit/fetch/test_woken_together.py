@@ -1,4 +1,4 @@
-"""Fetches that wait alike share one read (F24), and get what reading for themselves would give."""
+"""Fetches that wake together each get what a new read would give (F24)."""
 
 from collections.abc import Callable
 from typing import Any
@@ -6,10 +6,8 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch.shared_reads import READS_MAX, SharedOutcome
 from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchReason
-from barnabas.storage.log import Log
 from barnabas.storage.producer_state.states import AppendOrigin
 from tests.support.replica_setup import (
     BATCH_BYTES,
@@ -45,33 +43,13 @@ def told(outcome: FetchOutcome) -> list[tuple[Any, ...]]:
     return found
 
 
-def is_shared(outcome: FetchOutcome) -> bool:
-    return isinstance(outcome, SharedOutcome)
-
-
-@pytest.fixture
-def reads(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The offsets at which logs of brokers made from here on are read."""
-    found: list[int] = []
-    read = Log.read
-
-    def counted(self: Any, start_offset: int, *args: Any, **options: Any) -> Any:
-        found.append(start_offset)
-        return read(self, start_offset, *args, **options)
-
-    monkeypatch.setattr(Log, "read", counted)
-    return found
-
-
-def test_f24_fetches_that_wait_alike_share_one_read(reads: list[int]) -> None:
+def test_f24_fetches_that_wait_alike_get_the_same_records() -> None:
     broker = Broker()
     fetches = broker.partition().fetches
     waiting = [broker.fetch(ask(0)) for _ in range(5)]
     assert broker.partition().fetches == fetches + 5
     broker.append()
-    assert reads == [0]
     outcomes = [outcome for (outcome,) in waiting]
-    assert [is_shared(outcome) for outcome in outcomes] == [False, True, True, True, True]
     assert {outcome.reason for outcome in outcomes} == {FetchReason.CASE_G_ENOUGH_BYTES}
     assert broker.partition().fetches == fetches + 10, "each counts as a read"
     assert broker.partition().traffic.bytes_out == 5 * BATCH_BYTES
@@ -80,7 +58,7 @@ def test_f24_fetches_that_wait_alike_share_one_read(reads: list[int]) -> None:
     assert all(other == first for other in others)
 
 
-def test_f22_each_has_a_lease_of_its_own_and_the_turn_ends_the_shared_one() -> None:
+def test_f22_each_has_a_lease_of_its_own() -> None:
     broker = Broker()
     segment = broker.partition().log.segments.active
     holders = segment.leased.holders
@@ -112,9 +90,7 @@ DIFFERENT: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("different", DIFFERENT.values(), ids=DIFFERENT)
-def test_f24_what_is_asked_in_another_way_is_read_again(
-    different: tuple[dict[str, Any], dict[str, Any]], reads: list[int]
-) -> None:
+def test_f24_each_is_read_with_its_own_parameters(different: tuple[dict[str, Any], dict[str, Any]]) -> None:
     broker = Broker()
     asked, params = different
     waiting = [broker.fetch(ask(0)), broker.fetch(ask(0, **asked), **params), broker.fetch(ask(0))]
@@ -123,8 +99,6 @@ def test_f24_what_is_asked_in_another_way_is_read_again(
         broker.append(settle=False)
     broker.settle()
     outcomes = [outcome for (outcome,) in waiting]
-    assert [is_shared(outcome) for outcome in outcomes] == [False, False, True, True]
-    assert reads == [0, 0]
     found = [told(outcome) for outcome in outcomes]
     (alone,) = broker.fetch(ask(0, **asked), max_wait_ms=0, **params)
     assert found[1] == found[3] == told(alone)
@@ -132,21 +106,7 @@ def test_f24_what_is_asked_in_another_way_is_read_again(
     assert found[0] == found[2] == told(plain)
 
 
-def test_f24_how_long_and_for_how_much_one_waits_does_not_change_what_is_read(reads: list[int]) -> None:
-    broker = Broker()
-    waiting = [
-        broker.fetch(ask(0)),
-        broker.fetch(ask(0), min_bytes=2 * BATCH_BYTES),
-        broker.fetch(ask(0), max_wait_ms=9_000),
-    ]
-    broker.append(settle=False)
-    broker.append(settle=False)
-    broker.settle()
-    assert [is_shared(outcome) for (outcome,) in waiting] == [False, True, True]
-    assert reads == [0]
-
-
-def test_f26_a_shared_read_wakes_nobody_who_waits_for_more() -> None:
+def test_f26_an_append_wakes_nobody_who_waits_for_more() -> None:
     broker = Broker()
     first, more, last = (
         broker.fetch(ask(0)),
@@ -165,14 +125,14 @@ def test_f33_whoever_is_answered_on_demand_wakes_nobody_who_waits_alike() -> Non
     owner = object()
     demanded = broker.fetch(ask(0), min_bytes=many, owner=owner)
     waiting = [broker.fetch(ask(0), min_bytes=many) for _ in range(2)]
-    broker.manager.bounds_moved(broker.partition())  # to be tried in the turn that shares
+    broker.manager.bounds_moved(broker.partition())
     broker.fetches.complete_parked_fetches(owner)
     broker.settle()
     assert [outcome.reason for outcome in demanded] == [FetchReason.NEXT_REQUEST]
     assert waiting == [[], []]
 
 
-def test_f27_who_waits_from_an_older_segment_is_woken_for_that(reads: list[int]) -> None:
+def test_f27_who_waits_from_an_older_segment_is_woken_for_that() -> None:
     broker = Broker()
     broker.append()
     how: dict[str, Any] = {"isolation": FetchIsolation.LOG_END, "replica_id": -3, "min_bytes": BATCH_BYTES}
@@ -182,7 +142,6 @@ def test_f27_who_waits_from_an_older_segment_is_woken_for_that(reads: list[int])
     broker.append()
     assert [outcome.reason for (outcome,) in old] == [FetchReason.CASE_F_OTHER_SEGMENT] * 2
     assert [outcome.reason for (outcome,) in new] == [FetchReason.CASE_G_ENOUGH_BYTES] * 2
-    assert reads == [1]
 
 
 def changes() -> dict[str, Callable[[Broker], object]]:
@@ -207,7 +166,7 @@ def changes() -> dict[str, Callable[[Broker], object]]:
 
 @pytest.mark.parametrize("change", changes().values(), ids=changes())
 @pytest.mark.parametrize("version_11", [True, False])
-def test_f24_what_changes_in_between_ends_the_sharing(
+def test_f24_a_change_in_between_shows_in_later_responses(
     change: Callable[[Broker], object], version_11: bool
 ) -> None:
     """Four wait; the answer to the second changes the log. The other two get what reading then gives."""
@@ -218,7 +177,6 @@ def test_f24_what_changes_in_between_ends_the_sharing(
     def respond(outcome: FetchOutcome) -> None:
         found.append(told(outcome))
         if len(found) == 2:
-            assert is_shared(outcome)
             change(broker)
 
     for _ in range(4):
@@ -232,17 +190,16 @@ def test_f24_what_changes_in_between_ends_the_sharing(
     assert found[2] == found[3] == told(now)
 
 
-def test_errors_are_not_shared() -> None:
+def test_each_gets_the_error() -> None:
     broker = Broker()
     waiting = [broker.fetch(ask(0)) for _ in range(3)]
     broker.replay(messages.RemoveTopicRecord(topic_id=TOPIC_ID))
     broker.settle()
     for (outcome,) in waiting:
-        assert not is_shared(outcome)
         assert outcome.results[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_f12_followers_share_nothing() -> None:
+def test_f12_followers_and_consumers_wake_together() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, replicas=[1, 2, 3], isr=[1])
     followers = [
@@ -251,26 +208,17 @@ def test_f12_followers_share_nothing() -> None:
     ]
     consumers = [broker.fetch(ask(0)) for _ in range(2)]
     broker.append()
-    assert [is_shared(outcome) for (outcome,) in followers] == [False, False]
-    assert [is_shared(outcome) for (outcome,) in consumers] == [False, True]
+    assert [outcome.records_bytes for (outcome,) in followers + consumers] == [BATCH_BYTES] * 4
 
 
-def test_f12_nothing_is_shared_where_consumers_may_be_sent_elsewhere() -> None:
-    broker = Broker(select_replica=lambda client, partition, offset: None)
-    waiting = [broker.fetch(ask(0)) for _ in range(3)]
-    broker.append()
-    assert [is_shared(outcome) for (outcome,) in waiting] == [False] * 3
-
-
-def test_f6_a_fetch_of_several_partitions_reads_for_itself() -> None:
+def test_f6_a_fetch_of_several_partitions_gets_all_of_them() -> None:
     broker = Broker(2)
     waiting = [broker.fetch(ask(0, 0))] + [broker.fetch(ask(0, 0), ask(0, 1)) for _ in range(2)]
     broker.append()
-    assert [is_shared(outcome) for (outcome,) in waiting] == [False] * 3
     assert [len(outcome.results) for (outcome,) in waiting] == [1, 2, 2]
 
 
-def test_f17_aborted_transactions_are_shared_with_the_records() -> None:
+def test_f17_aborted_transactions_come_with_the_records() -> None:
     broker = Broker()
     partition = broker.partition()
     committed = FetchIsolation.TXN_COMMITTED
@@ -282,13 +230,12 @@ def test_f17_aborted_transactions_are_shared_with_the_records() -> None:
     )
     broker.manager.bounds_moved(partition)
     broker.settle()
-    assert [is_shared(outcome) for (outcome,) in waiting] == [False, True, True]
     first, *others = [told(outcome) for (outcome,) in waiting]
     assert first[0][5]
     assert all(other == first for other in others)
 
 
-def test_f37_sessions_that_wait_for_a_quiet_partition_share_its_read(reads: list[int]) -> None:
+def test_f37_sessions_that_wait_for_a_quiet_partition_all_read_it() -> None:
     broker = Broker(COUNT)
     for number in range(COUNT):
         broker.append(number)
@@ -296,25 +243,8 @@ def test_f37_sessions_that_wait_for_a_quiet_partition_share_its_read(reads: list
     for session in sessions:
         session.reads()
     waiting = [session.fetch(max_wait_ms=500) for session in sessions]
-    reads.clear()
     broker.append(3)
-    assert reads == [1]
-    assert [is_shared(outcome) for (outcome,) in waiting] == [False, True, True]
     assert [[part.partition for part in outcome.partitions] for (outcome,) in waiting] == [[3]] * 3
     first, *others = [told(outcome) for (outcome,) in waiting]
     assert all(other == first for other in others)
     assert [session.reads() for session in sessions] == [[3]] * 3, "records were told: read once more"
-
-
-def test_reads_that_are_kept_are_few() -> None:
-    broker = Broker(tries_max_per_turn=10 * READS_MAX)
-    sizes = [BATCH_BYTES + number for number in range(READS_MAX + 5)]
-    waiting = [broker.fetch(ask(0, max_bytes=size)) for size in sizes for _ in range(2)]
-    broker.append(settle=False)
-    broker.turn()
-    assert all(len(outcomes) == 1 for outcomes in waiting)
-    assert len(broker.fetches._shared_reads.by_key) == READS_MAX
-    shared = [is_shared(outcome) for (outcome,) in waiting]
-    assert shared == [False, True] * READS_MAX + [False, False] * 5
-    broker.settle()
-    assert not broker.fetches._shared_reads.by_key

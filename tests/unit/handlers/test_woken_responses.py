@@ -1,10 +1,9 @@
-"""Fetches that share a read share their answer's bytes, too: the same as if each had been encoded (F24)."""
+"""A woken fetch gets the same bytes as one that did not wait (F24)."""
 
 from typing import Any
 
 import pytest
 
-from barnabas.fetch.encoding import DIRECT_VERSIONS
 from barnabas.handlers.request_log import RequestLog
 from barnabas.protocol import messages
 from barnabas.storage.producer_state.states import AppendOrigin
@@ -16,25 +15,7 @@ NOW_MS = 1_700_000_000_000
 WAITING = 4
 
 
-class Listener:
-    """Stands for a listener's traffic: connections of one share their bytes."""
-
-
-class CopyingConnection(FakeConnection):
-    """Counts how often bytes are made that others get, too."""
-
-    def __init__(self, traffic: Listener, *, copies_slices: bool = True) -> None:
-        super().__init__()
-        self.traffic = traffic
-        self.copies = 0
-        self.copies_slices = copies_slices
-
-    def copied(self, parts: list[Any]) -> bytes | None:
-        if not self.copies_slices:
-            return None
-        self.copies += 1
-        return b"".join(part if isinstance(part, bytes) else part.read() for part in parts)
-
+class RecordingConnection(FakeConnection):
     @property
     def answers(self) -> list[bytes]:
         """All that was sent, whole; slices are released."""
@@ -74,7 +55,7 @@ def fetch(
 class Waiting:
     """Clients that wait for the same, each on a connection of its own."""
 
-    def __init__(self, connections: list[CopyingConnection]) -> None:
+    def __init__(self, connections: list[RecordingConnection]) -> None:
         self.broker = Broker(2)
         self.services = services_with(self.broker.manager, self.broker.fetches)
         self.peers = []
@@ -92,40 +73,35 @@ class Waiting:
     def answer_alone(self, version: int, isolation_level: int = 0) -> bytes:
         """What a client gets that does not wait."""
         peer = Peer(self.services)
-        peer.connection = CopyingConnection(Listener())
+        peer.connection = RecordingConnection()
         peer.send(fetch(version, max_wait_ms=0, isolation_level=isolation_level), version)
         return peer.connection.answers[-1]
 
 
 @pytest.mark.parametrize("version", range(4, 19))
-def test_f24_shared_bytes_are_those_of_an_answer_of_ones_own(version: int) -> None:
-    listener = Listener()
-    connections = [CopyingConnection(listener) for _ in range(WAITING)]
+def test_f24_the_bytes_are_those_of_an_immediate_response(version: int) -> None:
+    connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     waiting.ask(*[fetch(version) for _ in connections], version=version)
     holders = waiting.broker.partition().log.segments.active.leased.holders
     waiting.broker.append()
     alone = waiting.answer_alone(version)
     assert [connection.answers for connection in connections] == [[alone]] * WAITING
-    assert sum(connection.copies for connection in connections) == (version in DIRECT_VERSIONS)
     assert waiting.broker.partition().log.segments.active.leased.holders == holders
 
 
-def test_f24_and_f41_bytes_are_not_shared_between_listeners_or_versions() -> None:
-    one, other = Listener(), Listener()
-    connections = [CopyingConnection(listener) for listener in (one, one, one, other)]
+def test_f24_each_response_has_its_own_version() -> None:
+    connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     for peer, version in zip(waiting.peers, (17, 17, 18, 18), strict=True):
         assert peer.send(fetch(version), version) is None
     waiting.broker.append()
-    assert [connection.copies for connection in connections] == [0, 1, 1, 1]
     expected = [waiting.answer_alone(version) for version in (17, 17, 18, 18)]
     assert [connection.answers for connection in connections] == [[answer] for answer in expected]
 
 
-def test_f41_a_listener_that_sends_from_the_file_does_so_for_each() -> None:
-    listener = Listener()
-    connections = [CopyingConnection(listener, copies_slices=False) for _ in range(WAITING)]
+def test_f41_each_response_has_its_own_slice() -> None:
+    connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     waiting.ask(*[fetch(17) for _ in connections], version=17)
     holders = waiting.broker.partition().log.segments.active.leased.holders
@@ -136,9 +112,8 @@ def test_f41_a_listener_that_sends_from_the_file_does_so_for_each() -> None:
 
 
 @pytest.mark.parametrize("version", [11, 17])
-def test_f37_sessions_share_all_but_their_id(version: int) -> None:
-    listener = Listener()
-    connections = [CopyingConnection(listener) for _ in range(WAITING)]
+def test_f37_sessions_differ_only_in_their_id(version: int) -> None:
+    connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     ids = []
     for peer in waiting.peers:
@@ -150,7 +125,6 @@ def test_f37_sessions_share_all_but_their_id(version: int) -> None:
         assert peer.send(fetch(version, session=(session_id, 1)), version) is None
     holders = waiting.broker.partition().log.segments.active.leased.holders
     waiting.broker.append()
-    assert sum(connection.copies for connection in connections) == 1
     alone = waiting.answer_alone(version)
     for peer, session_id in zip(waiting.peers, ids, strict=True):
         response = peer.decode("Fetch", version)
@@ -161,8 +135,7 @@ def test_f37_sessions_share_all_but_their_id(version: int) -> None:
 
 
 def test_f17_an_answer_with_aborted_transactions_is_made_for_each() -> None:
-    listener = Listener()
-    connections = [CopyingConnection(listener) for _ in range(WAITING)]
+    connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     waiting.ask(*[fetch(17, isolation_level=1) for _ in connections], version=17)
     partition = waiting.broker.partition()
@@ -179,14 +152,12 @@ def test_f17_an_answer_with_aborted_transactions_is_made_for_each() -> None:
 
 
 def test_f46_with_the_request_log_on_each_answer_is_made_as_a_message() -> None:
-    listener = Listener()
-    connections = [CopyingConnection(listener) for _ in range(2)]
+    connections = [RecordingConnection() for _ in range(2)]
     waiting = Waiting(connections)
     assert isinstance(waiting.services.request_log, RequestLog)
     waiting.services.request_log.on = True
     waiting.ask(*[fetch(17) for _ in connections], version=17)
     waiting.broker.append()
     waiting.services.request_log.on = False
-    assert [connection.copies for connection in connections] == [0, 0]
     alone = waiting.answer_alone(17)
     assert [connection.answers for connection in connections] == [[alone]] * 2
