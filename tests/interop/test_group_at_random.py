@@ -38,7 +38,7 @@ def test_consumer_groups_are_answered_alike_whatever_is_asked(tmp_path: Path) ->
         for seed in SEEDS:
             difference = Conversation(askers, seed).run(TURNS)
             if seed in CONVERTED:
-                assert f"group 'at-random-{seed}' becomes a classic group" in ours.log_path.read_text()
+                assert f"group 'at-random-{seed}': downgraded to a classic group" in ours.log_path.read_text()
                 for response in difference.theirs, difference.ours:
                     for member in response["groups"][0]["members"]:
                         if member["member_type"] == 0:

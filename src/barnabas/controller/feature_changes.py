@@ -90,7 +90,7 @@ def _plan(
         if level < current:
             raise refuse("Can't downgrade the version of this feature.")
         if level > current:
-            raise refuse("This broker does not turn configured voters into recorded ones.")
+            raise refuse("Converting a static controller quorum to a dynamic one is not supported.")
         return None
     if name == METADATA_VERSION and level < current:
         _refuse_metadata_downgrade(update, current)

@@ -137,7 +137,7 @@ class RequestLog:
             if not self._has_failed:
                 self._has_failed = True
                 _log.error(
-                    "the request log %s cannot be written, requests are missing in it: %s",
+                    "cannot write the request log %s, so it will miss requests: %s",
                     self._path,
                     os.strerror(error.errno or 0),
                 )

@@ -45,7 +45,9 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
     file = disk.open_readonly(path)
     try:
         if file.size() > FILE_BYTES_MAX:
-            raise MetadataError(f"{path} is {file.size()} bytes long, which no quorum state is")
+            raise MetadataError(
+                f"{path} has {file.size()} bytes, which is not a valid size for a quorum state"
+            )
         content = file.read_at(0, file.size())
     finally:
         file.close()

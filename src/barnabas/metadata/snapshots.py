@@ -142,7 +142,7 @@ def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:
         file.close()
     records = list(read_records(content, where=path))
     if not records or records[0].control is not ControlType.SNAPSHOT_HEADER:
-        raise MetadataError(f"{path} does not begin as a snapshot does")
+        raise MetadataError(f"{path} has no snapshot header")
     if records[-1].control is not ControlType.SNAPSHOT_FOOTER:
         raise MetadataError(f"{path} is truncated: its end is missing")
     return records

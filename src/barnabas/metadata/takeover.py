@@ -35,14 +35,15 @@ def check_features(features: Iterable[tuple[str, int]]) -> None:
         supported = SUPPORTED_FEATURES.get(name)
         if supported is None:
             raise MetadataError(
-                f"feature {name} is finalised at level {level}, and this broker does not know it; take it "
-                "back with the release that has it (kafka-features downgrade), or use a newer broker"
+                f"feature {name} is finalised at level {level}, and this broker does not know it; "
+                "downgrade it with the release that has it (kafka-features downgrade), or use a "
+                "newer broker"
             )
         low, high = supported
         if not low <= level <= high:
             raise MetadataError(
-                f"{name} is at level {level}; this broker supports levels {low} to {high}: "
-                "use a broker of that release, or one of today's levels"
+                f"{name} is at level {level}; this broker supports levels {low} to {high}: use a "
+                "broker of that release, or move to a supported level"
             )
 
 

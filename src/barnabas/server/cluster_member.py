@@ -268,5 +268,5 @@ class ClusterMember:
     def _fail(self, why: str) -> None:
         self.failure = self.failure or why
         if self._is_serving:
-            _log.error("the broker stops: %s", why)
+            _log.error("shutting down: %s", why)
             self._reactor.stop(0)

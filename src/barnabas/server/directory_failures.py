@@ -72,7 +72,7 @@ class DirectoryFailures:
     def _end(self, why: str) -> None:
         if self.fatal is None:
             self.fatal = why
-            _log.error("the broker stops: %s", why)
+            _log.error("shutting down: %s", why)
             self._stop()
 
     def _tell_controller(self) -> None:
@@ -83,7 +83,7 @@ class DirectoryFailures:
         try:
             self._controller().directories_offline(offline)
         except ApiError as error:
-            _log.error("the metadata do not say that log directories are offline: %s", error)
+            _log.error("cannot record the offline log directories in the metadata: %s", error)
 
 
 def usable_directories(disk: Disk, directories: Sequence[LogDirectory], metadata_dir: str) -> list[str]:
@@ -126,7 +126,8 @@ def refuse_missing_directory(
     ]
     if missing:
         raise MetadataError(
-            f"{' and '.join(empty)} is empty, but {len(missing)} partitions, {missing[0]} for one, lie in a "
-            "log directory that is not there: is its disk mounted? If it is lost for good, start without the "
-            "empty directory; these partitions are then offline, and their topics can be deleted"
+            f"{' and '.join(empty)} is empty, but {len(missing)} partitions, such as "
+            f"{missing[0]}, are assigned to a missing log directory: is its disk mounted? If it "
+            "is permanently lost, start without the empty directory; these partitions are then "
+            "offline, and their topics can be deleted"
         )

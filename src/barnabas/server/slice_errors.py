@@ -51,7 +51,7 @@ class SliceErrors:
             self._under_way.discard(key)
             leased.release()
             if error is None:
-                _log.warning("%s reads well after all; sending it had failed: %s", key[0], cause)
+                _log.warning("%s is readable, although sending from it failed: %s", key[0], cause)
             else:
                 directory.failed(error, f"reading {key[0]} for a fetch")
 

@@ -183,7 +183,9 @@ class PartitionTask:
         history = yield from self._call(partial(History, manifest, list(epochs.entries), log.log_end_offset))
         if (yield from self._has_other_records(history)):
             start = log.local_log_start_offset
-            _log.warning("%s: the remote segments from offset %d on have other records", log.name, start)
+            _log.warning(
+                "%s: the remote segments from offset %d on diverge from the local log", log.name, start
+            )
             manifest = replace(
                 manifest,
                 segments=tuple(s if s.base_offset < start else s.disowned() for s in manifest.segments),

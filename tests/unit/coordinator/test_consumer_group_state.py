@@ -202,7 +202,7 @@ def test_records_that_contradict_each_other_are_not_taken() -> None:
         groups, [records.member_record("g", CONSUMER), records.current_assignment_record("g", CONSUMER)]
     )
     for record in (records.member_tombstone("g", "a"), records.group_epoch_tombstone("g")):
-        with pytest.raises(ValueError, match="while it has"):
+        with pytest.raises(ValueError, match="which still has"):
             replay_all(groups, [record])
 
 

@@ -113,7 +113,7 @@ def test_f35_and_f37_sessions_of_several_partitions_are_explained_as_they_go_on(
 def test_f34_a_full_fetch_says_what_becomes_of_sessions() -> None:
     made = Explained()
     assert "opens a session" in text(made.explain(session=(0, 0)), "session")
-    assert text(made.explain(session=(77, -1)), "session").startswith("session (77, -1): ends session 77")
+    assert text(made.explain(session=(77, -1)), "session").startswith("session (77, -1): closes session 77")
     gone = made.explain(session=(77, 1))
     assert gone["answer"]["error"] == "FETCH_SESSION_ID_NOT_FOUND"
     assert list(rules(gone)) == ["request", "session"]

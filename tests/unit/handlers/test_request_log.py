@@ -220,7 +220,7 @@ def test_a_file_that_cannot_be_renamed_stays_within_its_bound_and_is_told_of_onc
         turn.end()
     assert (tmp_path / "requests.log").stat().st_size <= 400
     assert log.statistics() == {"lines": 3, "dropped": 17}
-    assert sum("cannot be written" in record.getMessage() for record in caplog.records) == 1
+    assert sum("cannot write the request log" in record.getMessage() for record in caplog.records) == 1
     (tmp_path / "requests.log.1").rmdir()
     log.write({"n": 20, "text": "x" * 100})
     turn.end()

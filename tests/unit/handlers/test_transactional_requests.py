@@ -322,13 +322,13 @@ def test_f5_explain_tells_which_transaction_holds_back_readers_and_for_how_long(
 
     told = look()
     assert told["text"] == (
-        f"producer {producer.id} has a transaction open from 0 on: 't', Ongoing for 2500 ms; "
+        f"producer {producer.id} has an open transaction since offset 0: 't', Ongoing for 2500 ms; "
         "it is aborted after 60000 ms"
     )
     assert told["facts"]["transactional_id"] == ID
-    assert explained(services)["text"] == f"producer {producer.id} has a transaction open from 0 on"
+    assert explained(services)["text"] == f"producer {producer.id} has an open transaction since offset 0"
     hanging = explained(services, holder_of=lambda _: None)["text"]
-    assert hanging.endswith("and no coordinator knows of it: it hangs")
+    assert hanging.endswith("which no coordinator knows: a hanging transaction")
     producer.end(commit=True)
     assert look() is None
 

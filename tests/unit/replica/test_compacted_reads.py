@@ -179,6 +179,6 @@ def test_an_explanation_leads_across_the_gap() -> None:
         broker.fetches.reader, manager.partitions, fetch_params(max_wait_ms=0), [ask(0)], 0
     )
     told = "\n".join(step.text for step in explained.steps)
-    assert "the one before has nothing at or after the offset" in told
+    assert "the previous segment has no batch at or after the offset" in told
     assert explained.slice_place is not None
     assert explained.reason is FetchReason.NO_WAIT

@@ -171,7 +171,7 @@ def test_f7_and_f21_the_limit_that_cut_is_named() -> None:
     rule, text = steps_of(broker, ask(0), max_bytes=size + 5)["cut"]
     assert rule == "F21"
     assert f"max.bytes {size + 5} cuts {3 * size} bytes to {size + 5}" in text
-    assert "the bound falls on a batch's start" in steps_of(broker, ask(0))["cut"][1]
+    assert "the bound is a batch boundary" in steps_of(broker, ask(0))["cut"][1]
 
 
 def test_f23_a_segments_end_is_named() -> None:
@@ -186,12 +186,12 @@ def test_f19_index_entry_and_headers_are_told_when_the_place_is_not_remembered()
     broker = Broker(config=LogConfig(index_interval_bytes=200))
     for _ in range(20):
         broker.append()
-    assert "remembered" in steps_of(broker, ask(13))["position"][1]
+    assert "in-memory list" in steps_of(broker, ask(13))["position"][1]
     partition = broker.partition()
     partition.log.segments.active.remember_from(partition.log.log_end_offset)
     steps = steps_of(broker, ask(13))
     entry, position = partition.log.segments.active.offset_index.lookup(13)
-    assert f"the last at or below is offset {entry} -> byte {position}" in steps["index"][1]
+    assert f"index entries maps offset {entry} -> byte {position}" in steps["index"][1]
     assert "is the first to reach 13 (13..13)" in steps["scan"][1]
 
 
@@ -200,7 +200,7 @@ def test_f29_a_followers_progress_is_told() -> None:
     broker.create("events", bytes(range(16)), 1, replicas=(LOCAL_ID, FOLLOWER))
     broker.append()
     options = {"replica_id": FOLLOWER, "isolation": FetchIsolation.LOG_END}
-    assert "node 2 has all before offset 1" in steps_of(broker, ask(1), **options)["follower"][1]
+    assert "node 2 has replicated up to offset 1" in steps_of(broker, ask(1), **options)["follower"][1]
     assert broker.partition().high_watermark == 0, "only told"
     assert "is not a replica" in steps_of(broker, ask(1), **{**options, "replica_id": 9})["follower"][1]
 
@@ -261,6 +261,6 @@ def test_an_explanation_that_strays_is_refused() -> None:
             found[0][0].records.position += 1
             return found
 
-    with pytest.raises(ExplainError, match="does not lead to what was read"):
+    with pytest.raises(ExplainError, match="does not match the actual read"):
         explain_fetch(Reader(), manager.partitions, fetch_params(), [ask(0)], 0)  # type: ignore[arg-type]
     assert broker.partition().log.segments.active.leased.holders == 1

@@ -54,10 +54,10 @@ TRANSITIONS: Final[Mapping[tuple[ClassicGroupState, ClassicGroupState], str]] = 
     {
         (_EMPTY, _PREPARING): "a member joins",
         (_PREPARING, _COMPLETING): "all joined, or the rebalance timeout passed",
-        (_PREPARING, _EMPTY): "nobody is left",
+        (_PREPARING, _EMPTY): "no members remain",
         (_COMPLETING, _STABLE): "the leader's assignment is in the log",
         (_COMPLETING, _PREPARING): "a member joins, leaves or expires, or the append failed",
-        (_STABLE, _PREPARING): "a member joins, leaves or expires, or asks for it",
+        (_STABLE, _PREPARING): "a member joins, leaves, expires or requests a rebalance",
         (_EMPTY, _DEAD): "unloaded",
         (_PREPARING, _DEAD): "unloaded",
         (_COMPLETING, _DEAD): "unloaded",

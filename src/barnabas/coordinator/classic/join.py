@@ -159,7 +159,7 @@ class ClassicJoins:
         if group.state is _STABLE and self._selects_the_same(group, member, attempt):
             return self._replace_quietly(group, member, member_id, attempt)
         member = self._replace(group, member, member_id, attempt)
-        reason = attempt.why(f"static member {group_instance_id!r} came back as {member.member_id!r}")
+        reason = attempt.why(f"static member {group_instance_id!r} rejoined as {member.member_id!r}")
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
 
     def _add(self, group: ClassicGroup, attempt: JoinAttempt, member_id: str) -> _Outcome:
@@ -248,10 +248,10 @@ class ClassicJoins:
             members = described_members(group) if is_leader else []
             return Outcome(response=joined_response(group, member_id, members=members))
         if group.state is _COMPLETING or (group.state is _STABLE and has_changed):
-            return self._rejoin(group, member, attempt, "joins with other metadata")
+            return self._rejoin(group, member, attempt, "rejoined with changed metadata")
         if group.state is _STABLE and is_leader:
             # The leader saw something that members do not tell, a topic's new partitions for example.
-            return self._rejoin(group, member, attempt, "leads and joins again")
+            return self._rejoin(group, member, attempt, "rejoined as the leader")
         if group.state is _STABLE:
             return Outcome(response=joined_response(group, member_id, members=[]))
         return _refused(ErrorCode.UNKNOWN_MEMBER_ID, member_id)

@@ -164,7 +164,7 @@ class ClassicRebalances:
             self.remove(group, member)
         if absent:
             names = told_ids([member.member_id for member in absent])
-            _log.info("group %r: members that did not join again are out: %s", group.group_id, names)
+            _log.info("group %r: removed members that did not rejoin: %s", group.group_id, names)
 
     def _answer_joins(self, group: ClassicGroup) -> None:
         described = described_members(group)
@@ -186,7 +186,7 @@ class ClassicRebalances:
         if error is None:
             _log.info("group %r: generation %d is empty", group.group_id, group.generation_id)
             return
-        _log.warning("group %r could not be written as empty: %s", group.group_id, error)
+        _log.warning("group %r: cannot persist the empty group: %s", group.group_id, error)
         self._context.timers.schedule(
             _join_key(group), _RETRY_MS, lambda now_ms: self.complete_join(group, now_ms)
         )
@@ -261,7 +261,7 @@ class ClassicRebalances:
         is_waiting = member.join_reply is not None or member.sync_reply is not None
         if is_waiting and not member.is_new:
             return NOTHING
-        _log.info("group %r: member %r is out: its session expired", group.group_id, member.member_id)
+        _log.info("group %r: removed member %r because its session expired", group.group_id, member.member_id)
         self.remove(group, member)
         if group.state in (_STABLE, _COMPLETING):
             return self.prepare_or_complete(group, f"the session of {member.member_id!r} expired", now_ms)

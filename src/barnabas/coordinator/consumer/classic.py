@@ -316,7 +316,7 @@ def _expect_join(core: ConsumerGroupCore, group_id: str, member: ConsumerGroupMe
     """Give a member its rebalance timeout to join again, from the first time it is told to."""
     if not core.context.timers.is_scheduled((JOIN, group_id, member.member_id)):
         core.fence_after(
-            JOIN, group_id, member.member_id, member.rebalance_timeout_ms, "it did not join again in time"
+            JOIN, group_id, member.member_id, member.rebalance_timeout_ms, "it did not rejoin in time"
         )
 
 

@@ -92,7 +92,7 @@ class ConsumerGroupCore:
             found = group.members.get(member.member_id) if isinstance(group, ConsumerGroup) else None
             if found is None or found.member_epoch != epoch:
                 return Outcome()
-            reason = f"it did not give up its partitions of epoch {epoch} within {timeout_ms} ms"
+            reason = f"it did not revoke its partitions of epoch {epoch} within {timeout_ms} ms"
             return self._fence(group_id, member.member_id, reason, now_ms)
 
         self.context.timers.schedule((REBALANCE, group_id, member.member_id), timeout_ms, fence)

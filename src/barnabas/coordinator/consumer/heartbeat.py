@@ -228,11 +228,11 @@ def _leave(core: ConsumerGroupCore, request: Request, now_ms: int) -> Outcome[Re
     else:
         member = known_static_member(group, request.member_id, request.instance_id)
     if request.member_epoch == STATIC_LEAVE_EPOCH:
-        _log.debug("group %r: static member %r is away", group.group_id, member.member_id)
+        _log.debug("group %r: static member %r left temporarily", group.group_id, member.member_id)
         return Outcome(
             records=[records.current_assignment_record(group.group_id, member.away())],
             response=Response(member_id=member.member_id, member_epoch=STATIC_LEAVE_EPOCH),
         )
-    _log.debug("group %r: member %r leaves", group.group_id, member.member_id)
+    _log.debug("group %r: member %r left", group.group_id, member.member_id)
     response = Response(member_id=request.member_id, member_epoch=request.member_epoch)
     return replace(core.remove_members(group, [member], now_ms), response=response)

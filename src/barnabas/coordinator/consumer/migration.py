@@ -100,7 +100,7 @@ def upgrade(core: ConsumerGroupCore, classic: ClassicGroup, made: list[Coordinat
     made.extend(_all_records(group))
     for member in classic.members.values():
         core.start_session(group.group_id, member.member_id, member.session_timeout_ms)
-    _log.info("group %r becomes a consumer group", group.group_id)
+    _log.info("group %r: upgraded to a consumer group", group.group_id)
     return group
 
 
@@ -249,7 +249,7 @@ def downgrade(
                 f"Cannot downgrade the classic group {group.group_id}: {error}.",
             ) from None
     member_ids = list(group.members)  # by the replay they are gone
-    _log.info("group %r becomes a classic group", group.group_id)
+    _log.info("group %r: downgraded to a classic group", group.group_id)
     return Outcome(
         records=[*made, generation_record(classic, described, classic.leader_id)],
         replayed=lambda: _resume_classic(core, group.group_id, member_ids, reason, now_ms),

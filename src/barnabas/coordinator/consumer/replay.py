@@ -57,7 +57,9 @@ def _group(groups: Groups, group_id: str, value: Message | None) -> ConsumerGrou
 
 def _check_ended(group: ConsumerGroup) -> None:
     if group.members or group.targets or group.assignment_epoch != NO_EPOCH:
-        raise ValueError(f"group {group.group_id} ends while it has members or targets")
+        raise ValueError(
+            f"tombstone for group {group.group_id}, which still has members or target assignments"
+        )
 
 
 def _replay_group_epoch(
@@ -87,7 +89,9 @@ def _replay_member(
         group.update_member(member.with_metadata(value))
     elif member is not None:
         if member.member_epoch != LEAVE_EPOCH or key.member_id in group.targets:
-            raise ValueError(f"member {key.member_id} of group {key.group_id} ends while it has assignments")
+            raise ValueError(
+                f"tombstone for member {key.member_id} of group {key.group_id}, which still has assignments"
+            )
         group.remove_member(key.member_id)
 
 
@@ -100,7 +104,9 @@ def _replay_target_epoch(
         group.set_assignment_epoch(value.assignment_epoch, value.assignment_timestamp)
         return
     if group.targets:
-        raise ValueError(f"the targets of group {key.group_id} end while some members have theirs")
+        raise ValueError(
+            f"tombstone for the target assignment of group {key.group_id}, whose members still have theirs"
+        )
     group.set_assignment_epoch(NO_EPOCH, 0)
 
 

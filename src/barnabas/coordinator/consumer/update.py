@@ -173,7 +173,7 @@ class ConsumerGroupUpdate:
         if targets is None:
             return None
         _log.debug(
-            "group %r: targets for epoch %d by %s in %d us",
+            "group %r: target assignment for epoch %d computed by %s in %d us",
             self.group.group_id,
             self.group_epoch,
             name,

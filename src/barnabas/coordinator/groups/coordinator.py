@@ -179,7 +179,9 @@ class GroupCoordinator:
                 shard.metadata_changed(delta, now_ms)
             except Exception:
                 # A fault of ours, which must not keep the change from others.
-                _log.exception("partition %d could not follow a change of the metadata", shard.partition)
+                _log.exception(
+                    "partition %d: internal error while applying a metadata change", shard.partition
+                )
 
     def partitions_changed(self) -> None:
         """A log directory failed: its groups have no coordinator any more."""

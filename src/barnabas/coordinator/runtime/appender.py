@@ -77,7 +77,7 @@ class Appender:
                 if room < 0 and outcome.is_atomic:
                     break
         except ValueError:
-            _log.exception("%s: a record that cannot be encoded", hosted)
+            _log.exception("%s: cannot encode a record", hosted)
             ended(ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
         if outcome.is_atomic and room < 0:
@@ -240,7 +240,7 @@ class Appender:
             try:
                 outcome.replayed()
             except Exception:
-                _log.exception("%s: what follows a replay failed", hosted)
+                _log.exception("%s: internal error in a callback after a replay", hosted)
                 failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
         return failed
 

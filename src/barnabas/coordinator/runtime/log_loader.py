@@ -154,7 +154,7 @@ class LogLoader:
                     ErrorCode.CORRUPT_MESSAGE, f"{log.name} is corrupt after offset {reached}: {error}"
                 ) from None
             if reached == offset:
-                _log.error("%s: nothing but a part of a batch at offset %d; the load ends", log.name, offset)
+                _log.error("%s: incomplete batch at offset %d; loading stops there", log.name, offset)
                 break
             offset = reached
 

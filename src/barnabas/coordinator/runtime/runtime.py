@@ -298,7 +298,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                 try:
                     outcome.appended(error)
                 except Exception:
-                    _log.exception("%s: what follows an append failed", hosted)
+                    _log.exception("%s: internal error in a callback after an append", hosted)
                     error = error or ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
             if error is not None:
                 failed(error)
@@ -329,7 +329,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                 try:
                     self._hosted_at(number)
                 except ApiError as error:
-                    _log.debug("%s-%d is not loaded now: %s", self.config.topic, number, error)
+                    _log.debug("%s-%d cannot be loaded yet: %s", self.config.topic, number, error)
 
     def partitions_changed(self) -> None:
         """Unload what is not led here any more: metadata changed, or a log directory failed."""
@@ -414,7 +414,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             hosted.close()
         except Exception:
             # A fault of ours; the other partitions go on, or are unloaded, all the same.
-            _log.exception("%s could not end as it should", hosted)
+            _log.exception("%s: internal error while unloading", hosted)
 
     def _load_later(self) -> None:
         if not self._loading:
@@ -477,7 +477,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             hosted.shard.loaded(self._clock.wall_ms())
         except Exception:
             # A fault of ours; some deadlines are not armed, but what is committed can still be read.
-            _log.exception("%s could not begin as it should", hosted)
+            _log.exception("%s: internal error after loading; some timers may not be scheduled", hosted)
 
     def _go_on_loading(self, hosted: HostedShard[ShardT]) -> None:
         if hosted.state is ShardState.LOADING:

@@ -68,7 +68,7 @@ def next_producer(
             updated_ms=now_ms,
         )
     if metadata.is_epoch_exhausted:
-        raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "the epochs of the producer id are used up")
+        raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "the producer epoch is exhausted")
     if expected is None:
         new_epoch, last_epoch = epoch + 1, NO_PRODUCER_EPOCH
     elif epoch in (expected.producer_epoch, NO_PRODUCER_EPOCH):

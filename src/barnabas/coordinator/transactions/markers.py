@@ -166,7 +166,7 @@ class MarkerWriter:
                 elif error_code in NEEDS_NO_MARKER:
                     if error_code is not ErrorCode.NONE:
                         _log.warning(
-                            "%s-%d takes no marker of producer %d epoch %d: %s",
+                            "%s-%d rejected the marker of producer %d epoch %d: %s",
                             *partition, end.producer_id, end.producer_epoch, error_code.name,
                         )  # fmt: skip
                 elif self._exists(partition):

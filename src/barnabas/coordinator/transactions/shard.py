@@ -265,7 +265,7 @@ class TransactionShard:
         """Fence the producer of an id whose newest changes are lost, which it does not know."""
         transactional_id = metadata.transactional_id
         _log.warning(
-            "what transaction %r of producer %d came to is lost; epoch %d is the newest in logs",
+            "the outcome of transaction %r of producer %d is unknown; its latest epoch in the " "logs is %d",
             transactional_id, metadata.producer_id, newest_epoch,
         )  # fmt: skip
         self.transactions[transactional_id] = replace(
@@ -305,7 +305,7 @@ class TransactionShard:
         if metadata is None or metadata.state is not TransactionState.ONGOING:
             return Outcome()
         _log.info(
-            "transaction %r of producer %d is aborted: it took more than %d ms",
+            "aborting transaction %r of producer %d: it exceeded its timeout of %d ms",
             transactional_id,
             metadata.producer_id,
             metadata.timeout_ms,

@@ -64,7 +64,9 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
     limit = max(read.max_bytes, place.size) if read.min_one_message else read.max_bytes
     records = result.records
     if length <= 0 or limit < place.size:
-        steps.append(("slice", "F7", "no records: what is left cannot hold the first batch", {"length": 0}))
+        steps.append(
+            ("slice", "F7", "no records: the first batch exceeds the remaining limit", {"length": 0})
+        )
         return steps, agrees and records is None
     if records is None:
         return steps, False
@@ -73,7 +75,7 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
         (
             "slice",
             "F22",
-            f"the records are {length} bytes from byte {place.position} of {records.path}, leased, none read",
+            f"{length} bytes from byte {place.position} of {records.path}, referenced but not read yet",
             {"file": records.path, "position": place.position, "length": length},
         )
     )
@@ -87,7 +89,7 @@ def _find(log: Log, offset: int) -> tuple[list[LogStep], _Place | None]:
     """Follow the offset to a batch, segment by segment as a read does (F18)."""
     steps: list[LogStep] = []
     segment = log.segments.floor(offset)
-    why = "the last one that begins at or below the offset"
+    why = "the last one whose base offset is at or below the fetch offset"
     while segment is not None:
         facts: dict[str, object] = {"base_offset": segment.base_offset, "size": segment.size}
         count = len(log.segments)
@@ -98,7 +100,7 @@ def _find(log: Log, offset: int) -> tuple[list[LogStep], _Place | None]:
         steps += _position_steps(segment, offset, found, in_memory=in_memory)
         if found is not None:
             return steps, _Place(segment, *found)
-        why = "the one before has nothing at or after the offset"
+        why = "the previous segment has no batch at or after the offset"
         segment = log.segments.higher(segment.base_offset)
     steps.append(("segment", "F18", "no segment has a batch at or after the offset: empty", {}))
     return steps, None
@@ -109,18 +111,18 @@ def _position_steps(
 ) -> list[LogStep]:
     """Tell how a segment went from an offset to a position (F19)."""
     if in_memory:
-        where = "none reaches it" if found is None else f"the one at byte {found[0]}, {found[1]} bytes long"
-        text = f"the newest batches are remembered, no index and no file is read: {where}"
+        where = (
+            "none reaches the offset" if found is None else f"batch at byte {found[0]}, {found[1]} bytes long"
+        )
+        text = f"looked up in the in-memory list of recent batches, without the index: {where}"
         return [("position", "F19", text, {"source": "memory", "position": found and found[0]})]
     entry_offset, start = segment.offset_index.lookup(offset)
     entries = len(segment.offset_index)
     facts: dict[str, object] = {"entries": entries, "offset": entry_offset, "position": start}
     if start == 0:
-        text = f"of {entries} sparse index entries none is at or below offset {offset}: from byte 0"
+        text = f"none of the {entries} index entries is at or below offset {offset}: scanning from byte 0"
     else:
-        text = (
-            f"of {entries} sparse index entries the last at or below is offset {entry_offset} -> byte {start}"
-        )
+        text = f"the nearest of {entries} index entries maps offset {entry_offset} to byte {start}"
     end = segment.size if found is None else found[0] + found[1]
     heads: list[dict[str, int]] = []
     for head in batch_scan.read_heads(segment.leased.file, start, end):
@@ -128,7 +130,7 @@ def _position_steps(
             break
         heads.append({"position": head.position, "base_offset": head.base_offset,
                       "last_offset": head.last_offset, "size": head.size})  # fmt: skip
-    count = f"{len(heads)} batch header{'' if len(heads) == 1 else 's'} walked over from byte {start}"
+    count = f"scanned {len(heads)} batch header{('' if len(heads) == 1 else 's')} from byte {start}"
     if found is None:
         scanned = f"{count}: none reaches offset {offset}"
     else:
@@ -148,9 +150,9 @@ def _end_step(segment: LogSegment, read: LogRead, end: int | None) -> LogStep:
     if end is None:
         text = "the bound's file position is unknown: empty"
     elif bound.segment_base_offset > segment.base_offset:
-        text = f"the bound is in a later segment: to this one's end, byte {end}"
+        text = f"the bound is in a later segment: reading stops at the end of this one, byte {end}"
     else:
-        text = f"the bound is in this segment: to its byte {end}, where a batch begins or the file ends"
+        text = f"the bound is in this segment: reading stops at byte {end}, a batch boundary"
     return "end", "F20", text, {"end_position": end}
 
 
@@ -167,14 +169,15 @@ def _cut_step(log: Log, place: _Place, read: LogRead, end: int) -> tuple[LogStep
     if limit < place.size:
         cut_by, rule = "nothing fits", "F7"
         text = (
-            f"{read.limit_words} cannot hold the first batch ({place.size} bytes), and this is not the first"
+            f"{read.limit_words} cannot hold the first batch ({place.size} bytes), and an earlier "
+            "partition already returned records"
         )
     elif available <= limit:
         later = log.segments.higher(place.segment.base_offset) is not None
         at_end = end == place.segment.size and later
         cut_by, rule = ("segment end", "F23") if at_end else ("bound", "F21")
-        why = "a fetch never crosses a segment" if at_end else "the bound falls on a batch's start"
-        text = f"{available} bytes are there, within {read.limit_words}: {why}"
+        why = "a fetch never crosses a segment" if at_end else "the bound is a batch boundary"
+        text = f"{available} bytes are available, within {read.limit_words}: {why}"
     elif limit > read.max_bytes:
         cut_by, rule = "first batch", "F7"
         text = f"the first batch is sent whole, {place.size} bytes, even above {read.limit_words}"
@@ -187,9 +190,9 @@ def _cut_step(log: Log, place: _Place, read: LogRead, end: int) -> tuple[LogStep
 def _residency_step(records: FileSlice) -> LogStep:
     is_cached = records.leased.file.is_cached(records.position, records.length)
     if is_cached:
-        text = "all of it is in the page cache: no disk is waited for"
+        text = "fully in the page cache: no disk read is needed"
     else:
-        text = "it is not all in the page cache: worker threads load it, and other connections do not wait"
+        text = "not fully in the page cache: a worker thread loads it without blocking other connections"
     return "residency", "F44", text, {"in_page_cache": is_cached}
 
 

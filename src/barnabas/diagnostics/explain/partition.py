@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 _NONE: Final = ErrorCode.NONE
 
 _BOUND_NAMES: Final = {
-    FetchIsolation.LOG_END: ("log end offset", "replicas read all there is"),
+    FetchIsolation.LOG_END: ("log end offset", "followers read the whole log"),
     FetchIsolation.HIGH_WATERMARK: ("high watermark", "consumers read what every in-sync replica has"),
     FetchIsolation.TXN_COMMITTED: ("last stable offset", "read_committed stops before open transactions"),
 }
@@ -51,8 +51,8 @@ _NOW_WORDS: Final = {
     FetchReason.NOTHING_REQUESTED: "no partition is requested",
     FetchReason.ENOUGH_BYTES: "min.bytes is reached",
     FetchReason.ERROR: "a partition has an error",
-    FetchReason.DIVERGING_EPOCH: "the reader's history diverges from ours",
-    FetchReason.PREFERRED_REPLICA: "another replica is named to read from",
+    FetchReason.DIVERGING_EPOCH: "the fetcher's log diverges from this one",
+    FetchReason.PREFERRED_REPLICA: "the response names a preferred read replica",
 }
 
 
@@ -241,7 +241,7 @@ def _failed_read(log: Log, read: LogRead, result: FetchPartitionResult) -> Expla
 def _agree(steps: list[ExplainStep], agrees: bool, what: str) -> list[ExplainStep]:
     if not agrees:
         told = "\n".join(step.text for step in steps)
-        raise ExplainError(f"the explanation does not lead to what was read ({what}):\n{told}")
+        raise ExplainError(f"the explanation does not match the actual read ({what}):\n{told}")
     return steps
 
 
@@ -264,9 +264,11 @@ def _lookup(
     name = f"{request.topic}-{request.partition}"
     facts: dict[str, object] = {"topic": request.topic, "partition": request.partition}
     if partition is None:
-        text = f"{name} is not here: {result.error_code.name} ({int(result.error_code)})"
+        text = f"{name} is not hosted on this broker: {result.error_code.name} ({int(result.error_code)})"
     elif request.topic_id not in (partition.topic_id, NULL_UUID):
-        text = f"{name} is here under another topic id: {result.error_code.name} ({int(result.error_code)})"
+        text = (
+            f"{name} is hosted with a different topic id: {result.error_code.name} ({int(result.error_code)})"
+        )
     else:
         facts |= {"log": partition.log.path, "state": partition.state.name}
         with_id = "by its topic id " if request.topic_id != NULL_UUID else ""
@@ -291,20 +293,20 @@ def _leadership(
             ExplainStep(
                 name="leadership",
                 rule="F12",
-                text=f"the leader is {partition.leader_id}, and this reader must hit it{failed}",
+                text=f"this fetch must go to the leader, which is {partition.leader_id}{failed}",
                 facts=facts,
             )
         ]
     if error is ErrorCode.KAFKA_STORAGE_ERROR or partition.leader_epoch != ours:
         text = f"the log directory has failed{failed}"
     elif theirs == NO_LEADER_EPOCH:
-        text = f"no leader epoch is given, so ours ({ours}) is not compared"
+        text = f"the request has no leader epoch, so the current one ({ours}) is not checked"
     elif error is _NONE:
-        text = f"leader epoch {theirs} is ours: the reader knows the same leader"
+        text = f"leader epoch {theirs} is the current one"
     elif error is ErrorCode.FENCED_LEADER_EPOCH:
-        text = f"leader epoch {theirs} is older than ours, {ours}{failed}"
+        text = f"leader epoch {theirs} is older than the current one, {ours}{failed}"
     elif error is ErrorCode.UNKNOWN_LEADER_EPOCH:
-        text = f"leader epoch {theirs} is newer than ours, {ours}{failed}"
+        text = f"leader epoch {theirs} is newer than the current one, {ours}{failed}"
     else:
         text = f"the partition is {partition.state.name.lower()}{failed}"
     return [ExplainStep(name="leader_epoch", rule="F11", text=text, facts=facts)]
@@ -325,8 +327,9 @@ def _follower(params: FetchParams, request: FetchPartition) -> ExplainStep:
         name="follower",
         rule="F29",
         text=(
-            f"node {params.replica_id} has all before offset {request.fetch_offset}: the fetch would note "
-            "that, which may raise the high watermark and wake others"
+            f"node {params.replica_id} has replicated up to offset {request.fetch_offset}: a real "
+            "fetch records that, which may advance the high watermark and complete waiting "
+            "requests"
         ),
         facts={"replica_id": params.replica_id, "log_end_offset": request.fetch_offset},
     )
@@ -363,7 +366,7 @@ def _held_back(partition: Partition) -> tuple[str, dict[str, object]]:
     if partition.is_under_min_isr:
         missing = [one for one in replica_set.replicas if one not in replica_set.isr]
         return (
-            f"; the high watermark stands still because the ISR is below min.insync.replicas "
+            "; the high watermark cannot advance because the ISR is below min.insync.replicas "
             f"{partition.min_insync_replicas} (out of sync: {', '.join(map(str, missing))})"
         ), {"held_back_by": missing}
     slowest = {
@@ -383,13 +386,13 @@ def _bound(partition: Partition, params: FetchParams) -> ExplainStep:
     bound = partition.bound(params.isolation)
     name, why = _BOUND_NAMES[params.isolation]
     if params.isolation is FetchIsolation.LOG_END and params.replica_id < CONSUMER_REPLICA_ID:
-        why = "a replica that moves between log directories reads all there is"
+        why = "a replica that moves between log directories reads the whole log"
     return ExplainStep(
         name="bound",
         rule="F5",
         text=(
-            f"it may read to the {name}, {bound.message_offset} "
-            f"(segment {bound.segment_base_offset}, byte {bound.position_in_segment}): {why}"
+            f"reads stop at the {name}, {bound.message_offset} (segment "
+            f"{bound.segment_base_offset}, byte {bound.position_in_segment}): {why}"
         ),
         facts={
             "isolation": params.isolation.value,
@@ -408,7 +411,7 @@ def _history(
     told = f"last fetched epoch {request.last_fetched_epoch} at offset {request.fetch_offset}"
     facts: dict[str, object] = {"last_fetched_epoch": request.last_fetched_epoch, "diverging": diverging}
     if diverging is None:
-        text = f"{told} agrees with our history of leader epochs"
+        text = f"{told} matches this log's leader epochs"
     elif result.error_code is not _NONE:
         text = f"{told}: the point of divergence is unknown: {result.error_code.name}"
     else:
@@ -432,7 +435,10 @@ def _range(partition: Partition, params: FetchParams, request: FetchPartition) -
             "at bound",
         )
     elif offset > bound:
-        text = f"offset {offset} is beyond the bound {bound} but not the log's end {end}: empty, no error"
+        text = (
+            f"offset {offset} is past the bound {bound} but not past the log end offset {end}: "
+            "empty, no error"
+        )
         where = "beyond bound"
     else:
         text, where = f"offset {offset} is in {start}..{end} and before the bound {bound}", "readable"
@@ -478,13 +484,13 @@ def _second_look(
     have = _have(params, records_bytes)
     if reason is not None:
         facts |= {"answer": "now", "reason": reason.value}
-        text = f"completes before it waits: case {reason.value} ({have})"
+        text = f"completes without waiting: case {reason.value} ({have})"
         return reason, ExplainStep(name="decision", rule="F27", text=text, facts=facts)
     keys = [f"{request.topic}-{request.partition}" for request in requests]
     facts |= {"answer": "park", "watch_keys": keys}
     shown = ", ".join(keys[:3]) + (f" and {len(keys) - 3} more" if len(keys) > 3 else "")
     text = (
-        f"parked for up to {params.max_wait_ms} ms, watching {shown}: {have}, no error; "
-        "more bytes below the bound, an error or the time-out end the wait, and it reads again"
+        f"parked for up to {params.max_wait_ms} ms, watching {shown}: {have}, no error; it "
+        "reads again when more bytes are readable, on an error or at the timeout"
     )
     return None, ExplainStep(name="decision", rule="F24", text=text, facts=facts)

@@ -74,10 +74,10 @@ class ListenerSending:
 
 
 _HOW_SENT: Final = {
-    "encrypt": "the process reads and encrypts them piece by piece",
+    "encrypt": "read and encrypted in chunks",
     "sendfile": "sendfile, from the page cache to the socket",
     "copy": "read once and sent together with the rest of the response",
-    "stage": "read and sent piece by piece",
+    "stage": "read and sent in chunks",
 }
 
 
@@ -275,12 +275,14 @@ class _Explaining:
             who = f"the follower on node {replica_id}"
         else:
             who = (
-                "a consumer" if replica_id == CONSUMER_REPLICA_ID else f"replica id {replica_id}, no follower"
+                "a consumer"
+                if replica_id == CONSUMER_REPLICA_ID
+                else f"replica id {replica_id} (not a follower)"
             )
         named = "by id" if self.with_ids else "by name"
-        where = "must hit the leader" if params.fetch_only_leader else "may read any replica"
+        where = "must go to the leader" if params.fetch_only_leader else "may read any replica"
         self.step(
-            "request", "F1", f"Fetch v{version} of {who}: topics are named {named}, it {where}",
+            "request", "F1", f"Fetch v{version} from {who}: it names topics {named} and {where}",
             version=version, replica_id=replica_id, topic_ids=self.with_ids,
             only_leader=params.fetch_only_leader,
         )  # fmt: skip
@@ -291,9 +293,11 @@ class _Explaining:
         session_id, epoch = request.session_id, request.session_epoch
         facts = {"session_id": session_id, "session_epoch": epoch}
         if epoch in (INITIAL_EPOCH, FINAL_EPOCH):
-            ends = f"ends session {session_id}; then it is " if session_id != INVALID_SESSION_ID else ""
+            ends = f"closes session {session_id}, then is " if session_id != INVALID_SESSION_ID else ""
             full = (
-                "a full fetch that opens a session" if epoch == INITIAL_EPOCH else "a full fetch without one"
+                "a full fetch that opens a session"
+                if epoch == INITIAL_EPOCH
+                else "a full fetch without a session"
             )
             self.step("session", "F34", f"session ({session_id}, {epoch}): {ends}{full}", **facts)
             return None
@@ -313,8 +317,7 @@ class _Explaining:
         copy.update(request.topics, request.forgotten_topics_data)
         self.step(
             "session", "F35",
-            f"session ({session_id}, {epoch}) continues with {len(copy.partitions)} partition(s), this "
-            "one as asked; the next request has to name the next epoch",
+            f"session ({session_id}, {epoch}) continues with {len(copy.partitions)} partition(s), " "this one as requested; the next request must use the next epoch",
             **facts, partitions=len(copy.partitions),
         )  # fmt: skip
         return copy
@@ -337,7 +340,7 @@ class _Explaining:
         facts: dict[str, object] = {"topic": question.topic, "topic_id": uuid_text(self.topic_id)}
         if codes:
             what = question.topic if self.topic_id == NULL_UUID else f"{question.topic}-{question.partition}"
-            why = "not authorized" if codes[0] is DENIED else f"the metadata have no {what}"
+            why = "not authorized" if codes[0] is DENIED else f"the metadata has no {what}"
             text = f"{why}: {codes[0].name} ({int(codes[0])})"
             facts["error_code"] = int(codes[0])
         elif self.with_ids:
@@ -408,7 +411,7 @@ class _Explaining:
         if told:
             text = "the partition changed, so it is in the response"
         else:
-            text = "nothing new since the session's last response: the partition is left out"
+            text = "unchanged since the session's last response: the partition is omitted"
         self.step("news", "F37", text, in_response=bool(told))
 
     def _tell_sending(self, length: int) -> None:
@@ -417,7 +420,7 @@ class _Explaining:
             text = _HOW_SENT[how]
             self.step(
                 "sending", "F41",
-                f"on {listener.name} (fetch.mode={listener.fetch_mode}) the {length} bytes go out: {text}",
+                f"{length} bytes on {listener.name} (fetch.mode={listener.fetch_mode}): {text}",
                 listener=listener.name, fetch_mode=listener.fetch_mode, how=how, length=length,
             )  # fmt: skip
 

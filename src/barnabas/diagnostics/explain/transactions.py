@@ -68,14 +68,17 @@ def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep |
     producers = partition.log.producers.producers.values()
     state = next((one for one in producers if one.txn_first_offset == first_offset), None)
     if state is None:
-        text = f"the transaction from {first_offset} on has its marker, which is not replicated yet"
+        text = (
+            f"the transaction that began at offset {first_offset} has ended, but its marker is "
+            "not replicated yet"
+        )
         return ExplainStep(name="transaction", rule="F5", text=text, facts=facts)
     facts |= {
         "producer_id": state.producer_id,
         "producer_epoch": state.epoch,
         "last_ms": state.last_timestamp,
     }
-    text = f"producer {state.producer_id} has a transaction open from {first_offset} on"
+    text = f"producer {state.producer_id} has an open transaction since offset {first_offset}"
     holder = None if holder_of is None else holder_of(state.producer_id)
     if holder is not None and holder.open_ms >= 0:
         facts |= {
@@ -89,5 +92,5 @@ def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep |
             f"it is aborted after {holder.timeout_ms} ms"
         )
     elif holder_of is not None:
-        text += ", and no coordinator knows of it: it hangs"
+        text += ", which no coordinator knows: a hanging transaction"
     return ExplainStep(name="transaction", rule="F5", text=text, facts=facts)

@@ -50,9 +50,13 @@ def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> mes
     if version >= _FIRST_WITH_SOFTWARE and not (
         _is_software(request.client_software_name) and _is_software(request.client_software_version)
     ):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "client software name and version must look like names")
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST, "the client software name or version has invalid characters"
+        )
     if (request.cluster_id is None) != (request.node_id < 0):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "a client expects a cluster and a node, or neither")
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST, "the expected cluster id and node id must be given together"
+        )
     if version >= _FIRST_WITH_EXPECTED_NODE and _expects_another(context, request):
         raise ApiError(ErrorCode.REBOOTSTRAP_REQUIRED)
     if version >= _FIRST_WITH_SOFTWARE:
