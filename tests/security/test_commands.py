@@ -170,7 +170,7 @@ def test_command_config_reaches_every_listener_or_says_why_not(logins, tmp_path)
         ("SASL_PLAINTEXT", oauth | {secret: PASSWORD}, None),
         ("SASL_PLAINTEXT", oauth | {url: (tmp_path / "token").as_uri()}, None),
         ("SASL_PLAINTEXT", oauth | {secret: "x"}, "HTTP status 401"),
-        ("SASL_PLAINTEXT", client_properties("alice", password="x"), "Invalid username or password"),
+        ("SASL_PLAINTEXT", client_properties("alice", password="x"), "wrong user name or password"),
         ("SASL_SSL", client_properties("alice"), "certificate not accepted"),
     ]:
         config = write_properties(tmp_path / "client", properties | {"security.protocol": listener})

@@ -76,7 +76,7 @@ def test_an_unknown_user_fails_like_a_wrong_password(logins, mechanism, request_
     failures = []
     for user in "alice", "nobody":
         wire = logins.connect()
-        with pytest.raises(AuthenticationError, match=r"(?i)invalid"):
+        with pytest.raises(AuthenticationError, match="wrong user name or password"):
             log_in(wire, Credentials(mechanism, user, "mistyped"))
         failures.append(wire.received)
         assert wire.hung_up()
@@ -131,7 +131,7 @@ def test_an_expired_session_can_only_be_renewed_by_the_same_user(tmp_path):
         broker.skip(200_000)
         assert is_served(log_in(renewing, "alice"))
         assert not is_served(lapsing)
-        with pytest.raises(AuthenticationError, match="Cannot change principals"):
+        with pytest.raises(AuthenticationError, match="must use the same principal"):
             log_in(switching, "bob")
 
 

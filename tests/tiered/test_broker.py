@@ -169,15 +169,15 @@ def test_deletion_reaches_the_store(broker, wire, topic, change, start, left):
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"remote_storage_enable": "false"}, "without deleting remote data"),
-        ({"cleanup_policy": "compact,delete"}, "only supports topics with cleanup.policy=delete"),
-        ({"retention_bytes": "0"}, "must not be more than retention.bytes property value: 0"),
+        ({"remote_storage_enable": "false"}, "would orphan the topic's remote data"),
+        ({"cleanup_policy": "compact,delete"}, "cleanup.policy must be delete"),
+        ({"retention_bytes": "0"}, "cannot exceed retention.bytes, which is 0"),
         (
             {"retention_ms": "5", "local_retention_ms": "-1"},
-            "must not be -1 as retention.ms value is set as 5",
+            "cannot be unlimited while retention.ms is 5",
         ),
-        ({"remote_copy_lag_bytes": "2"}, "must not exceed local.retention.bytes (effective value: 1)"),
-        ({"remote_log_copy_disable": "true"}, "must be set to the identical value"),
+        ({"remote_copy_lag_bytes": "2"}, "cannot exceed local.retention.bytes, which is in effect 1"),
+        ({"remote_log_copy_disable": "true"}, "must equal retention."),
     ],
 )
 def test_invalid_topic_configs(wire, change, message):

@@ -272,7 +272,7 @@ def _make_scratch() -> str:
     try:
         return tempfile.mkdtemp(prefix=f"{_DATA_NAME}-", dir=parent)
     except OSError as error:
-        raise UsageError(f"cannot make a directory in {parent}: {error.strerror}") from error
+        raise UsageError(f"cannot create a directory in {parent}: {error.strerror}") from error
 
 
 def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:

@@ -1,8 +1,10 @@
 """What a dynamic broker config must agree with besides its own definition: other configs, and this broker.
 
-Error texts are Apache Kafka's where it has some. Only what a request changes is checked, so that a value an
-older release let through does not stand in the way of another change.
+Only what a request changes is checked, so that a value an older release let through does not block
+another change.
 """
+
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
 from __future__ import annotations
 
@@ -95,7 +97,7 @@ def _check_thread_count(name: str, before: BrokerConfigs, after: BrokerConfigs) 
         return
     what = f"Dynamic thread count update validation failed for {name}={new}, value should "
     if new < old / 2:
-        raise _invalid(f"{what}be at least half the current value {old}")
+        raise _invalid(f"{what}be at least half of {old}")
     if new > old * 2:
         raise _invalid(f"{what}not be greater than double the current value {old}")
 
@@ -105,7 +107,7 @@ def _check_cleaner_threads(before: BrokerConfigs, after: BrokerConfigs) -> None:
     if old is None or new is None:
         return
     if new < old / 2:
-        raise _invalid(f"Log cleaner threads cannot be reduced to less than half the current value {old}")
+        raise _invalid(f"log.cleaner.threads can at most be halved at a time, and is now {old}")
     if new > old * 2:
         raise _invalid(f"Log cleaner threads cannot be increased to more than double the current value {old}")
     _check_cleaner_buffer(before, after)

@@ -3,8 +3,10 @@
 The limits are broker configs named after the group's: `consumer.session.timeout.ms` lies between
 `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`. Whoever narrows them
 later does not invalidate what groups have: values are then taken as the nearest limit (`GroupConfigs` of the
-server). Error texts are Apache Kafka's.
+server).
 """
+
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
 from __future__ import annotations
 
@@ -37,7 +39,7 @@ def validate_group_configs(values: Mapping[str, str], brokers: BrokerConfigs) ->
     for kind in _KINDS:
         _check_session(kind, parsed, brokers)
     if str(parsed.get(_DEAD_LETTER_TOPIC) or "").startswith("__"):
-        raise _invalid(f"{_DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")
+        raise _invalid(f"{_DEAD_LETTER_TOPIC} cannot name a topic that begins with '__'")
 
 
 def _invalid(message: str) -> ApiError:

@@ -1,4 +1,6 @@
-"""Checks of tiered storage settings. The messages about topics are those of Apache Kafka 4.4."""
+"""Checks of tiered storage settings."""
+
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
 import re
 from collections.abc import Mapping
@@ -40,10 +42,9 @@ def topic_problem(values: Mapping[str, str], before: Mapping[str, str], brokers:
             "remote.log.delete.on.disable"
         ):
             return (
-                "It is invalid to disable remote storage without deleting remote data. If you want to keep "
-                "the remote data and turn to read only, please set `remote.storage.enable=true,"
-                "remote.log.copy.disable=true`. If you want to disable remote storage and delete all remote "
-                "data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`."
+                "remote.storage.enable=false would orphan the topic's remote data. To delete it, "
+                "also set remote.log.delete.on.disable=true. To keep it readable and stop uploads, "
+                "set remote.log.copy.disable=true instead."
             )
         return None
     if not brokers.value("remote.log.storage.system.enable")[0]:
@@ -52,26 +53,23 @@ def topic_problem(values: Mapping[str, str], before: Mapping[str, str], brokers:
             "log storage."
         )
     if "compact" in value("cleanup.policy"):
-        return (
-            "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an "
-            "empty list."
-        )
+        return "A compacted topic cannot use tiered storage: cleanup.policy must be delete or empty."
     for name in ("retention.bytes", "retention.ms"):
         total, local = value(name), value(f"local.{name}")
-        invalid = f"Invalid value {local} for configuration local.{name}: Value must not be"
+        invalid = f"local.{name}={local} is invalid: it cannot"
         if total > _UNLIMITED == local:
-            return f"{invalid} -1 as {name} value is set as {total}."
+            return f"{invalid} be unlimited while {name} is {total}"
         if local > total > _UNLIMITED:
-            return f"{invalid} more than {name} property value: {total}"
+            return f"{invalid} exceed {name}, which is {total}"
         lag, effective = name.replace("retention", "remote.copy.lag"), total if local == _INHERITED else local
         if value(lag) > effective > _UNLIMITED:
             return (
-                f"Invalid value {value(lag)} for configuration {lag}: Value must not exceed local.{name} "
-                f"(effective value: {effective})"
+                f"{lag}={value(lag)} is invalid: it cannot exceed local.{name}, which is in effect "
+                f"{effective}"
             )
         if value("remote.log.copy.disable") and local not in (_INHERITED, total):
             return (
-                f"When `remote.log.copy.disable` is set to true, the `local.{name}` and `{name}` must be set "
-                "to the identical value because there will be no more logs copied to the remote storage."
+                f"With remote.log.copy.disable=true nothing more is uploaded, so local.{name} must "
+                f"equal {name}."
             )
     return None

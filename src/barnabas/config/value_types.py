@@ -1,6 +1,6 @@
 """How a config value is declared, parsed, validated and printed; Kafka's ConfigDef in small.
 
-Error texts are those a client of Apache Kafka sees, since tools and people match on them. A validator is a
+Error texts are those of Apache Kafka, and tests/golden compares them with its recordings. A validator is a
 short text in the table (`1..`, `in a,b`, `list of a,b`), so that a table is plain data that costs a start
 nothing until a value is checked.
 """

@@ -3,6 +3,8 @@
 Each resource stands or falls alone and completely: either all its changes are valid, or none is made.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 import re
@@ -227,7 +229,7 @@ def _check_node(name: str, context: ConfigContext) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Node id must be an integer, but it is: {name}") from None
     if not context.is_broker:
         if node_id != context.node_id and node_id not in context.image.brokers:
-            raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"No node with id {node_id} found.")
+            raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"There is no node {node_id}.")
     elif node_id != context.node_id:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,

@@ -8,6 +8,8 @@ Batching several requests into one sync was rejected: administration is rare, an
 append whatever it holds.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 import itertools

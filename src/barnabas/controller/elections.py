@@ -1,5 +1,7 @@
 """Leader elections that an administrator requests (KIP-460)."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -75,7 +77,9 @@ def _plan(rules: PartitionRules, election_type: int, name: str, number: int) -> 
     if records and records[0].message.leader >= 0:
         return records[0]
     if election_type == Election.PREFERRED:
-        raise ApiError(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, "The preferred leader was not available.")
+        raise ApiError(
+            ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, "The preferred replica is offline or not in sync."
+        )
     raise ApiError(
-        ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, "Eligible topic partition leaders are not available."
+        ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, "No replica of this partition can become its leader."
     )

@@ -1,5 +1,7 @@
 """UpdateFeatures: finalised levels up and down, with Apache Kafka's checks (KIP-584, KIP-1022)."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -80,7 +82,7 @@ def _plan(
     for broker in () if node_id in image.brokers else image.brokers.values():
         low, high = broker.features.get(name, (0, 0))
         if not low <= level <= high:
-            raise refuse(f"Broker {broker.broker_id} only supports versions {low}-{high}")
+            raise refuse(f"Broker {broker.broker_id} supports levels {low}-{high}.")
     if level < current and is_upgrade:
         raise refuse(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or "

@@ -1,5 +1,7 @@
 """Which brokers get the replicas of new partitions."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -72,7 +74,7 @@ class Placement:
             if one.is_active:
                 racks.setdefault(one.rack, []).append(node)
         if not racks:
-            why = "All brokers are currently fenced, or have all their log directories cordoned."
+            why = "No broker can take replicas: each is fenced or has only cordoned log directories."
             raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, why)
         if factor > len(usable):
             raise ApiError(

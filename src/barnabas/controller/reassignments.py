@@ -1,5 +1,7 @@
 """Starts and cancels partition reassignments (KIP-455). One completes when its new replicas are in sync."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -81,7 +83,7 @@ def _plan(
     if before != after and not may_change_factor:
         raise ApiError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"The replication factor is changed from {before} to {after}",
+            f"The request forbids changing the replication factor, here from {before} to {after}.",
         )
     removing = without(sorted(partition.replicas), wanted.replicas)
     replicas = (*wanted.replicas, *removing)
@@ -102,8 +104,8 @@ def _cancel(topic: TopicImage, partition: PartitionImage, rules: PartitionRules)
     if not isr and not rules.allows_unclean(topic):
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"Unable to revert partition assignment for {topic.name}:{partition.partition} because it would "
-            "require an unclean leader election.",
+            f"The reassignment of {topic.name}-{partition.partition} cannot be cancelled: no "
+            "original replica is in sync, so that needs an unclean election.",
         )
     return rules.plan(
         topic, replace(partition, replicas=replicas, isr=isr, adding_replicas=(), removing_replicas=())

@@ -1,7 +1,6 @@
 """Creating, growing and deleting topics: checked requests in, records and answers out; nothing changes here.
 
-Checks, their order and their words follow Apache Kafka's controller, since clients show them to people and
-tests compare them.
+The checks, their order and most messages are Apache Kafka's; tests/golden compares them with its responses.
 """
 
 from __future__ import annotations
@@ -287,7 +286,7 @@ def validate_assignment(replicas: Sequence[int], placement: Placement, present: 
         if placement.brokers[broker].is_cordoned and broker not in present:
             raise ApiError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-                f"{what} broker {broker}, but all its log directories are cordoned.",
+                f"{what} broker {broker}, which has only cordoned log directories.",
             )
 
 
@@ -299,14 +298,12 @@ def _check_new_partitions(
         if len(replicas) != factor:
             raise ApiError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-                f"The manual partition assignment includes a partition with {len(replicas)} replica(s), but "
-                f"this is not consistent with previous partitions, which have {factor} replica(s).",
+                f"A partition is assigned {len(replicas)} replica(s), but the others have {factor}.",
             )
         if not any(placement.brokers[replica].is_active for replica in replicas):
             raise ApiError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-                f"All brokers specified in the manual partition assignment for partition {number} are fenced "
-                "or in controlled shutdown.",
+                f"Every broker assigned to partition {number} is fenced or shutting down.",
             )
 
 

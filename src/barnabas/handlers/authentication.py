@@ -238,7 +238,7 @@ class SaslSession:
     def _succeed(self, user: str, credential_expires_ms: int | None) -> int:
         """Admit the user and return the session's lifetime in ms; 0 for unlimited."""
         if self._user not in (None, user):
-            raise AuthenticationError("Cannot change principals during re-authentication")
+            raise AuthenticationError("Re-authentication must use the same principal")
         gate, connection = self._gate, self._connection
         limits = [gate.mechanisms[self._mechanism].session_ms_max]
         if credential_expires_ms is not None:

@@ -61,7 +61,7 @@ class _Charge:
                 return None
             if context.api_version >= self.strict_from and bucket.wait_ms(now_ms()):
                 return ApiError(
-                    ErrorCode.THROTTLING_QUOTA_EXCEEDED, "The throttling quota has been exceeded."
+                    ErrorCode.THROTTLING_QUOTA_EXCEEDED, "The client is over its controller_mutation_rate."
                 )
             charged[name] = partitions
             bucket.take(partitions, now_ms())

@@ -1,5 +1,7 @@
 """Which topic names are legal. Dots and underscores collide, since metrics of Apache Kafka confuse them."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from typing import Final

@@ -52,7 +52,7 @@ def check_types(types: Sequence[str]) -> None:
     """Raise INVALID_REQUEST unless one entity can have these types."""
     for one in types:
         if one not in ENTITY_TYPES:
-            raise invalid(f"Unhandled client quota entity type: {one}")
+            raise invalid(f"Quotas have no entity type {one}")
     if len(set(types)) < len(types):
         raise invalid("An entity type cannot appear more than once")
     if IP in types and len(types) > 1:
@@ -62,11 +62,11 @@ def check_types(types: Sequence[str]) -> None:
 def check_entity(entity: QuotaEntity) -> Collection[str]:
     """Return the keys that can be set for an entity, or raise INVALID_REQUEST."""
     if not entity:
-        raise invalid("Invalid empty client quota entity")
+        raise invalid("The entity needs a user, a client id or an IP address")
     check_types([kind for kind, _ in entity])
     for kind, name in entity:
         if name == "":
-            raise invalid(f"Empty {kind} not supported")
+            raise invalid(f"The {kind} name is empty")
     return (CONNECTION,) if entity[0][0] == IP else CLIENT_KEYS
 
 

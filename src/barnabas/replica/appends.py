@@ -185,7 +185,9 @@ class Appends:
             return ApiError(self._partitions.missing_error(request.topic, request.partition))
         if request.topic_id not in (partition.topic_id, NULL_UUID):
             return ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
-        return ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"Cannot append to internal topic {request.topic}")
+        return ApiError(
+            ErrorCode.INVALID_TOPIC_EXCEPTION, f"Clients cannot produce to the internal topic {request.topic}"
+        )
 
     def _append_error(self, request: AppendPartition, error: ApiError) -> AppendPartitionResult:
         error.__traceback__ = None  # a cycle through `request.validated` would keep the frame in memory

@@ -30,7 +30,7 @@ def brokers(static: dict[str, str] | None = None) -> BrokerConfigs:
             {"consumer.heartbeat.interval.ms": "45000"},
             "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms",
         ),
-        ({"errors.deadletterqueue.topic.name": "__x"}, "must not start with '__'"),
+        ({"errors.deadletterqueue.topic.name": "__x"}, "cannot name a topic that begins with '__'"),
     ],
 )
 def test_what_a_group_may_not_have(values: dict[str, str], message: str) -> None:

@@ -81,7 +81,7 @@ def test_a_group_of_another_kind_or_too_large_stays_as_it_is(members: Classic) -
     members.form_classic(protocol_type="connect", metadata=b"whatever")
     refused = members.join("new")
     assert refused.error_code == ErrorCode.GROUP_ID_NOT_FOUND
-    assert "does not use the consumer embedded protocol" in (refused.error_message or "")
+    assert "its members are not consumers" in (refused.error_message or "")
     small = Classic(group_initial_rebalance_delay_ms=0, group_consumer_max_size=0)
     small.form_classic()
     assert small.join("new").error_code == ErrorCode.GROUP_ID_NOT_FOUND
@@ -91,7 +91,7 @@ def test_a_subscription_that_cannot_be_read_keeps_the_group_classic(members: Cla
     members.form_classic(metadata=b"\0\3\xff\xff")
     refused = members.join("new")
     assert refused.error_code == ErrorCode.GROUP_ID_NOT_FOUND
-    assert "malformed" in (refused.error_message or "")
+    assert "cannot be decoded" in (refused.error_message or "")
     assert members.classic_group.members
 
 
@@ -357,7 +357,7 @@ def test_an_assignment_with_data_of_an_assignor_of_its_own_keeps_the_group_class
     members.classic_group.members[member_id].assignment = b"\0\3" + given.encode(3)
     refused = members.join("new")
     assert refused.error_code == ErrorCode.GROUP_ID_NOT_FOUND
-    assert "custom assignor" in (refused.error_message or "")
+    assert "keeps user data" in (refused.error_message or "")
 
 
 def test_a_group_larger_than_group_max_size_does_not_become_classic() -> None:

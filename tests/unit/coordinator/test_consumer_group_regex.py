@@ -24,9 +24,7 @@ def test_an_expression_that_is_none_is_refused_with_the_reason(regex: str) -> No
         check_regex(regex)
     assert refused.value.code is ErrorCode.INVALID_REGULAR_EXPRESSION
     assert refused.value.message is not None
-    assert refused.value.message.startswith(
-        f"SubscribedTopicRegex `{regex}` is not a valid regular expression: "
-    )
+    assert refused.value.message.startswith(f"The subscription pattern `{regex}` is not valid RE2 syntax: ")
 
 
 def test_an_expression_must_match_the_whole_name() -> None:

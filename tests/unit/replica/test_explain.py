@@ -191,7 +191,7 @@ def test_f19_index_entry_and_headers_are_told_when_the_place_is_not_remembered()
     partition.log.segments.active.remember_from(partition.log.log_end_offset)
     steps = steps_of(broker, ask(13))
     entry, position = partition.log.segments.active.offset_index.lookup(13)
-    assert f"index entries maps offset {entry} -> byte {position}" in steps["index"][1]
+    assert f"index entries maps offset {entry} to byte {position}" in steps["index"][1]
     assert "is the first to reach 13 (13..13)" in steps["scan"][1]
 
 

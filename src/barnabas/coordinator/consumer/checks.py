@@ -34,29 +34,26 @@ def check_heartbeat(
     """
     epoch = request.member_epoch
     if api_version >= _FIRST_VERSION_WITH_CLIENTS_MEMBER_ID or epoch > 0 or epoch == LEAVE_EPOCH:
-        _check_text(request.member_id, "MemberId can't be empty.")
-    _check_text(request.group_id, "GroupId can't be empty.")
-    _check_text(request.instance_id, "InstanceId can't be empty.")
-    _check_text(request.rack_id, "RackId can't be empty.")
+        _check_text(request.member_id, "The member id is empty.")
+    _check_text(request.group_id, "The group id is empty.")
+    _check_text(request.instance_id, "The instance id is empty.")
+    _check_text(request.rack_id, "The rack id is empty.")
     if epoch == JOIN_EPOCH:
         if request.rebalance_timeout_ms == -1:
-            raise _invalid("RebalanceTimeoutMs must be provided in first request.")
+            raise _invalid("A joining member must give its rebalance timeout.")
         if request.topic_partitions is None or request.topic_partitions:
-            raise _invalid("TopicPartitions must be empty when (re-)joining.")
+            raise _invalid("A joining member must send an empty list of owned partitions.")
         if request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
-            raise _invalid(
-                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
-            )
+            raise _invalid("A joining member must subscribe by topic names or by a regular expression.")
     elif epoch == STATIC_LEAVE_EPOCH:
         if request.instance_id is None:
-            raise _invalid("InstanceId can't be null.")
+            raise _invalid("Only a member with an instance id can leave temporarily.")
     elif epoch < STATIC_LEAVE_EPOCH:
-        raise _invalid("MemberEpoch is invalid.")
+        raise _invalid("The member epoch cannot be below -2.")
     if request.server_assignor is not None and request.server_assignor not in assignors:
         raise ApiError(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
-            f"ServerAssignor {request.server_assignor} is not supported. "
-            f"Supported assignors: {', '.join(assignors)}.",
+            f"There is no server-side assignor {request.server_assignor}; use one of {', '.join(assignors)}.",
         )
 
 
@@ -80,8 +77,7 @@ def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instan
     if len(group.members) >= config.group_consumer_max_size and member_id not in group.members:
         raise ApiError(
             ErrorCode.GROUP_MAX_SIZE_REACHED,
-            "The consumer group has reached its maximum capacity of "
-            f"{config.group_consumer_max_size} members.",
+            f"The group is full: group.consumer.max.size is {config.group_consumer_max_size}.",
         )
 
 
@@ -100,8 +96,8 @@ def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions 
     relation = "greater" if epoch > member.member_epoch else "smaller"
     raise ApiError(
         ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The consumer group member has a {relation} member epoch ({epoch}) than the one known by the group "
-        f"coordinator ({member.member_epoch}). The member must abandon all its partitions and rejoin.",
+        f"Member epoch {epoch} is {relation} than the coordinator's, {member.member_epoch}. "
+        "Give up all partitions and join again.",
     )
 
 
@@ -122,8 +118,8 @@ def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: s
     if existing.member_epoch != STATIC_LEAVE_EPOCH:
         raise ApiError(
             ErrorCode.UNRELEASED_INSTANCE_ID,
-            f"Static member {member_id} with instance id {instance_id} cannot join the group because the "
-            f"instance id is owned by {existing.member_id} member.",
+            f"Member {member_id} cannot take instance id {instance_id} until member "
+            f"{existing.member_id} leaves.",
         )
 
 
@@ -135,7 +131,7 @@ def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) 
     """
     member = group.static_member(instance_id)
     if member is None:
-        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Instance id {instance_id} is unknown.")
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"No member has instance id {instance_id}.")
     check_not_fenced(member, member_id, instance_id)
     return member
 
@@ -149,6 +145,5 @@ def check_not_fenced(member: ConsumerGroupMember, member_id: str, instance_id: s
     if member.member_id != member_id:
         raise ApiError(
             ErrorCode.FENCED_INSTANCE_ID,
-            f"Static member {member_id} with instance id {instance_id} was fenced by member "
-            f"{member.member_id}.",
+            f"Member {member_id} has lost instance id {instance_id} to member {member.member_id}.",
         )

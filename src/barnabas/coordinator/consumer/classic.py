@@ -69,8 +69,8 @@ def join(
     config = core.config(group.group_id)
     if not allows_classic_members(config):
         raise _inconsistent(
-            f"Cannot join the consumer group {group.group_id} with the classic protocol because the group "
-            "migration is disabled."
+            f"Group {group.group_id} uses the consumer protocol, and "
+            "group.consumer.migration.policy admits no classic members."
         )
     instance_id = request.group_instance_id
     member_id = request.member_id or uuid_text(random_uuid(core.context.entropy))
@@ -151,7 +151,7 @@ def _check_protocols(group: ConsumerGroup, member_id: str, request: messages.Joi
         group.classic_protocols.get(protocol.name) == everybody for protocol in request.protocols
     )
     if not fits:
-        raise _inconsistent(f"Member {member_id}'s protocols are not supported.")
+        raise _inconsistent(f"Member {member_id} shares no protocol with the group.")
 
 
 def _find_member(
@@ -173,7 +173,7 @@ def _subscription(request: messages.JoinGroupRequest) -> messages.ConsumerProtoc
     try:
         return read_subscription(bytes(request.protocols[0].metadata))
     except DecodeError:
-        raise _inconsistent("Malformed embedded consumer protocol in subscription deserialization.") from None
+        raise _inconsistent("The member's subscription cannot be decoded.") from None
 
 
 def _joined(
@@ -220,7 +220,8 @@ def _classic(member: ConsumerGroupMember) -> ClassicMetadata:
     """
     if member.classic is None:
         raise ApiError(
-            ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member.member_id} does not use the classic protocol."
+            ErrorCode.UNKNOWN_MEMBER_ID,
+            f"Member {member.member_id} joined with the consumer protocol, not the classic one.",
         )
     return member.classic
 
@@ -255,7 +256,7 @@ def _known_member(
         if found is None:
             raise ApiError(
                 ErrorCode.UNKNOWN_MEMBER_ID,
-                f"Member with instance id {instance_id} is not a member of group {group.group_id}.",
+                f"Group {group.group_id} has no member with instance id {instance_id}.",
             )
         check_not_fenced(found, member_id, instance_id)
         member = found
@@ -263,8 +264,8 @@ def _known_member(
     if member.member_epoch != generation_id:
         raise ApiError(
             ErrorCode.ILLEGAL_GENERATION,
-            f"The request generation id {generation_id} is not equal to the member epoch "
-            f"{member.member_epoch} of member {member.member_id}.",
+            f"Generation {generation_id} is wrong: member {member.member_id} is at epoch "
+            f"{member.member_epoch}.",
         )
     return member
 
@@ -281,20 +282,18 @@ def sync(core: ConsumerGroupCore, request: messages.SyncGroupRequest) -> Outcome
     joined_with = classic.protocols[0].name
     if request.protocol_type not in (None, CONSUMER_PROTOCOL_TYPE):
         raise _inconsistent(
-            f"The protocol type {request.protocol_type} from member {member.member_id} request is not equal "
-            f"to the group protocol type {CONSUMER_PROTOCOL_TYPE}."
+            f"Member {member.member_id} sent protocol type {request.protocol_type}, but the "
+            f"group's is {CONSUMER_PROTOCOL_TYPE}."
         )
     if request.protocol_name not in (None, joined_with):
         raise _inconsistent(
-            f"The protocol name {request.protocol_name} from member {member.member_id} request is not equal "
-            f"to the protocol name {joined_with} returned in the join response."
+            f"Member {member.member_id} sent protocol {request.protocol_name}, but joined with {joined_with}."
         )
     if group.assignment_epoch > member.member_epoch and member.state is not MemberState.UNREVOKED_PARTITIONS:
         _expect_join(core, group.group_id, member)
         raise ApiError(
             ErrorCode.REBALANCE_IN_PROGRESS,
-            f"A new rebalance is triggered in group {group.group_id} and member {member.member_id} should "
-            "rejoin to catch up.",
+            f"Group {group.group_id} is rebalancing; member {member.member_id} must rejoin.",
         )
     core.context.timers.cancel((SYNC, group.group_id, member.member_id))
     core.start_session(group.group_id, member.member_id, classic.session_timeout_ms)
@@ -378,5 +377,7 @@ def _leaving(group: ConsumerGroup, identity: messages.LeaveGroupRequestMemberIde
         return known_static_member(group, identity.member_id, identity.group_instance_id)
     member = group.static_member(identity.group_instance_id)
     if member is None:
-        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Instance id {identity.group_instance_id} is unknown.")
+        raise ApiError(
+            ErrorCode.UNKNOWN_MEMBER_ID, f"No member has instance id {identity.group_instance_id}."
+        )
     return member

@@ -34,9 +34,7 @@ def check_commit(
         return None  # a producer that does not tell the group's metadata
     member = members.get(member_id)
     if member is None:
-        raise ApiError(
-            ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {group_id}."
-        )
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {group_id} has no member {member_id}.")
     if (
         not is_transactional
         and not member.uses_classic_protocol
@@ -44,12 +42,12 @@ def check_commit(
     ):
         raise ApiError(
             ErrorCode.UNSUPPORTED_VERSION,
-            "OffsetCommit version 9 or above must be used by members using the consumer group protocol",
+            "A member of the consumer protocol needs at least OffsetCommit v9.",
         )
     if epoch == member.member_epoch:
         return None
     if epoch > member.member_epoch:
-        raise _stale(member, epoch, f"is newer than current member epoch {member.member_epoch}.")
+        raise _stale(member, epoch, f"is ahead of the member's epoch, {member.member_epoch}.")
     return _check_by_assignment_epoch(member, epoch)
 
 
@@ -59,11 +57,13 @@ def _check_by_assignment_epoch(member: ConsumerGroupMember, epoch: int) -> Offse
         if since is None:
             raise ApiError(
                 _code(member),
-                f"Partition {topic}-{partition} is not assigned or pending revocation for member.",
+                f"The member does not own partition {topic}-{partition}.",
             )
         if epoch < since:
             raise _stale(
-                member, epoch, f"is older than assignment epoch {since} for partition {topic}-{partition}."
+                member,
+                epoch,
+                f"predates epoch {since}, in which the member was assigned {topic}-{partition}.",
             )
 
     return check
@@ -75,4 +75,4 @@ def _code(member: ConsumerGroupMember) -> ErrorCode:
 
 def _stale(member: ConsumerGroupMember, epoch: int, what: str) -> ApiError:
     name = "generation id" if member.uses_classic_protocol else "member epoch"
-    return ApiError(_code(member), f"Received {name} {epoch} {what}")
+    return ApiError(_code(member), f"The commit's {name} {epoch} {what}")

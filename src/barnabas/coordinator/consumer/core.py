@@ -5,6 +5,8 @@ members of the classic protocol a time to join again and one to sync. Whoever mi
 of the group, and its next heartbeat tells it so.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 import logging

@@ -159,9 +159,7 @@ class ConsumerGroup:
         """
         found = self.members.get(member_id)
         if found is None:
-            raise ApiError(
-                ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {self.group_id}."
-            )
+            raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {self.group_id} has no member {member_id}.")
         return found
 
     def static_member(self, instance_id: str | None) -> ConsumerGroupMember | None:
@@ -222,13 +220,11 @@ class ConsumerGroup:
         if member.uses_classic_protocol:
             raise ApiError(
                 ErrorCode.ILLEGAL_GENERATION,
-                f"The received generation id {member_epoch} does not match the expected member epoch "
-                f"{member.member_epoch}.",
+                f"Generation {member_epoch} is wrong: the member is at epoch {member.member_epoch}.",
             )
         raise ApiError(
             ErrorCode.STALE_MEMBER_EPOCH,
-            f"The received member epoch {member_epoch} does not match the expected member epoch "
-            f"{member.member_epoch}.",
+            f"Member epoch {member_epoch} is wrong: the member is at epoch {member.member_epoch}.",
         )
 
     def check_offset_delete(self) -> None:

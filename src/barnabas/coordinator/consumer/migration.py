@@ -73,11 +73,11 @@ def upgrade(core: ConsumerGroupCore, classic: ClassicGroup, made: list[Coordinat
     """
     config = core.config(classic.group_id)
     if not allows_upgrade(config):
-        raise _cannot_upgrade(classic, "because online upgrade is disabled.")
+        raise _cannot_upgrade(classic, "group.consumer.migration.policy does not allow upgrades.")
     if not classic.speaks_consumer_protocol:
-        raise _cannot_upgrade(classic, "because the group does not use the consumer embedded protocol.")
+        raise _cannot_upgrade(classic, "its members are not consumers.")
     if len(classic.members) > config.group_consumer_max_size:
-        raise _cannot_upgrade(classic, "because the group size exceeds the consumer group maximum size.")
+        raise _cannot_upgrade(classic, "it is larger than group.consumer.max.size.")
     group = ConsumerGroup(classic.group_id)
     epoch = classic.generation_id
     protocol = classic.protocol_name or classic.select_protocol()
@@ -86,12 +86,13 @@ def upgrade(core: ConsumerGroupCore, classic: ClassicGroup, made: list[Coordinat
             target = _target_of(member, core.context.image)
             group.update_member(_consumer_member(member, protocol, epoch, target))
         except DecodeError:
-            raise _cannot_upgrade(classic, "because the embedded consumer protocol is malformed.") from None
+            raise _cannot_upgrade(
+                classic, "a member's subscription or assignment cannot be decoded."
+            ) from None
         if target is None:
             raise _cannot_upgrade(
                 classic,
-                "because an unsupported custom assignor is in use. Please refer to the documentation or "
-                "switch to a default assignor before re-attempting the upgrade.",
+                "its assignor keeps user data in assignments. Switch to a built-in assignor first.",
             )
         group.set_target(member.member_id, target)
     group.set_group_epoch(epoch, core.topics.metadata_hash(group.subscriptions.topics))
@@ -105,10 +106,10 @@ def upgrade(core: ConsumerGroupCore, classic: ClassicGroup, made: list[Coordinat
 
 
 def _cannot_upgrade(classic: ClassicGroup, reason: str) -> ApiError:
-    _log.info("group %r cannot become a consumer group %s", classic.group_id, reason)
+    _log.info("group %r cannot become a consumer group: %s", classic.group_id, reason)
     return ApiError(
         ErrorCode.GROUP_ID_NOT_FOUND,
-        f"Cannot upgrade classic group {classic.group_id} to consumer group {reason}",
+        f"Classic group {classic.group_id} cannot become a consumer group: {reason}",
     )
 
 
@@ -246,7 +247,7 @@ def downgrade(
         except DecodeError as error:
             raise ApiError(
                 ErrorCode.GROUP_ID_NOT_FOUND,
-                f"Cannot downgrade the classic group {group.group_id}: {error}.",
+                f"Group {group.group_id} cannot become a classic group: {error}.",
             ) from None
     member_ids = list(group.members)  # by the replay they are gone
     _log.info("group %r: downgraded to a classic group", group.group_id)

@@ -44,7 +44,7 @@ def check_regex(regex: str) -> None:
     except ValueError as error:
         raise ApiError(
             ErrorCode.INVALID_REGULAR_EXPRESSION,
-            f"SubscribedTopicRegex `{regex}` is not a valid regular expression: {error}.",
+            f"The subscription pattern `{regex}` is not valid RE2 syntax: {error}.",
         ) from None
 
 

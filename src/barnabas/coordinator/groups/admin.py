@@ -3,6 +3,8 @@
 Consumer groups are described in `consumer/groups.py`, by an API of their own.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections.abc import Collection

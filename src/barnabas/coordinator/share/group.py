@@ -1,5 +1,7 @@
 """A share group and its members. Only `records.replay` changes what is stored of them."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

@@ -1,5 +1,7 @@
 """Heartbeats, sessions and assignment for the share groups of one `GroupShard`."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial

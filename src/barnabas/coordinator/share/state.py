@@ -6,6 +6,8 @@ advanced to the oldest snapshot still needed, and idle share partitions get new 
 Each operation takes the partition entry of its request (keys 83-87) and returns that of its response.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from itertools import islice

@@ -265,7 +265,7 @@ class TransactionShard:
         """Fence the producer of an id whose newest changes are lost, which it does not know."""
         transactional_id = metadata.transactional_id
         _log.warning(
-            "the outcome of transaction %r of producer %d is unknown; its latest epoch in the " "logs is %d",
+            "the outcome of transaction %r of producer %d is unknown; its latest epoch in the logs is %d",
             transactional_id, metadata.producer_id, newest_epoch,
         )  # fmt: skip
         self.transactions[transactional_id] = replace(

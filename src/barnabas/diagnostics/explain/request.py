@@ -317,7 +317,8 @@ class _Explaining:
         copy.update(request.topics, request.forgotten_topics_data)
         self.step(
             "session", "F35",
-            f"session ({session_id}, {epoch}) continues with {len(copy.partitions)} partition(s), " "this one as requested; the next request must use the next epoch",
+            f"session ({session_id}, {epoch}) continues with {len(copy.partitions)} partition(s), "
+            "this one as requested; the next request must use the next epoch",
             **facts, partitions=len(copy.partitions),
         )  # fmt: skip
         return copy

@@ -11,6 +11,8 @@ Versions
 - 5 result details; 7 topic ids (KIP-516)
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections import Counter

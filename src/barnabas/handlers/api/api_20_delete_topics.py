@@ -9,6 +9,8 @@ Versions
 - 3 TOPIC_DELETION_DISABLED (KIP-322); 5 error messages; 6 topic ids (KIP-516)
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections import Counter
@@ -35,7 +37,7 @@ def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> No
             if context.api_version >= _FIRST_WITH_DISABLED
             else ErrorCode.INVALID_REQUEST
         )
-        raise ApiError(code, "Topic deletion is disabled.")
+        raise ApiError(code, "Topics cannot be deleted while delete.topic.enable is false.")
     asked = _asked(request, context.api_version)
     counts = Counter(asked)
     response = messages.DeleteTopicsResponse()

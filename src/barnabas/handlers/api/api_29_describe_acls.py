@@ -4,6 +4,8 @@ Returns the ACLs that match a filter, grouped by resource pattern. Without an au
 SECURITY_DISABLED, which consoles show as "no ACLs".
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode

@@ -24,7 +24,7 @@ _Result = messages.CreateAclsResponseAclCreationResult
 def handle(context: RequestContext, request: messages.CreateAclsRequest) -> messages.CreateAclsResponse:
     """Commit the valid ACLs together."""
     if context.services.authorizer is None:
-        raise ApiError(ErrorCode.SECURITY_DISABLED, "No Authorizer is configured.")
+        raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
     controller = context.services.controller
     records, results = {}, []
     for one in request.creations:
@@ -64,9 +64,7 @@ def _check(acl: Acl, image: MetadataImage) -> None:
     check_known("operation", acl.operation, Operation)
     check_known("permission type", acl.permission_type, Permission)
     if acl.resource_type == Resource.CLUSTER and acl.resource_name != CLUSTER_NAME:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
-        )
+        raise ApiError(ErrorCode.INVALID_REQUEST, f"The cluster resource must be named {CLUSTER_NAME}")
     if not acl.resource_name or not acl.host:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The resource name and the host must not be empty")
     if ":" not in acl.principal:
@@ -82,4 +80,4 @@ def _check(acl: Acl, image: MetadataImage) -> None:
             ip_network(acl.host, strict=False)
             int(acl.host.partition("/")[2])  # Kafka reads no netmasks
         except ValueError:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"Invalid CIDR notation {acl.host!r}") from None
+            raise ApiError(ErrorCode.INVALID_REQUEST, f"{acl.host!r} is not a CIDR range") from None

@@ -20,7 +20,7 @@ _Result = messages.DeleteAclsResponseDeleteAclsFilterResult
 def handle(context: RequestContext, request: messages.DeleteAclsRequest) -> None:
     """Scan the ACLs in steps."""
     if context.services.authorizer is None:
-        raise ApiError(ErrorCode.SECURITY_DISABLED, "No Authorizer is configured.")
+        raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
     context.run(request, _respond(context, [AclFilter.of(one) for one in request.filters]))
 
 
@@ -31,7 +31,7 @@ def _respond(context: RequestContext, filters: list[AclFilter]) -> Steps[None]:
     for wanted in filters:
         found = yield from wanted.select(controller.image.security)
         if len(ids) + len(found) > _MATCHES_MAX:
-            why = f"Cannot remove more than {_MATCHES_MAX} acls in a single delete operation."
+            why = f"The filters match more than {_MATCHES_MAX} ACLs; delete fewer at a time."
             results.append(_Result(error_code=ErrorCode.INVALID_REQUEST, error_message=why))
             continue
         ids += found

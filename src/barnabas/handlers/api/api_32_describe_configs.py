@@ -14,6 +14,8 @@ Versions
   KIP-714; groups: KIP-848
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence

@@ -17,9 +17,7 @@ def handle(context: RequestContext, request: messages.SaslAuthenticateRequest) -
     """Continue the login that SaslHandshake began."""
     session = context.connection.sasl
     if session is None or session.is_authenticated:
-        raise ApiError(
-            ErrorCode.ILLEGAL_SASL_STATE, "SaslAuthenticate request received after successful authentication"
-        )
+        raise ApiError(ErrorCode.ILLEGAL_SASL_STATE, "This connection is not in a SASL exchange.")
     session.authenticate(bytes(request.auth_bytes), context.respond)
 
 

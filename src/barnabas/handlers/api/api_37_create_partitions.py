@@ -8,6 +8,8 @@ Behaviour
 - A standalone broker responds when the partitions are usable; see new_partitions.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections import Counter

@@ -10,6 +10,8 @@ Versions
 - 1 kinds of election; 0 knows preferred ones only
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode

@@ -8,6 +8,8 @@ Behaviour
 - A change is durable, except for loggers, and in effect when it is answered.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from collections import Counter

@@ -19,7 +19,7 @@ def handle(context: RequestContext, request: messages.DescribeClientQuotasReques
     """Check the filter and scan the quotas in steps."""
     for one in request.components:
         if one.entity_type and one.entity_type not in ENTITY_TYPES:
-            raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"Unsupported entity type {one.entity_type}")
+            raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"Quotas have no entity type {one.entity_type}")
         if one.match_type not in (_EXACT, _DEFAULT, _ANY) or (one.match_type == _EXACT) == (
             one.match is None
         ):

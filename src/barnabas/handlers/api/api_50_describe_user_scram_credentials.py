@@ -24,11 +24,11 @@ def handle(context: RequestContext, request: messages.DescribeUserScramCredentia
 
     def describe(user: str) -> _Result:
         if named[user] > 1:
-            why = f"Cannot describe SCRAM credentials for the same user twice in a single request: {user}"
+            why = f"The request names user {user} more than once"
             return _failed(user, ApiError(ErrorCode.DUPLICATE_RESOURCE, why))
         found = [stored[number, user] for number in SCRAM_BY_NUMBER if (number, user) in stored]
         if not found:
-            why = f"Attempt to describe a user credential that does not exist: {user}"
+            why = f"User {user} has no SCRAM credentials"
             return _failed(user, ApiError(ErrorCode.RESOURCE_NOT_FOUND, why))
         return _Result(
             user=user,

@@ -32,7 +32,7 @@ def handle(
             if named[change.name] > 1:
                 raise ApiError(
                     ErrorCode.DUPLICATE_RESOURCE,
-                    "A user credential cannot be altered twice in the same request",
+                    "The request changes this user's credentials more than once",
                 )
             records.append(VersionedRecord(_record(controller.image, change)))
             results.append(_Result(user=change.name, error_message=None))
@@ -58,17 +58,17 @@ def _changes(request: messages.AlterUserScramCredentialsRequest) -> list[Any]:
 
 def _record(image: MetadataImage, change: Any) -> messages.Message:
     if image.metadata_version < _FIRST_METADATA_VERSION:
-        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "The current metadata.version does not support SCRAM")
+        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "SCRAM needs a newer metadata.version")
     if not change.name:
-        raise ApiError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "Username must not be empty")
+        raise ApiError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "The user name is empty")
     scram = SCRAM_BY_NUMBER.get(change.mechanism)
     if scram is None:
-        raise ApiError(ErrorCode.UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism")
+        raise ApiError(
+            ErrorCode.UNSUPPORTED_SASL_MECHANISM, "The mechanism is neither SCRAM-SHA-256 nor SCRAM-SHA-512"
+        )
     if isinstance(change, messages.AlterUserScramCredentialsRequestScramCredentialDeletion):
         if (scram.number, change.name) not in image.security.scram_credentials:
-            raise ApiError(
-                ErrorCode.RESOURCE_NOT_FOUND, "Attempt to delete a user credential that does not exist"
-            )
+            raise ApiError(ErrorCode.RESOURCE_NOT_FOUND, "The user has no credential for this mechanism")
         return messages.RemoveUserScramCredentialRecord(name=change.name, mechanism=scram.number)
     if not ITERATIONS_MIN <= change.iterations <= ITERATIONS_MAX:
         amount = "few" if change.iterations < ITERATIONS_MIN else "many"

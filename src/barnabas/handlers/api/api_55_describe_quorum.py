@@ -9,6 +9,8 @@ Versions
 - 1 times of the last fetch; 2 directory ids and the nodes' endpoints (KIP-853)
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode

@@ -9,6 +9,8 @@ Versions
 - 1 endpoint type (KIP-919); 2 fenced brokers (KIP-1073)
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode

@@ -7,6 +7,8 @@ Behaviour
 - A producer's sequence is -1 after a transaction marker; without an open transaction its start is -1.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode

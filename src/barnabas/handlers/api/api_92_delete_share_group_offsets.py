@@ -6,6 +6,8 @@ Behaviour
 - The group must be empty. It reads these topics from `share.auto.offset.reset` afterwards.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode

@@ -7,6 +7,8 @@ Nothing is remembered over a restart.
 The names stand in a table, since modules are imported when they are needed: a level must be settable before.
 """
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from __future__ import annotations
 
 import logging
@@ -177,7 +179,7 @@ def _check(alteration: ConfigAlteration, known: set[str]) -> None:
         except ValueError:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST,
-                f"Unknown operation type {operation} is not allowed for the BROKER_LOGGER resource",
+                f"Log levels can only be set or deleted; operation {operation} is unknown",
             ) from None
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"{said} operation is not allowed for the BROKER_LOGGER resource"
@@ -186,11 +188,10 @@ def _check(alteration: ConfigAlteration, known: set[str]) -> None:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Logger {name} does not exist!")
     if operation == ConfigOperation.DELETE:
         if name == ROOT:
-            why = f"Removing the log level of the {ROOT} logger is not allowed"
+            why = f"The {ROOT} logger must keep a level"
             raise ApiError(ErrorCode.INVALID_REQUEST, why)
     elif alteration.value not in _LEVELS:
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
-            f"Cannot set the log level of {name} to {alteration.value} as it is not a supported log level. "
-            f"Valid log levels are {', '.join(sorted(_LEVELS))}",
+            f"Logger {name} cannot have level {alteration.value}; use one of {', '.join(sorted(_LEVELS))}",
         )

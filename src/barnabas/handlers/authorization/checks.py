@@ -12,12 +12,12 @@ from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
 from barnabas.timing.steps import Steps, map_in_steps
 
 _ERRORS: Final = {
-    Resource.TOPIC: (ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Topic authorization failed."),
-    Resource.GROUP: (ErrorCode.GROUP_AUTHORIZATION_FAILED, "Group authorization failed."),
-    Resource.CLUSTER: (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "Cluster authorization failed."),
+    Resource.TOPIC: (ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Not authorized for this topic."),
+    Resource.GROUP: (ErrorCode.GROUP_AUTHORIZATION_FAILED, "Not authorized for this group."),
+    Resource.CLUSTER: (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "Not authorized for this cluster operation."),
     Resource.TRANSACTIONAL_ID: (
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-        "Transactional Id authorization failed.",
+        "Not authorized for this transactional id.",
     ),
 }
 

@@ -1,5 +1,7 @@
 """Authorization of topic and config administration."""
 
+# Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
+
 from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode

@@ -48,9 +48,7 @@ def check_mechanism(key: str, mechanism: str) -> None:
 def check_authorization_id(requested: str | None, user: str) -> None:
     """Raise AuthenticationError if a client wants to act as somebody else."""
     if requested and requested != user:
-        raise AuthenticationError(
-            "Authentication failed: Client requested an authorization id that is different from username"
-        )
+        raise AuthenticationError("Authentication failed: the authorization id must equal the user name")
 
 
 def unescape_name(name: str | None) -> str:

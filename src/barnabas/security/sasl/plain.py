@@ -26,7 +26,7 @@ class PlainServer(ServerExchange):
         if not compare_digest(self._digests.get(user, bytes(32)), digest(password)) or not (
             user and password
         ):
-            raise AuthenticationError("Authentication failed: Invalid username or password")
+            raise AuthenticationError("Authentication failed: wrong user name or password")
         check_authorization_id(authorization_id, user)
         self.user = user
         return ""

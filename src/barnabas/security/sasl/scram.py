@@ -116,10 +116,7 @@ class ScramServer(ServerExchange):
             and len(proof) == len(signature)
             and hmac.compare_digest(scram.hash(_xor(proof, signature)), credential.stored_key)
         ):
-            raise AuthenticationError(
-                "Authentication failed during authentication due to invalid credentials "
-                f"with SASL mechanism {scram.name}"
-            )
+            raise AuthenticationError(f"Authentication failed: wrong user name or password for {scram.name}")
         self.user = user
         return f"v={_encode(scram.sign(credential.server_key, signed))}"
 
