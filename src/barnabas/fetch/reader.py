@@ -178,7 +178,8 @@ class FetchReader:
         is_first: bool,
     ) -> FetchPartitionResult:
         """Read one partition within what earlier ones have left of the fetch's limit."""
-        max_bytes = min(request.max_bytes, max(0, params.max_bytes - used_bytes))
+        left = params.max_bytes - used_bytes if used_bytes < params.max_bytes else 0
+        max_bytes = request.max_bytes if request.max_bytes < left else left
         min_one_message = used_bytes == 0
         if params.is_from_follower:
             return self._read_for_follower(

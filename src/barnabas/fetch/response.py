@@ -20,6 +20,9 @@ FIRST_WITH_TOPIC_IDS = 13
 _LAST_WITHOUT_STORAGE_ERROR = 5
 _FIRST_WITH_LEADERS = 16
 
+_EMPTY = messages.FetchResponsePartitionData()
+"""All entries share its default sub-structures, which would otherwise be three more objects each."""
+
 Failed = Sequence[tuple[FetchPartition, ErrorCode]]
 """Requested partitions that do not exist or may not be read."""
 
@@ -43,9 +46,9 @@ def write_response(  # noqa: PLR0917 - a released signature
             context.respond_parts(parts)
             return
     response = messages.FetchResponse(session_id=session_id)
-    if version >= _FIRST_WITH_LEADERS and not from_follower:
-        leaders = {result.leader_id: None for result in results if result.leader_id >= 0}
-        response.node_endpoints = context.leader_endpoints(list(leaders))
+    leaders = [result.leader_id for result in results if result.leader_id >= 0]
+    if leaders and version >= _FIRST_WITH_LEADERS and not from_follower:
+        response.node_endpoints = context.leader_endpoints(list(dict.fromkeys(leaders)))
     if is_large:
         topics = partial(_topics, version, partitions, results, failed)
         context.run(None, _write_large(context, response, topics, results))
@@ -76,8 +79,8 @@ def _topics(
 ) -> list[messages.FetchResponseFetchableTopicResponse]:
     """Group partitions by topic; only consecutive ones share an entry (F8)."""
     entries = [
-        (partition, _partition_data(partition.partition, result, version))
-        for partition, result in zip(partitions, results, strict=True)
+        (one, _partition_data(one.partition, result, version))
+        for one, result in zip(partitions, results, strict=True)
     ]
     if failed:
         # Equal entries share their objects, which saves memory when many topics are missing.
@@ -118,6 +121,9 @@ def _partition_data(
         ],
         preferred_read_replica=result.preferred_read_replica,
         records=b"" if result.records is None else result.records,
+        diverging_epoch=_EMPTY.diverging_epoch,
+        current_leader=_EMPTY.current_leader,
+        snapshot_id=_EMPTY.snapshot_id,
     )
     if version <= _LAST_WITHOUT_STORAGE_ERROR and result.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
         data.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -329,7 +329,9 @@ class Partition:
         result = FetchPartitionResult(
             ErrorCode.NONE, high_watermark.message_offset, stable.message_offset, log_start_offset
         )
-        bound = self.bound(params.isolation)
+        bound = log_end if params.isolation is FetchIsolation.LOG_END else high_watermark
+        if is_read_committed:
+            bound = stable
         bound_offset = bound.message_offset
         if fetch_offset < bound_offset:
             try:
