@@ -145,7 +145,7 @@ class World:
     def check_that_quiet_ones_are(self) -> None:
         for session in self.sessions():
             reading = session.reading
-            how = reading._how
+            how = reading._isolation
             for partition in reading._quiet:
                 assert not self.reads_all
                 assert how is not None

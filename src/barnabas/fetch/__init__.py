@@ -1,9 +1,10 @@
-"""The fetch path. One Fetch request passes through these files in order:
+"""The fetch path. A Fetch request passes through these files in order:
 
-request.py        limits and isolation; the session (session.py, session_cache.py, session_partitions.py)
-                  or the requested partitions (partitions.py)
-service.py        read once, then respond or wait
+request.py        limits and isolation, then the session (session*.py) or the partitions (partitions.py)
+service.py        read, then respond or park
 reader.py         one pass over the partitions under the byte limit (verifier.py checks CRCs if enabled)
-delayed_fetch.py  what ends the wait
+delayed_fetch.py  the conditions that end the wait
 response.py       results and file slices become the response
+
+fast_fetch.py does the same with the C extension.
 """

@@ -1,7 +1,4 @@
-"""From the partitions a Fetch names to those the replica layer reads.
-
-Apart from the handler, since a fetch session keeps such partitions and changes them (see session.py).
-"""
+"""Converts the partitions of a Fetch request into those that the replica layer reads."""
 
 from __future__ import annotations
 
@@ -22,17 +19,17 @@ V = TypeVar("V")
 K = TypeVar("K")
 
 PartitionKey = tuple[str | bytes, int]
-"""(topic id or name, partition): which of the two depends on the request's version."""
+"""(topic id or name, partition), depending on the request's version."""
 
 
 def asked_partitions(
     topics: Iterable[messages.FetchRequestFetchTopic], make: type[P], *, with_ids: bool
 ) -> Sequence[P]:
-    """Return what is asked, in order; of a partition named twice the last, where the first stood (F6).
+    """Return the partitions in request order. A repeated one keeps its first position and last values (F6).
 
     Args:
-        make: FetchPartition, or the session's kind of it.
-        with_ids: whether topics are named by id; the names are then "" until they are looked up.
+        make: FetchPartition, or the subclass that a session keeps.
+        with_ids: whether topics are given by id; their names are then "" until `sort_out` resolves them.
     """
     asked: dict[PartitionKey, P] = {}
     for topic in topics:
@@ -52,7 +49,7 @@ def asked_partitions(
 
 
 def change_partition(partition: FetchPartition, part: messages.FetchRequestFetchPartition) -> None:
-    """Give a partition what a later request of its session says of it."""
+    """Update a session's partition from an incremental request."""
     partition.fetch_offset = part.fetch_offset
     partition.max_bytes = part.partition_max_bytes
     partition.current_leader_epoch = (
@@ -65,7 +62,7 @@ def change_partition(partition: FetchPartition, part: messages.FetchRequestFetch
 
 
 def shrunk(partitions: dict[K, V]) -> dict[K, V]:
-    """Return a session's table, or a copy if it is mostly empty: a dict keeps the room of removed keys."""
+    """Return the dict, or a copy if it is mostly empty: removing keys does not free a dict's memory."""
     return dict(partitions.items()) if getsizeof(partitions) > 4096 + 256 * len(partitions) else partitions
 
 
@@ -77,11 +74,10 @@ def sort_out(
     in_order: bool,
     permitted: Permitted | None = None,
 ) -> tuple[list[P], list[tuple[P, ErrorCode]]]:
-    """Return what can be read and what is not there (F8, F9); a topic known by id only gets its name.
+    """Split partitions into readable and failed ones (F8, F9), and resolve topic ids to names.
 
     Args:
-        in_order: for followers, whose missing partitions are told as they were asked; consumers are told
-            of unknown ids first.
+        in_order: keep failures in request order, as for followers. Otherwise unknown ids come first.
         permitted: None without an authorizer. A denial does not reveal whether the topic exists.
     """
     topics, topics_by_id = image.topics, image.topics_by_id

@@ -51,7 +51,7 @@ def log_denials(context: FetchContext, failed: Iterable[tuple[FetchPartition, Er
 
 
 def without_revoked(outcome: FetchOutcome, permitted: Permitted) -> FetchOutcome:
-    """Replace what became forbidden while the fetch was parked with an error."""
+    """Replace the results of topics that were denied while the fetch was parked with an error."""
     results = list(outcome.results)
     for position, partition in enumerate(outcome.partitions):
         if not permitted[partition.topic]:

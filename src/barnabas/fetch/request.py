@@ -1,9 +1,8 @@
 """A Fetch request from its decoded body to its response: parameters, session, read, response.
 
-A full request (epoch 0) opens a session when its response is built, if there is a slot. One with epoch -1
-opens none, and either closes the session it names (F34). An incremental request updates its session, and the
-response holds only the partitions that changed (F35-F37). After a session error every client starts over
-with a full request.
+A full request with epoch 0 opens a session if there is a slot, and one with epoch -1 does not. Both close the
+session that they name (F34). An incremental request updates its session, and its response has only the
+partitions that changed (F35-F37). After a session error, clients start over with a full request.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ def serve_fetch(
     """Serve a request; the response goes to `context`, now or after a wait.
 
     Args:
-        counting: charges what followers are sent to the replication throttle.
+        counting: charges responses to followers to the replication throttle.
     Raises:
         ApiError: INVALID_REQUEST for an unknown isolation level.
     """
@@ -108,8 +107,8 @@ def fetch_params(
 
     Args:
         fetch_max_bytes: the broker's `fetch.max.bytes`.
-        client: who fetches, for the choice of a read replica (KIP-392).
-        quota_bytes: what the client's quota lets one fetch read.
+        client: for the choice of a read replica (KIP-392).
+        quota_bytes: the most that the client's quota allows in one fetch.
     """
     replica_id, replica_epoch = request.replica_id, -1
     if version >= FIRST_WITH_REPLICA_STATE:
@@ -139,7 +138,7 @@ class PendingFetch:
         session: the session that an incremental request continues, already updated by it.
 
     Attributes:
-        readable: what to read.
+        readable: the partitions to read.
     """
 
     __slots__ = ("_context", "_epoch", "_failed", "_from_follower", "_permitted", "_session", "readable")
@@ -207,15 +206,15 @@ class PendingFetch:
         return self._from_follower and self._permitted is not NOTHING
 
     def respond_within_quota(self, outcome: FetchOutcome) -> None:
-        """Send what was read if the client's quota covers it, and otherwise a throttle time."""
+        """Send the records if the client's quota covers them, and otherwise a throttle time."""
         assert self._context.fetch_quota is not None
         self.respond(outcome, self._context.fetch_quota.charge_fetch(outcome.records_bytes))
 
     def respond(self, outcome: FetchOutcome, throttle_time_ms: int = 0) -> None:
-        """Send what was read.
+        """Send the response.
 
-        A throttled client gets no topics, and its session's changes stay pending (F39). So does a fetch
-        whose session a later request has continued, with INVALID_FETCH_SESSION_EPOCH.
+        A throttled client gets no topics, and its session's changes stay pending (F39). The same holds, with
+        INVALID_FETCH_SESSION_EPOCH, if a later request has continued the session.
         """
         context, session = self._context, self._session
         session_id = INVALID_SESSION_ID if session is None else session.id
@@ -229,7 +228,7 @@ class PendingFetch:
                 )
             )
             return
-        if self._permitted is not None:  # it may have been parked, waited for the disk or read in steps
+        if self._permitted is not None:  # the ACLs may have changed while it waited
             permitted = permitted_topics(context, self._from_follower)
             if permitted is not self._permitted:
                 outcome = without_revoked(outcome, permitted)
@@ -242,7 +241,7 @@ class PendingFetch:
         write_response(context, session_id, partitions, results, self._failed, self._from_follower)
 
     def _open_session(self, outcome: FetchOutcome) -> int:
-        """Return the id of a new session that knows what the client is sent; 0 when there is no slot."""
+        """Open a session with the offsets of this response. Return its id, or 0 if there is no slot."""
         context = self._context
         with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
         unknown = FetchPartitionResult(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

@@ -1,14 +1,8 @@
-"""One fetch session: the partitions a client reads, and what it was last told of each (KIP-227).
+"""One fetch session: a client's partitions, and the offsets last sent for each (KIP-227).
 
-A client that reads a thousand partitions names them once; later requests name what changes, and answers
-hold what has changed. Nothing here knows of slots or ids (see session_cache.py), of clocks or sockets.
-
-The partitions are the very objects that the replica layer reads: a request changes those it names in place
-and makes none. That is safe while an older fetch of the session is parked with them, since a request that
-changes them also moves the epoch, and an answer of an older epoch is replaced by an error. Which of them a
-fetch need not read, since they are as its client knows them: fetch/session_partitions.py.
-
-Rejected: what Apache Kafka does, to make the request's partitions anew from the cached ones for every fetch.
+Requests update the partition objects in place, and the replica layer reads those same objects. That is safe
+while an older fetch of the session is parked, because each request advances the epoch and a response for an
+older epoch is replaced by an error. `session_partitions.py` tracks which partitions need no read.
 """
 
 from __future__ import annotations
@@ -36,23 +30,22 @@ INITIAL_EPOCH: Final = 0
 """A full fetch that opens a session."""
 
 FINAL_EPOCH: Final = -1
-"""A full fetch that opens none. Both end the session they name, if any."""
+"""A full fetch that opens no session. Both close the session that they name, if any."""
 
 EPOCH_MAX: Final = 2**31 - 1
 
 
 def next_session_epoch(epoch: int) -> int:
-    """Return the epoch of the request after this one: from the largest on to 1, since 0 is a full fetch."""
+    """Return the next epoch. It wraps around to 1, because 0 means a full fetch."""
     return 1 if epoch == EPOCH_MAX else epoch + 1
 
 
 class CachedPartition(SessionPartition):
-    """A partition as a session keeps it.
+    """A partition in a session.
 
     Attributes:
-        topic: "" while the topic id is unknown; looked up again by later requests (F37).
-        told_high_watermark: what the client was last told; -1 makes the next answer tell it again.
-        told_log_start_offset: the same of the log's start.
+        topic: "" while the topic id is unknown; later requests resolve it again (F37).
+        told_high_watermark, told_log_start_offset: as last sent; -1 forces them into the next response.
     """
 
     __slots__ = ("told_high_watermark", "told_log_start_offset")
@@ -61,25 +54,24 @@ class CachedPartition(SessionPartition):
     told_log_start_offset: int
 
     def told(self, high_watermark: int, log_start_offset: int) -> None:
-        """Note what the client learns."""
+        """Record the offsets sent to the client."""
         self.told_high_watermark = high_watermark
         self.told_log_start_offset = log_start_offset
 
 
 class FetchSession:
-    """What one client reads.
+    """The partitions that one client fetches.
 
     Args:
-        partitions: in the order they are read; the session's own from here on. What is moved behind others
-            moves here too.
-        uses_topic_ids: whether requests name topics by id (version 13 and above).
-        privileged: a follower's.
+        partitions: in read order. The session takes over the dict.
+        uses_topic_ids: whether requests give topics by id (version 13 and later).
+        privileged: whether it belongs to a follower.
         now_ms: monotonic.
 
     Attributes:
-        epoch: that the next request has to name.
-        counted_size, evictable_by_all: the cache's notes.
-        reading: those that can be read, as the replica layer reads them.
+        epoch: expected in the next request.
+        counted_size, evictable_by_all: maintained by the session cache.
+        reading: the readable partitions.
     """
 
     __slots__ = (
@@ -101,7 +93,7 @@ class FetchSession:
         "uses_topic_ids",
     )
 
-    def __init__(  # noqa: PLR0917 - as many as it has facts
+    def __init__(  # noqa: PLR0917 - a released signature
         self,
         session_id: int,
         partitions: dict[PartitionKey, CachedPartition],
@@ -134,7 +126,7 @@ class FetchSession:
         topics: Iterable[messages.FetchRequestFetchTopic],
         forgotten: Iterable[messages.FetchRequestForgottenTopic],
     ) -> None:
-        """Add or change the partitions a request names, then drop those it forgets (F35)."""
+        """Add or update the partitions that a request lists, then drop those that it forgets (F35)."""
         partitions, with_ids = self.partitions, self.uses_topic_ids
         for topic in topics:
             name: str | bytes = topic.topic_id if with_ids else topic.topic
@@ -155,7 +147,7 @@ class FetchSession:
             for index in gone.partitions:
                 dropped = partitions.pop((name, index), None)
                 if dropped is not None and not self.reading.discard(dropped):
-                    self._resolved = None  # it was not there, or not sorted out yet
+                    self._resolved = None  # it had failed, or was not resolved yet
             self.partitions = partitions = shrunk(partitions)
 
     def move(self, named: Iterable[FetchPartition]) -> bool:
@@ -175,10 +167,10 @@ class FetchSession:
     def resolve(
         self, image: MetadataImage, *, in_order: bool, permitted: Permitted | None = None
     ) -> Sequence[tuple[CachedPartition, ErrorCode]]:
-        """Have `reading` hold what can be read, return what is not there, as the metadata has it now (F37).
+        """Bring `reading` up to date with the metadata, and return the partitions that fail (F37).
 
-        An id keeps the name it was once found under: when its topic is deleted and another of that name made,
-        reading tells INCONSISTENT_TOPIC_ID, as Apache Kafka does.
+        A topic id keeps the name that it first resolved to. If the topic is deleted and recreated, the read
+        returns INCONSISTENT_TOPIC_ID, as in Apache Kafka.
 
         Args:
             in_order, permitted: see `sort_out`.
@@ -192,7 +184,7 @@ class FetchSession:
                 self._new, image, with_ids=with_ids, in_order=in_order, permitted=permitted
             )
             if failed:
-                self._resolved = None  # where they stand among others that fail, only all together tell
+                self._resolved = None  # the order of failures depends on all partitions
             else:
                 for partition in readable:
                     self.reading.add(partition)
@@ -207,16 +199,11 @@ class FetchSession:
         return self._failed
 
     def read_by(self, params: FetchParams, *, all_of_them: bool) -> None:
-        """A fetch begins: which partitions it has to read is known from here on.
+        """Begin a fetch. Versions before 11 may only read from the leader, so they skip no partition."""
+        may_skip = params.client_metadata is not None
+        self.reading.read_as(params.isolation if may_skip and not all_of_them else None, params.replica_id)
 
-        Versions before 11 may read the leader only. They are few, and have everything read.
-        """
-        told_by_isolation = params.client_metadata is not None
-        self.reading.read_as(
-            params.isolation if told_by_isolation and not all_of_them else None, params.replica_id
-        )
-
-    # Answers
+    # Responses
 
     def news(
         self,
@@ -224,13 +211,13 @@ class FetchSession:
         results: Sequence[FetchPartitionResult],
         failed: Sequence[tuple[CachedPartition, ErrorCode]],
     ) -> tuple[list[CachedPartition], list[FetchPartitionResult]]:
-        """Return the partitions that were read and that the client must be told of, with their results (F37).
+        """Return the partitions and results that belong in an incremental response (F37).
 
-        What it is told is noted. Partitions with records move behind all others, so that each gets its turn
-        at the shared byte limit. Those in `failed` are told always.
+        Their offsets are recorded as sent. Partitions with records move to the end of the read order, so that
+        the shared byte limit starves none. Those in `failed` are always sent.
         """
-        told: list[CachedPartition] = []
-        told_results: list[FetchPartitionResult] = []
+        changed: list[CachedPartition] = []
+        changed_results: list[FetchPartitionResult] = []
         moved: dict[CachedPartition, None] = {}
         for partition, result in zip(read, results, strict=True):
             high_watermark = result.high_watermark
@@ -244,18 +231,18 @@ class FetchSession:
                 and result.diverging_epoch is None
             ):
                 continue
-            # That of an error is -1, so whatever comes after it is news.
+            # An error's high watermark is -1, so the next good result counts as a change.
             partition.told_high_watermark = high_watermark
             partition.told_log_start_offset = result.log_start_offset
-            told.append(partition)
-            told_results.append(result)
+            changed.append(partition)
+            changed_results.append(result)
         for missing, _ in failed:
             missing.told(UNKNOWN_OFFSET, UNKNOWN_OFFSET)
         self.move_behind(moved)
-        return told, told_results
+        return changed, changed_results
 
     def move_behind(self, moved: Collection[CachedPartition]) -> None:
-        """Read these partitions after all others from now on."""
+        """Move partitions to the end of the read order."""
         partitions = self.partitions
         if len(moved) >= len(partitions):
             return

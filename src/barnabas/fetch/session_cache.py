@@ -1,15 +1,10 @@
-"""Which fetch sessions live: ids, slots, and who gives way when the slots are taken (KIP-227, F38).
+"""The fetch session cache: ids, slots and eviction (KIP-227, F38).
 
-The slots are split over eight shards, each with its own range of ids, and every decision is one of a shard
-alone. One process needs no shards for its locks, as Apache Kafka does; but with one table of 1000 slots a
-client would sometimes get a session here that it is refused there.
+The slots are split into eight shards, each with its own id range and its own eviction decisions. Apache Kafka
+shards to reduce lock contention; doing the same here grants and refuses the same sessions.
 
-Nobody asks how long a connection lives: a session outlasts it until a client ends it or it gives way.
-Sessions are kept by last use in an ordered dict, and those that may give way in two sorted lists, so that a
-fetch in a steady session costs one move to the end of a dict.
-
-Rejected: one list of sessions searched when a slot is wanted. With 100,000 slots a flood of new clients would
-pay for a walk over thousands each time.
+A session outlives its connection. Each shard keeps its sessions in LRU order and the evictable ones in two
+sorted lists, so neither a fetch nor an eviction scans the cache.
 """
 
 from __future__ import annotations
@@ -29,33 +24,32 @@ if TYPE_CHECKING:
     from barnabas.protocol import messages
 
 INVALID_SESSION_ID: Final = 0
-"""Stands for "no session" in requests and answers."""
+"""Means "no session" in requests and responses."""
 
 SESSION_SHARDS: Final = 8
 EVICTION_MS: Final = 120_000
-"""A session unused for longer gives way to any; one younger than this gives way to followers only."""
+"""Any session can evict one that has been idle for longer. Only followers can evict a younger one."""
 
 _ID_RANGE: Final = (2**31 - 1) // SESSION_SHARDS
 
 _Rank = tuple[bool, int, int]
-"""(privileged, size, id): the lower gives way first."""
+"""(privileged, size, id): the lowest is evicted first."""
 
 
 def closes_session(request: messages.FetchRequest) -> bool:
-    """Whether a request ends a session, on which a parked fetch of the connection is answered (F33)."""
+    """Whether a request closes a session, which completes the connection's parked fetch (F33)."""
     return request.session_id != INVALID_SESSION_ID and request.session_epoch == FINAL_EPOCH
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchSessionInfo:
-    """One live session, for people.
+    """A session as diagnostics show it.
 
     Attributes:
-        epoch: that the next request has to name.
-        privileged: of a follower, which consumers cannot displace.
-        size: partitions.
-        age_ms, idle_ms: since it was made, and since it was last used.
-        client_id, client_host: who opened it; the connection may be gone since.
+        epoch: expected in the next request.
+        privileged: a follower's, which consumers cannot evict.
+        size: the number of partitions.
+        client_id, client_host: of the client that opened it, which may have disconnected.
     """
 
     id: int
@@ -70,15 +64,13 @@ class FetchSessionInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchSessionStatistics:
-    """Gauges and counters, some with their names in Apache Kafka's `kafka.server:type=FetchSessionCache`.
+    """Metrics, with their names in Apache Kafka's `kafka.server:type=FetchSessionCache`.
 
     Attributes:
-        slots: sessions that can live at one time.
         session_count: NumIncrementalFetchSessions.
         partition_count: NumIncrementalFetchPartitionsCached.
-        evictions: sessions that gave way to another; its rate is IncrementalFetchSessionEvictionsPerSec.
-        created: sessions opened since the start.
-        refused: full fetches that wanted a session and found no slot.
+        evictions: its rate is IncrementalFetchSessionEvictionsPerSec.
+        refused: full fetches that asked for a session and found no slot.
     """
 
     slots: int
@@ -93,9 +85,8 @@ class FetchSessionCache:
     """All sessions of a broker.
 
     Args:
-        slots: `max.incremental.fetch.session.cache.slots`; what is left over by eight stays unused, so fewer
-            than eight are none, as in Apache Kafka.
-        entropy: where ids come from.
+        slots: `max.incremental.fetch.session.cache.slots`, rounded down to a multiple of 8, as in Kafka.
+        entropy: the source of session ids.
     """
 
     __slots__ = ("_created", "_next_shard", "_refused", "_shards")
@@ -116,13 +107,7 @@ class FetchSessionCache:
         client_id: str,
         client_host: str,
     ) -> FetchSession | None:
-        """Make a session whose client was told of these partitions; None without a slot for it (F34, F38).
-
-        Args:
-            partitions: in the order they are read; the session's own from here on.
-            privileged: a follower's.
-            now_ms: monotonic.
-        """
+        """Create a session, or return None if there is no slot (F34, F38). See `FetchSession`."""
         shard = self._shards[self._next_shard]
         self._next_shard = (self._next_shard + 1) % SESSION_SHARDS
         is_full = not self.make_partition_room(len(partitions), privileged, now_ms)
@@ -143,7 +128,7 @@ class FetchSessionCache:
         return session
 
     def make_partition_room(self, count: int, privileged: bool, now_ms: int) -> bool:
-        """Return whether so many more partitions fit in the cache, after evicting unused sessions."""
+        """Return whether `count` more partitions fit in the cache, after evicting idle sessions."""
         excess = sum([shard.partition_count for shard in self._shards]) + count - SESSION_PARTITIONS_MAX
         excess -= SESSION_PARTITIONS_MAX // 4 if privileged else 0  # consumers cannot crowd out followers
         for shard in self._shards:
@@ -154,7 +139,7 @@ class FetchSessionCache:
     def resume(
         self, session_id: int, epoch: int, *, uses_topic_ids: bool
     ) -> tuple[FetchSession | None, ErrorCode]:
-        """Return the session that a request continues, or the error it is answered with (F35)."""
+        """Return the session that an incremental request continues, or the error (F35)."""
         session = self._shard(session_id).sessions.get(session_id)
         if session is None:
             return None, ErrorCode.FETCH_SESSION_ID_NOT_FOUND
@@ -165,11 +150,7 @@ class FetchSessionCache:
         return session, ErrorCode.NONE
 
     def advance(self, session: FetchSession, now_ms: int) -> bool:
-        """Take a request that `resume` let through and that has changed the partitions (F36).
-
-        Returns:
-            False: no partition is left, so the session is gone.
-        """
+        """Advance the epoch after an update (F36). Close an empty session and return False."""
         shard = self._shard(session.id)
         session.epoch = next_session_epoch(session.epoch)
         if not session.partitions:
@@ -179,7 +160,7 @@ class FetchSessionCache:
         return True
 
     def close(self, session_id: int) -> bool:
-        """End a session that a full request names; return whether there was one."""
+        """Close a session, and return whether it existed."""
         shard = self._shard(session_id)
         session = shard.sessions.get(session_id)
         if session is None:
@@ -188,7 +169,6 @@ class FetchSessionCache:
         return True
 
     def statistics(self) -> FetchSessionStatistics:
-        """Return gauges and counters."""
         return FetchSessionStatistics(
             slots=sum(shard.slots for shard in self._shards),
             session_count=sum(len(shard.sessions) for shard in self._shards),
@@ -199,7 +179,7 @@ class FetchSessionCache:
         )
 
     def sessions(self, now_ms: int) -> Iterator[FetchSessionInfo]:
-        """Yield every live session, for a listing."""
+        """Yield a description of each session."""
         for shard in self._shards:
             for session in shard.sessions.values():
                 yield FetchSessionInfo(
@@ -214,7 +194,7 @@ class FetchSessionCache:
                 )
 
     def _shard(self, session_id: int) -> _Shard:
-        # Ids that no shard gives out, negative ones too, are in none of them.
+        # An id outside all ranges goes to the nearest shard, which does not find it.
         return self._shards[min(max(session_id // _ID_RANGE, 0), SESSION_SHARDS - 1)]
 
 
@@ -222,7 +202,7 @@ class _Shard:
     """An eighth of the slots and of the ids.
 
     Attributes:
-        sessions: by id, the longest unused first.
+        sessions: by id, least recently used first.
         partition_count: of all sessions, each as of its last use.
     """
 
@@ -250,7 +230,7 @@ class _Shard:
         self._evictable_by_privileged: list[_Rank] = []
 
     def unused_id(self) -> int:
-        """Return an id that nobody can guess and no live session has."""
+        """Return a random id that no session has."""
         while True:
             found = self._first_id + self._entropy.random_below(self._id_limit - self._first_id)
             if found not in self.sessions:
@@ -261,7 +241,7 @@ class _Shard:
         self._rank(session)
 
     def touch(self, session: FetchSession, now_ms: int) -> None:
-        """Note that a session was used; its size may have changed."""
+        """Record a use of a session, whose size may have changed."""
         sessions = self.sessions
         session.last_used_ms = now_ms
         sessions[session.id] = sessions.pop(session.id)
@@ -277,7 +257,7 @@ class _Shard:
         self._unrank(session)
 
     def make_room(self, privileged: bool, size: int, now_ms: int) -> bool:
-        """Return whether there is a slot for a new session, after another has given way if need be."""
+        """Return whether there is a slot for a new session, after an eviction if necessary."""
         if len(self.sessions) < self.slots or self.evict_unused(now_ms) is not None:
             return True
         evictable = self._evictable_by_privileged if privileged else self._evictable_by_all
@@ -287,7 +267,7 @@ class _Shard:
         return True
 
     def evict_unused(self, now_ms: int) -> int | None:
-        """Evict the session that was unused longest, if that is long enough, and return its size."""
+        """Evict the least recently used session if it has been idle long enough, and return its size."""
         longest_unused = next(iter(self.sessions.values()), None)
         if longest_unused is not None and now_ms - longest_unused.last_used_ms > EVICTION_MS:
             self._evict(longest_unused)
@@ -299,10 +279,9 @@ class _Shard:
         self.evictions += 1
 
     def _rank(self, session: FetchSession) -> None:
-        """Enter a session where those stand that may give way.
+        """Add a session to the lists of eviction candidates.
 
-        It is by its use that a session grows old: one made long ago but not used since then is not
-        evictable yet, as in Apache Kafka.
+        As in Apache Kafka, its age is measured at its last use, not now.
         """
         session.counted_size = len(session.partitions)
         self.partition_count += session.counted_size

@@ -1,25 +1,17 @@
-"""The partitions of a fetch session, as fetches read them: those there may be news of, and the quiet ones.
+"""Tracks which partitions of a fetch session need a read, so that idle ones cost nothing.
 
-A fetch of a session costs by what changed, not by what the session holds. So a partition that was read to its
-end, and whose client was told, is left alone until something changes:
+A partition is *quiet* once its client has read to the bound and received the current offsets. Otherwise it is
+*marked*, and the next fetch reads it.
 
-Invariant: to read a quiet partition would give what reading it gave last: no error, no records, a fetch
-offset that is the bound itself, and the very offsets its client was told.
+Invariant: reading a quiet partition would return no error, no records and the offsets that were last sent.
+Every input of a read therefore marks the partition when it changes:
+- the log's offsets, epoch, state or leader, through its ChangeWatch (`QuietReaders`);
+- the fetch offset or limits, when a request lists the partition;
+- the set of topics and partitions (`replace`);
+- the isolation level or replica id (`read_as`).
+For a follower, its own fetches must also be unable to change the partition (`Partition.is_idle_for`).
 
-It holds because nothing but `settle` makes a partition quiet, from such a result; because whatever the result
-depends on marks it again. That is
-- the log and its partition: every change of an end, a start, a bound, an epoch, a state or a leader goes
-  through the ChangeWatch of the log, where those for whom it is quiet are entered (`QuietReaders`);
-- what the request says of it: the session marks what a request names;
-- what there is at all: the session starts over when topics or partitions come and go (`replace`);
-- how it is read: a fetch of another isolation marks all (`read_as`), and one whose result depends on more,
-  as an old consumer's does, has all of them read each time. For a follower the partition must also be one
-  that its fetches cannot change (`Partition.is_idle_for`).
-
-A quiet partition that changes while a fetch of the session is parked wakes it (F25, F29). Ten thousand
-sessions may wait for one partition: they are marked over some turns of the loop, whoever reads before first.
-
-Rejected: comparing each partition with what was told, which Apache Kafka does: 3 us for each of a thousand.
+Marking a partition wakes the session's parked fetch (F25, F29).
 """
 
 from __future__ import annotations
@@ -41,19 +33,19 @@ if TYPE_CHECKING:
 
 MARKED_AT_ONCE_MAX = 16
 MARKED_PER_TURN = 256
-"""Sessions marked in one turn of the loop: some 0.1 ms."""
+"""Sessions marked in one event loop iteration: about 0.1 ms."""
 
-_turn_of = attrgetter("turn")
+_read_order = attrgetter("turn")
 
 
 class SessionPartition(FetchPartition):
-    """A partition that a session reads. Its attributes are those of its SessionPartitions.
+    """A partition of a session. `SessionPartitions` maintains these attributes.
 
     Attributes:
-        turn: the lower is read first.
-        hosted: as which it was last quiet; None when it never was.
-        position: where its fetch offset lay then.
-        readers: where it is entered while it is quiet.
+        turn: its place in the read order.
+        hosted: the partition when it last became quiet; None if it never was.
+        position: the position of its fetch offset at that time.
+        readers: where it is registered while it is quiet.
     """
 
     __slots__ = ("_reads", "_session", "hosted", "position", "readers", "turn")
@@ -67,15 +59,15 @@ class SessionPartition(FetchPartition):
 
     @property
     def reads_spared(self) -> int:
-        """How often it would have been read since it fell quiet; only of one that is."""
+        """The number of fetches that have skipped this quiet partition."""
         return self._session._reads - self._reads
 
 
 class QuietChanges:
-    """Marks what is not quiet any more: few at once, many over the next turns of the loop.
+    """Marks a changed partition in its sessions: a few at once, many over several event loop iterations.
 
     Args:
-        call_soon: runs a function at the end of this turn of the loop or in the next, never at once.
+        call_soon: runs a function at the end of this iteration or in the next, never at once.
     """
 
     __slots__ = ("_call_soon", "_scan", "_waiting")
@@ -86,7 +78,7 @@ class QuietChanges:
         self._scan: Iterator[SessionPartitions] | None = None
 
     def readers_of(self, partition: Partition) -> QuietReaders:
-        """Return where those are entered for whom a partition is quiet now."""
+        """Return the list in which sessions register a partition that becomes quiet now."""
         readers = partition.quiet_readers
         if readers is None or readers.told:
             before = readers if readers is not None and readers.by_session else None
@@ -95,24 +87,24 @@ class QuietChanges:
         return readers
 
     def tell(self, readers: QuietReaders) -> None:
-        """Mark the partition for all that are entered."""
+        """Mark the partition in all registered sessions."""
         if len(readers.by_session) <= MARKED_AT_ONCE_MAX:
             for session, partition in readers.by_session.items():
                 session._changed(partition)
             readers.by_session.clear()
             return
         if not self._waiting:
-            self._call_soon(self._mark_some)
+            self._call_soon(self._mark_batch)
         self._waiting.append(readers)
 
     def catch_up(self, session: SessionPartitions) -> None:
-        """Mark now what is still to be marked for one session: it is going to read."""
+        """Apply the pending marks of a session that is about to read."""
         for readers in self._waiting:
             partition = readers.by_session.pop(session, None)
             if partition is not None:
                 session._changed(partition)
 
-    def _mark_some(self) -> None:
+    def _mark_batch(self) -> None:
         readers = self._waiting[0]
         if self._scan is None:
             self._scan = iter(list(readers.by_session))
@@ -124,28 +116,28 @@ class QuietChanges:
             self._waiting.popleft()
             self._scan = None
         if self._waiting:
-            self._call_soon(self._mark_some)
+            self._call_soon(self._mark_batch)
 
 
-def _nobody_waits(_: Hashable) -> None:
-    """There is no fetch to wake yet."""
+def _wake_nothing(_: Hashable) -> None:
+    """No fetch of the session has been parked yet."""
 
 
 class SessionPartitions:
-    """What the fetches of one session read; iterating yields what has to be read, in turn.
+    """The readable partitions of one session. Iteration yields the marked ones in read order.
 
     Attributes:
         fetches: counts the fetches that have begun.
-        marks: counts partitions that were quiet and are not any more.
-        wake: called with this object when that happens; whoever parks fetches sets it.
+        marks: increases whenever a quiet partition is marked.
+        wake: called with this object at the same time; set when a fetch is parked.
     """
 
     __slots__ = (
         "_changes",
-        "_how",
         "_is_closed",
+        "_isolation",
         "_marked",
-        "_next_turn",
+        "_next_place",
         "_quiet",
         "_reads",
         "_replica_id",
@@ -158,42 +150,42 @@ class SessionPartitions:
         self._changes: QuietChanges | None = None
         self._marked: dict[SessionPartition, None] = {}
         self._quiet: dict[SessionPartition, None] = {}
-        self._next_turn = 0
+        self._next_place = 0
         self._reads = 0
-        self._how: FetchIsolation | None = None
+        self._isolation: FetchIsolation | None = None
         self._replica_id = -1
         self._is_closed = False
         self.fetches = 0
         self.marks = 0
-        self.wake: Callable[[Hashable], None] = _nobody_waits
+        self.wake: Callable[[Hashable], None] = _wake_nothing
 
     def __len__(self) -> int:
-        """How many there are, quiet or not."""
+        """The number of partitions, quiet or marked."""
         return len(self._marked) + len(self._quiet)
 
     def __iter__(self) -> Iterator[SessionPartition]:
         marked = self._marked
-        return iter(marked if len(marked) <= 1 else sorted(marked, key=_turn_of))
+        return iter(marked if len(marked) <= 1 else sorted(marked, key=_read_order))
 
-    # What there is
+    # Membership and order
 
     def add(self, partition: SessionPartition) -> None:
-        """Read it too, behind all others."""
-        partition.turn = self._next_turn
-        self._next_turn += 1
+        """Add a marked partition at the end of the read order."""
+        partition.turn = self._next_place
+        self._next_place += 1
         partition.hosted = None
         partition._session = self
         self._marked[partition] = None
 
     def replace(self, partitions: Sequence[SessionPartition]) -> None:
-        """Read these and no others, in this order, and each of them next time."""
+        """Replace all partitions with these, marked and in this order."""
         self.mark_all()
         self._marked.clear()
         for partition in partitions:
             self.add(partition)
 
     def discard(self, partition: SessionPartition) -> bool:
-        """Read it no more; return whether it was to be read at all."""
+        """Remove a partition, and return whether it was present."""
         self.mark(partition)
         if partition not in self._marked:
             return False
@@ -201,47 +193,42 @@ class SessionPartitions:
         return True
 
     def move_behind(self, partition: SessionPartition) -> None:
-        """Read it after all others from now on."""
-        partition.turn = self._next_turn
-        self._next_turn += 1
+        """Move a partition to the end of the read order."""
+        partition.turn = self._next_place
+        self._next_place += 1
 
-    # What has to be read
+    # Marked and quiet partitions
 
     def mark(self, partition: SessionPartition) -> None:
-        """Have a partition read next time."""
+        """Make the next fetch read a partition."""
         if partition in self._quiet:
             del partition.readers.by_session[self]
             self._changed(partition)
 
     def mark_all(self) -> None:
-        """Have all of them read next time."""
         for partition in list(self._quiet):
             self.mark(partition)
 
     def read_as(self, isolation: FetchIsolation | None, replica_id: int = -1) -> None:
-        """A fetch begins.
-
-        Args:
-            isolation: None when its results depend on more than that: all partitions are read then.
-        """
+        """Begin a fetch. An `isolation` of None means that no partition may be skipped."""
         self.fetches += 1
-        if isolation is None or isolation is not self._how or replica_id != self._replica_id:
-            self._how, self._replica_id = isolation, replica_id
+        if isolation is None or isolation is not self._isolation or replica_id != self._replica_id:
+            self._isolation, self._replica_id = isolation, replica_id
             self.mark_all()
 
     def close(self) -> None:
-        """The session is gone. A fetch that is parked still reads what it was to read."""
+        """Stop watching the logs. A parked fetch then reads all partitions."""
         self._is_closed = True
         self.mark_all()
 
     def to_read(self) -> list[SessionPartition]:
-        """Return what has to be read now, in turn; the others count as read."""
+        """Return the marked partitions in read order, and count a read of the quiet ones."""
         changed = self.changed()
         self.count_read()
         return changed
 
     def changed(self) -> list[SessionPartition]:
-        """Return what has to be read now, in turn."""
+        """Return the marked partitions in read order."""
         if self._changes is not None:
             self._changes.catch_up(self)
         return list(self)
@@ -257,15 +244,17 @@ class SessionPartitions:
         hosted: Mapping[tuple[str, int], Partition],
         changes: QuietChanges,
     ) -> None:
-        """Take what `to_read` returned for quiet where these results allow it; the client was told of them.
+        """Make partitions quiet where the results sent to the client allow it.
 
-        To be called in the same turn as the read.
+        The partitions must not have changed since they were read.
         """
-        how = self._how
+        isolation = self._isolation
         read = cast("Sequence[SessionPartition]", partitions)
         for partition, result in zip(read, results, strict=True):
             bound = (
-                result.last_stable_offset if how is FetchIsolation.TXN_COMMITTED else result.high_watermark
+                result.last_stable_offset
+                if isolation is FetchIsolation.TXN_COMMITTED
+                else result.high_watermark
             )
             if (
                 result.records is None
@@ -284,7 +273,7 @@ class SessionPartitions:
         changes: QuietChanges,
     ) -> None:
         """Skip a partition until it changes. Its client has read up to the bound and knows its offsets."""
-        if self._how is None or self._is_closed:
+        if self._isolation is None or self._is_closed:
             return
         if self._replica_id >= 0 and not hosted.is_idle_for(self._replica_id):
             return

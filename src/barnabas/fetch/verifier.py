@@ -1,13 +1,8 @@
-"""`fetch.verify.crc`: no batch is served whose checksum, or whose place, is not right.
+"""`fetch.verify.crc`: checks the CRC and the offsets of every batch before it is served.
 
-Each slice of a fetch is checked before its answer is made. What is damaged is left out: the good batches
-before it are served, and a fetch that begins with it hears CORRUPT_MESSAGE for that partition, and nobody
-else hears anything. Small slices in memory are checked on the loop; all others by a helper, as a look-up that
-meets a cold page is (F44): the whole fetch is made anew when that is done, and finds the verdict in its
-FetchParams, so that nothing of a first read is kept over a wait.
-
-Rejected: checking on the way to the socket. The answer's error code is out by then, and only closing the
-connection would be left, for everything that the fetch asked for.
+The valid batches before a corrupt one are served. A fetch that starts at the corrupt batch gets
+CORRUPT_MESSAGE for that partition. Small cached slices are checked on the event loop. Others are checked on a
+worker thread like a cold read (F44): the fetch then reads again and finds the result in its FetchParams.
 """
 
 from __future__ import annotations
@@ -30,23 +25,23 @@ from barnabas.system.region import FileSlice, LeasedFile
 _log = logging.getLogger("barnabas.replica.fetch_verifier")
 
 CHECKED_ON_LOOP_BYTES_MAX: Final = 128 * 1024
-"""Of one slice in memory: 20 to 40 us of reading and checking, less than handing it over and back."""
+"""Checking a cached slice of this size takes 20 to 40 us, less than a handoff to a worker thread."""
 
 CHECKED_AT_ONCE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Of one slice that may not be set aside any more: a fetch that waited, or one that was tried too often."""
+"""Limits a slice whose check cannot be deferred, because the fetch was parked or has no tries left."""
 
 ReadAgain = Callable[[], FetchPartitionResult]
 
 
 @dataclass(slots=True, kw_only=True)
 class VerifyStatistics:
-    """What was checked.
+    """Counters of the checks.
 
     Attributes:
-        checked_bytes: of slices, each as often as it was to be served.
-        on_helper_bytes: of these, checked off the loop.
-        damaged: places where damage was found, each once as far as they are remembered.
-        refused: answers with CORRUPT_MESSAGE for what was found here.
+        checked_bytes: a slice counts each time it is checked.
+        on_helper_bytes: the part checked on worker threads.
+        damaged: corrupt positions found, each counted once while it is remembered.
+        refused: partition responses with CORRUPT_MESSAGE.
     """
 
     checked_bytes: int = 0
@@ -56,17 +51,13 @@ class VerifyStatistics:
 
 
 class FetchVerifier:
-    """Checks slices before they are answered with. For the loop's thread.
+    """Checks slices before they are sent. All calls come from the event loop."""
 
-    Attributes:
-        statistics: what was checked.
-    """
-
-    __slots__ = ("_known", "statistics")
+    __slots__ = ("_reported", "statistics")
 
     def __init__(self) -> None:
         self.statistics = VerifyStatistics()
-        self._known: dict[tuple[str, int], None] = {}  # damage that was told of
+        self._reported: dict[tuple[str, int], None] = {}  # corrupt positions already logged
 
     def verified(
         self,
@@ -76,14 +67,14 @@ class FetchVerifier:
         result: FetchPartitionResult,
         read_again: ReadAgain,
     ) -> FetchPartitionResult:
-        """Return a result of which every whole batch is right, or an error.
+        """Return a result in which every whole batch is valid, or an error.
 
         Args:
-            result: with records; released when something else is returned.
-            read_again: as `result` was read.
+            result: has records, which are released unless they are returned.
+            read_again: repeats the read that gave `result`.
 
         Raises:
-            ColdReadError: a helper checks it; try again then. `result` is released.
+            ColdReadError: a worker thread must check the slice; read again afterwards.
             ApiError: KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE.
         """
         records = result.records
@@ -110,11 +101,13 @@ class FetchVerifier:
                 return again
             return self.verified(partition, request, params, again, read_again)
         damage = checked.damage
-        if damage is None and (checked.misled or self._follows_damage(partition, segment, request, records)):
+        if damage is None and (
+            checked.misled or self._follows_corruption(partition, segment, request, records)
+        ):
             damage = f"offset {request.fetch_offset} should be before byte {records.position}"
             checked = CheckedSlice(good_end=records.position, damage=damage, misled=True, guard=checked.guard)
         if damage is not None:
-            self._tell(partition, records.path, checked.good_end, damage)
+            self._report(partition, records.path, checked.good_end, damage)
         return self._cut(result, records, checked)
 
     def _checked(
@@ -135,7 +128,7 @@ class FetchVerifier:
         )
         if params.may_wait:
             length = min(length, max(CHECKED_AT_ONCE_BYTES_MAX, _first_batch_bytes(records)))
-        question = _question(partition, segment, request, records, length)
+        question = _check_request(partition, segment, request, records, length)
         self.statistics.checked_bytes += length
         if on_loop:
             return check_slice(records.leased.file, question)
@@ -145,10 +138,10 @@ class FetchVerifier:
         work = partial(_check_for, params.checked, key, question)
         raise ColdReadError(records.leased, records.position, length, work)
 
-    def _follows_damage(
+    def _follows_corruption(
         self, partition: Partition, segment: LogSegment, request: FetchPartition, records: FileSlice
     ) -> bool:
-        """Whether the offset asked for may have been lost at the end of the segment before."""
+        """Whether the fetch offset may have been lost in a corrupt tail of the previous segment."""
         if records.position or segment.base_offset <= request.fetch_offset:
             return False
         before = partition.log.segments.floor(request.fetch_offset)
@@ -160,7 +153,7 @@ class FetchVerifier:
     def _cut(
         self, result: FetchPartitionResult, records: FileSlice, checked: CheckedSlice
     ) -> FetchPartitionResult:
-        """Leave out what is not good."""
+        """Shorten the slice to its valid batches."""
         good_bytes = min(checked.good_end - records.position, records.length)
         if good_bytes <= 0:
             records.release()
@@ -173,21 +166,21 @@ class FetchVerifier:
         records.guard = checked.guard
         return result
 
-    def _tell(self, partition: Partition, path: str, position: int, damage: str) -> None:
-        """Log damage once."""
-        if (path, position) in self._known:
+    def _report(self, partition: Partition, path: str, position: int, damage: str) -> None:
+        """Log each corrupt position once."""
+        if (path, position) in self._reported:
             return
         self.statistics.damaged += 1
-        if len(self._known) >= FETCH_DAMAGE_REMEMBERED_MAX:
-            del self._known[next(iter(self._known))]
-        self._known[path, position] = None
+        if len(self._reported) >= FETCH_DAMAGE_REMEMBERED_MAX:
+            del self._reported[next(iter(self._reported))]
+        self._reported[path, position] = None
         _log.error(
             "%s is corrupt and not served from byte %d of %s on: %s; see `barnabas doctor`",
             partition.log.name, position, path, damage,
         )  # fmt: skip
 
 
-def _question(
+def _check_request(
     partition: Partition, segment: LogSegment, request: FetchPartition, records: FileSlice, length: int
 ) -> SliceQuestion:
     log = partition.log
@@ -203,13 +196,13 @@ def _question(
         fetch_offset=request.fetch_offset,
         offset_limit=log.log_end_offset if higher is None else higher.base_offset,
         may_skip=log.config.compact,
-        # Of the segment; where its beginning is of no known epoch, nothing can be said.
+        # Epochs cannot be checked if the epoch at the start of the segment is unknown.
         epochs=tuple([entry for entry in epochs if entry.epoch >= known]) if known >= 0 else (),
     )
 
 
 def _first_batch_bytes(records: FileSlice) -> int:
-    """Return how long the first batch says it is: it is served whole, whatever the limits (F7)."""
+    """Return the declared size of the first batch, which is served whole even above the limits (F7)."""
     head = records.leased.file.read_at(records.position, 12)
     return int.from_bytes(head[8:], "big") + 12
 
@@ -217,5 +210,5 @@ def _first_batch_bytes(records: FileSlice) -> int:
 def _check_for(
     checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], question: SliceQuestion
 ) -> None:
-    """Run by a helper thread; the fetch that `checked` belongs to reads it afterwards only."""
+    """Runs on a worker thread. The fetch does not read `checked` until this has finished."""
     checked[key] = check_slice(key[0].file, question)

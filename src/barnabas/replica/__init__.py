@@ -1,1 +1,1 @@
-"""Partition lookup, the leader's view of a partition, delayed operations."""
+"""Hosted partitions, their leadership and replicas, and the requests that wait for replication."""

@@ -1,11 +1,8 @@
-"""Produce below its handler: each partition's batch into its log, then the answer when `acks` allows it (P1).
+"""Appends each partition's batch to its log, and responds when `acks` is satisfied (P1).
 
-Three things may hold an answer back, in this order. A sync of this broker's disk, where `flush.messages`
-asks for one: also with acks=1, and without a deadline, since Apache Kafka syncs inside the append. With
-acks=-1 the in-sync replicas, for `timeout_ms` at most. Nothing else: without either the answer is given at
-once.
-
-Rejected: one wait for both. With acks=-1 a slow disk would use up the time that is meant for replicas.
+A response first waits for a sync, if `flush.messages` requires one. That wait also applies to acks=1 and has
+no deadline, because Apache Kafka syncs inside the append. With acks=all it then waits up to `timeout_ms` for
+the ISR. The waits are separate so that a slow disk does not use up the time meant for replication.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -33,9 +30,8 @@ class Appends:
     """Appends for producers and coordinators.
 
     Args:
-        partitions: those this broker hosts.
-        produces: where what cannot be answered yet waits, watched by partition.
-        wake: told of each append's partition and whether its high watermark moved.
+        produces: the produce purgatory, keyed by partition.
+        wake: called after each append with the partition and whether its high watermark moved.
     """
 
     __slots__ = ("_clock", "_partitions", "_produces", "_wake")
@@ -63,16 +59,14 @@ class Appends:
         origin: AppendOrigin = AppendOrigin.CLIENT,
         request_version: int = LATEST_PRODUCE_VERSION,
     ) -> None:
-        """Append each partition's batch, then answer by `acks` (P1).
+        """Append each partition's batch, then respond according to `acks` (P1).
 
         Args:
-            acks: 0 answers after the local append, 1 when it is synced as far as `flush.messages` asks for
-                that, -1 when moreover the high watermark has passed; anything else is INVALID_REQUIRED_ACKS
-                for every partition and nothing is appended.
-            respond: called exactly once, possibly before this returns; never after the owner's connection is
-                gone. For acks=0 too, since an error closes the connection.
+            acks: 0, 1 or -1. Any other value appends nothing and returns INVALID_REQUIRED_ACKS.
+            respond: called exactly once, possibly before this returns, unless the owner disconnects first.
+                It is called for acks=0 too, because an error then closes the connection.
             owner: the connection.
-            request_version: of Produce; below 7 zstd is refused (76).
+            request_version: of Produce; versions before 7 may not use zstd.
         """
         if acks not in (-1, 0, 1):
             refused = [AppendPartitionResult(ErrorCode.INVALID_REQUIRED_ACKS) for _ in partitions]
@@ -125,15 +119,15 @@ class Appends:
                 else:
                     result.error_code = decided
         if is_held and acks:
-            self._answer_when_synced(acks, timeout_ms, partitions, results, respond, owner)
+            self._respond_when_synced(acks, timeout_ms, partitions, results, respond, owner)
         elif waiting:
-            self._answer_when_replicated(timeout_ms, waiting, results, respond, owner)
+            self._respond_when_replicated(timeout_ms, waiting, results, respond, owner)
         else:
             respond(
                 AppendOutcome(results, AppendReason.APPENDED if appended else AppendReason.NOTHING_APPENDED)
             )
 
-    def _answer_when_synced(  # noqa: PLR0917 - what the request knows by now
+    def _respond_when_synced(  # noqa: PLR0917 - the arguments of `append`
         self,
         acks: int,
         timeout_ms: int,
@@ -154,7 +148,7 @@ class Appends:
                 [entry for entry in appended if entry[0].error_code is ErrorCode.NONE] if acks == -1 else []
             )
             if waiting:
-                self._answer_when_replicated(timeout_ms, waiting, results, respond, owner, parked_us)
+                self._respond_when_replicated(timeout_ms, waiting, results, respond, owner, parked_us)
             else:
                 now_us = self._clock.monotonic_us()
                 respond(AppendOutcome(results, AppendReason.SYNCED, parked_us, now_us))
@@ -162,7 +156,7 @@ class Appends:
         operation = DelayedSync(appended, synced, self._clock)
         self._produces.try_complete_else_watch(operation, [entry[1] for entry in appended], owner)
 
-    def _answer_when_replicated(  # noqa: PLR0917 - what the request knows by now
+    def _respond_when_replicated(  # noqa: PLR0917 - the arguments of `append`
         self,
         timeout_ms: int,
         waiting: list[Undecided],
@@ -178,7 +172,7 @@ class Appends:
         self._produces.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 
     def _no_such_partition(self, request: AppendPartition, partition: Partition | None) -> ApiError:
-        """Return why a request's partition may not be appended to, whoever leads it."""
+        """Return the error for a partition that is unknown, has another topic id or is internal."""
         if partition is None:
             if not request.topic and request.topic_id != NULL_UUID:
                 return ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
@@ -194,7 +188,7 @@ class Appends:
         result = AppendPartitionResult(error.code, error_message=error.message)
         partition = self._partitions.by_name.get((request.topic, request.partition))
         if partition is not None and error.code not in LOG_START_UNTOLD:
-            # A producer whose sequence is refused learns from it whether its records are merely gone.
+            # From this, a producer with a rejected sequence can see whether retention removed its state.
             result.log_start_offset = partition.log.log_start_offset
             partition.traffic.failed_produces += 1
         if partition is not None:

@@ -1,6 +1,6 @@
-"""A DeleteRecords that waits until every replica's log starts at the wanted offset.
+"""A DeleteRecords request that waits until every replica has advanced its log start offset.
 
-Followers learn of the new start from the leader's fetch answers and tell their own in their next fetch.
+Followers get the new offset in a Fetch response and report their own in the next request.
 """
 
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from barnabas.timing.purgatory import DelayedOperation
 
 
 class DeleteRecordsReason(Enum):
-    """Why a DeleteRecords that waited was answered."""
+    """Why a delayed DeleteRecords request completed."""
 
     LOW_WATERMARK = "every replica has followed or failed"
     SHUTDOWN = "the broker stops"
@@ -57,16 +57,16 @@ class DelayedDeleteRecords(DelayedOperation):
         return not still_waiting and self.complete(DeleteRecordsReason.LOW_WATERMARK)
 
     def on_complete(self, reason: Enum | None) -> None:
-        del reason  # the answer says it all, partition by partition
+        del reason
         for result, _, _ in self._waiting:
             result.error_code = ErrorCode.REQUEST_TIMED_OUT
             result.low_watermark = -1
         self.respond(self.results)
-        self._let_go()
+        self._release()
 
     def on_cancel(self) -> None:
-        self._let_go()
+        self._release()
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         del self.respond
         self._waiting = []

@@ -1,8 +1,7 @@
-"""A produce that waits: for this broker's disk, for its in-sync replicas, or for one and then the other (P1).
+"""A produce that waits for a sync, for the ISR, or for both in that order (P1).
 
-It knows, per partition, the offset that must be reached. A partition that is decided, well or badly, stays
-so. What is still undecided at the deadline, or when the broker stops, is told REQUEST_TIMED_OUT, and the
-records may then be there or not.
+Each partition has a required offset, and its result is final once decided. Partitions still undecided at the
+deadline or at shutdown get REQUEST_TIMED_OUT; their records may or may not survive.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,25 +15,25 @@ from barnabas.replica.produce import AppendOutcome, AppendPartitionResult, Appen
 from barnabas.timing.purgatory import DelayedOperation
 
 SYNC_WAIT_MS_MAX: Final = 86_400_000
-"""A disk that takes a day for a sync has failed without saying so, and no client waits for so long."""
+"""The purgatory needs a deadline. No client waits this long."""
 
 Undecided = tuple[AppendPartitionResult, Partition, int]
 """A partition's result, the partition, and the offset that must be reached."""
 
 
 class DelayedProduce(DelayedOperation):
-    """A produce with acks=-1 that waits until the in-sync replicas have its records.
+    """A produce with acks=all that waits until the ISR has its records.
 
     Args:
-        waiting: each undecided partition, with the offset that the high watermark must reach.
+        waiting: the undecided partitions, with the offsets that their high watermarks must reach.
         results: of all partitions, in request order.
         now_us: reads the monotonic clock.
-        parked_us: when it began to wait, if that was before now, else -1.
+        parked_us: when an earlier wait for a sync began, or -1.
     """
 
     __slots__ = ("_epochs", "_now_us", "_waiting", "parked_us", "respond", "results")
 
-    def __init__(  # noqa: PLR0917 - made in one place
+    def __init__(  # noqa: PLR0917 - a released signature
         self,
         deadline_ms: int,
         waiting: list[Undecided],
@@ -70,31 +69,30 @@ class DelayedProduce(DelayedOperation):
 
     def on_complete(self, reason: Enum | None) -> None:
         assert reason is None or isinstance(reason, AppendReason)
-        self._decide()  # what was reached in this very turn counts
+        self._decide()  # count what was replicated in this event loop iteration
         for result, _, _ in self._waiting:
             result.error_code = ErrorCode.REQUEST_TIMED_OUT
         self.respond(
             AppendOutcome(self.results, reason or AppendReason.TIMEOUT, self.parked_us, self._now_us())
         )
-        self._let_go()
+        self._release()
 
     def on_cancel(self) -> None:
-        self._let_go()
+        self._release()
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         del self.respond
         self._waiting = []
 
 
 class DelayedSync(DelayedOperation):
-    """A produce, or a coordinator's append, that waits until `flush.messages` is kept.
+    """An append that waits for the sync that `flush.messages` requires.
 
-    It has no deadline that a client would know: Apache Kafka syncs inside the append, and there too the
-    request's timeout begins behind that.
+    The request's timeout starts only afterwards, as in Apache Kafka.
 
     Args:
-        waiting: each partition that was appended to, with the offset that must be synced.
-        synced: told when it began to wait (monotonic microseconds), once all results say how it went.
+        waiting: the partitions appended to, with the offsets that must be synced.
+        synced: called with the monotonic start of the wait in microseconds, once the results are final.
     """
 
     __slots__ = ("_parked_us", "_synced", "_waiting")
@@ -117,24 +115,24 @@ class DelayedSync(DelayedOperation):
             if error is None:
                 still_waiting.append(entry)
             elif error is not ErrorCode.NONE:
-                # Whether it is there after a restart is open: no offset of it may be told.
+                # The batch may not survive a restart, so none of its offsets is returned.
                 result.error_code = error
                 result.base_offset = result.last_offset = -1
                 result.log_append_time_ms = result.log_start_offset = -1
         self._waiting = still_waiting
 
     def on_complete(self, reason: Enum | None) -> None:
-        del reason  # the results say it
+        del reason
         self._decide()
         for result, _, _ in self._waiting:
             result.error_code = ErrorCode.REQUEST_TIMED_OUT
         synced = self._synced
-        self._let_go()
+        self._release()
         synced(self._parked_us)
 
     def on_cancel(self) -> None:
-        self._let_go()
+        self._release()
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         del self._synced
         self._waiting = ()

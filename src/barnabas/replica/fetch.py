@@ -1,8 +1,6 @@
-"""What a fetch asks of the replica layer and what it gets back.
+"""The arguments and results of a read for a fetch.
 
-Plain slotted classes: all of them are made anew for every request, and freezing them would triple the cost
-of making them. Keeping FetchParams per connection was rejected: to find out that a client repeats itself
-costs as much as to make it.
+The classes are not frozen: they are created for every request, and freezing would triple that cost.
 """
 
 from collections.abc import Sequence
@@ -37,7 +35,7 @@ class FetchIsolation(Enum):
 
 
 class FetchReason(Enum):
-    """Why a fetch was answered when it was: the words of the request log (F46)."""
+    """Why a fetch completed. The values appear in the request log (F46)."""
 
     NO_WAIT = "max_wait_ms <= 0"
     NOTHING_REQUESTED = "no partitions requested"
@@ -58,13 +56,13 @@ class FetchReason(Enum):
     NEXT_REQUEST = "the next request arrived on the connection"
     SHUTDOWN = "the broker stops"
 
-    # Members are one object each; Enum's own hash is a Python call, for every fetch that is counted.
+    # The fast path counts every fetch by reason, and Enum's own hash is a Python call.
     __hash__ = object.__hash__
 
 
 @dataclass(slots=True)
 class ClientMetadata:
-    """Who fetches, for the choice of a replica to read from (KIP-392); only versions 11 and above have it."""
+    """What the replica selector knows about a consumer (KIP-392). Versions before 11 have none."""
 
     rack_id: str = ""
     client_id: str = ""
@@ -73,24 +71,22 @@ class ClientMetadata:
 
 
 UNTOLD_CLIENT = ClientMetadata()
-"""Of a version that tells, where nobody asks."""
+"""A placeholder for version 11 and later when there is no replica selector."""
 
 
 class FetchParams:
-    """What holds for a whole fetch; not changed once made, but for how it is read.
+    """The parameters that apply to all partitions of a fetch.
 
     Attributes:
-        checked: what was found of slices that helpers checked for this fetch; None when none were.
-        cold_tries: how often the look-up met a cold page and was set aside for it (F44).
-        may_wait: whether the look-up may wait for the disk; set by whoever reads.
-        max_wait_ms: longest wait for min_bytes; <= 0 answers at once.
-        min_bytes: after `bounded_limits`.
-        max_bytes: shared by all partitions; after `bounded_limits`.
-        replica_id: -3 future local replica, from 0 a follower's node id; every other is a consumer's (F1).
-        replica_epoch: broker epoch of a follower, -1 unknown (KIP-903).
-        client_metadata: None for versions up to 10, which must hit the leader (F12).
-        is_from_follower: whether a replica of another broker fetches.
-        fetch_only_leader: whether a follower's log will not do (F12).
+        max_wait_ms: the longest wait for min_bytes; <= 0 responds at once.
+        min_bytes, max_bytes: from `bounded_limits`; shared by all partitions.
+        replica_id: a follower's node id, or -3 for the future local replica. Others are consumers (F1).
+        replica_epoch: a follower's broker epoch, or -1 (KIP-903).
+        client_metadata: None before version 11.
+        fetch_only_leader: whether only the leader may serve it (F12).
+        cold_tries: how often the read has been deferred for a cold page (F44).
+        may_wait: whether a lookup may block on the disk; set by the reader.
+        checked: the results of CRC checks that worker threads ran for this fetch.
     """
 
     __slots__ = (
@@ -137,10 +133,10 @@ class FetchParams:
 def bounded_limits(
     request_max_bytes: int, request_min_bytes: int, broker_max_bytes: int, quota_bytes: int | None = None
 ) -> tuple[int, int]:
-    """Return (max_bytes, min_bytes) that a fetch really gets (F4).
+    """Return the effective (max_bytes, min_bytes) of a fetch (F4).
 
     Args:
-        broker_max_bytes: `fetch.max.bytes`, 55 MiB unless set.
+        broker_max_bytes: `fetch.max.bytes`.
         quota_bytes: what the client's quota window allows; None without a quota.
     """
     max_bytes = request_max_bytes if request_max_bytes < broker_max_bytes else broker_max_bytes
@@ -150,7 +146,7 @@ def bounded_limits(
 
 
 def fetch_isolation(replica_id: int, isolation_level: int) -> FetchIsolation:
-    """Return how far a fetch may read: followers and the future local replica to the log's end (F5)."""
+    """Return how far a fetch may read. Replicas read to the log end offset (F5)."""
     if replica_id >= 0 or replica_id == FUTURE_LOCAL_REPLICA_ID:
         return FetchIsolation.LOG_END
     return FetchIsolation.TXN_COMMITTED if isolation_level == 1 else FetchIsolation.HIGH_WATERMARK
@@ -199,15 +195,15 @@ class FetchPartition:
 
 
 class FetchPartitionResult:
-    """What one partition of a fetch gave. Offsets are -1 on errors.
+    """The result for one partition of a fetch. Offsets are -1 on errors.
 
     Attributes:
-        records: None for none; whoever gets the result releases it (see `FetchOutcome.release`).
+        records: None if there are none. The receiver must release them.
         aborted_transactions: None unless read_committed (F17).
         preferred_read_replica: -1 for none.
-        diverging_epoch: (epoch, end offset) where the histories part, or None (F16).
-        offset_metadata: where the fetch offset lies: where a fetch that parks counts its bytes from.
-        leader_id, leader_epoch: the leader as far as known when the error calls for it (KIP-951), else -1.
+        diverging_epoch: (epoch, end offset) if the reader's log diverges (F16).
+        offset_metadata: the position of the fetch offset, from which a parked fetch counts bytes.
+        leader_id, leader_epoch: the current leader, for errors that report it (KIP-951); otherwise -1.
     """
 
     __slots__ = (
@@ -250,15 +246,13 @@ class FetchPartitionResult:
 
 
 class FetchOutcome:
-    """The answer to a fetch.
+    """The results of a fetch.
 
     Attributes:
-        partitions: what was read, in the order of its reading: of a session what had to be (F37).
-        results: one for each of these.
-        records_bytes: of all results together.
-        parked_us: monotonic time when it began to wait; -1 when it was answered at once. Kafka's local time
-            ends here and its remote time begins.
-        answered_us: monotonic time when it stopped waiting; -1 when it was answered at once.
+        partitions: those that were read, in order. A session's quiet ones are left out (F37).
+        results: one for each of them.
+        records_bytes: the total of all results.
+        parked_us, answered_us: monotonic start and end of the wait (Kafka's remote time); -1 if not parked.
     """
 
     __slots__ = ("answered_us", "parked_us", "partitions", "reason", "records_bytes", "results")
@@ -280,12 +274,12 @@ class FetchOutcome:
         self.answered_us = answered_us
 
     def release(self) -> None:
-        """Give back every slice: for an answer that nobody will send."""
+        """Release the slices of a response that will not be sent."""
         release_records(self.results)
 
 
 def release_records(results: Sequence[FetchPartitionResult]) -> None:
-    """Give back the slices of results that will not be sent (F22)."""
+    """Release the slices of results that will not be sent (F22)."""
     for result in results:
         if result.records is not None:
             result.records.release()

@@ -1,8 +1,7 @@
-"""What a leader knows of one follower: how far its log reaches and when it was last caught up.
+"""The leader's view of one follower: its log end offset, and when it was last caught up.
 
-All of it comes from the follower's own fetches: a fetch at offset N says that everything before N is
-written there. "Caught up" means that it had reached, by this fetch, what was the log's end at its
-previous one; a follower of a busy partition is never at the very end and still in sync.
+A fetch at offset N acknowledges everything before N. A follower also counts as caught up if it reaches the
+leader's log end offset as of its previous fetch, since on a busy partition it never reaches the current one.
 """
 
 from typing import Final
@@ -32,11 +31,11 @@ class FollowerState:
 
     @property
     def log_end_offset(self) -> int:
-        """Where the follower fetched last; -1 while it has not."""
+        """The follower's last fetch offset, or -1 before its first fetch."""
         return self.log_end_offset_metadata.message_offset
 
     def reset(self, *, now_ms: int, leader_log_end_offset: int, in_sync: bool) -> None:
-        """Start afresh under a new leader epoch; a follower in the ISR gets the time of one lag to fetch."""
+        """Start a new leader epoch. An ISR member gets `replica.lag.time.max.ms` for its first fetch."""
         self.log_end_offset_metadata: LogOffsetMetadata = UNKNOWN_OFFSET_METADATA
         self.log_start_offset = -1
         self.last_fetch_leader_log_end_offset = leader_log_end_offset if in_sync else -1
@@ -52,11 +51,11 @@ class FollowerState:
         leader_log_end_offset: int,
         broker_epoch: int,
     ) -> bool:
-        """Take note of a fetch; False when it comes from an earlier life of the follower (KIP-903).
+        """Record a fetch. Return False if its broker epoch is stale (KIP-903).
 
         Args:
-            leader_log_end_offset: the leader's when it read for this fetch.
-            broker_epoch: of the follower; -1 from those that do not tell.
+            leader_log_end_offset: at the time of the read.
+            broker_epoch: the follower's, or -1 if the request has none.
         """
         if broker_epoch != UNKNOWN_BROKER_EPOCH and broker_epoch < self.broker_epoch:
             return False
@@ -73,5 +72,5 @@ class FollowerState:
         return True
 
     def is_caught_up(self, leader_log_end_offset: int, now_ms: int, lag_max_ms: int) -> bool:
-        """Whether it is at the leader's end, or was within `replica.lag.time.max.ms`."""
+        """Whether it is at the leader's log end offset, or was within `replica.lag.time.max.ms`."""
         return self.log_end_offset == leader_log_end_offset or now_ms - self.last_caught_up_ms <= lag_max_ms

@@ -1,14 +1,11 @@
-"""Which partitions this broker hosts, kept in step with the metadata image.
+"""The partitions that this broker hosts, kept in step with the metadata image.
 
-The image says what should be; a delta says where to look. Partitions appear and go with their logs; one
-whose log cannot be opened is remembered as offline, so that clients hear KAFKA_STORAGE_ERROR and not that
-it does not exist. A flat table by (topic, number) is what the hot path looks up; per-topic tables
-would cost a second look-up for each partition of each fetch.
+A partition whose log cannot be opened is remembered as offline, so that clients get KAFKA_STORAGE_ERROR
+instead of UNKNOWN_TOPIC_OR_PARTITION.
 
-One request may create ten thousand partitions, and their files take seconds to make. So a change opens some
-at once and the rest in later turns of the loop, with everybody else's requests in between. Until then a
-partition answers NOT_LEADER_OR_FOLLOWER, as Apache Kafka's do for a moment after they were created, and
-clients try again. Whoever has just created a topic opens it ahead of the queue with `open_waiting`.
+Creating the files of ten thousand partitions takes seconds, so a metadata change opens some at once and
+queues the rest for later event loop iterations. A queued partition returns NOT_LEADER_OR_FOLLOWER, as a new
+one briefly does in Apache Kafka, and clients retry. Deletions are queued in the same way.
 """
 
 import logging
@@ -34,21 +31,21 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.timing.steps import Steps
+from barnabas.timing.steps import StepRunner, Steps
 
 logger = logging.getLogger(__name__)
 
 OPENED_PER_TURN = 64
-"""New partitions opened in one turn of the loop at most: about 30 ms on an idle disk."""
+"""The most partitions opened in one event loop iteration: about 30 ms on an idle disk."""
 
 DELETED_PER_TURN = 256
-"""Logs of deleted partitions taken away in one turn at most: about 10 ms."""
+"""The most logs deleted in one iteration: about 10 ms."""
 
 TURN_MS = 15
-"""After which no further one is begun in this turn: a disk that others keep busy takes ten times as long."""
+"""The time limit for either, because a busy disk can take ten times as long."""
 
 FIRST_TURN_MS = 60
-"""The same in the turn in which partitions are made: a small topic is best whole when its making is told."""
+"""The limit in the iteration that creates them, so that a small topic is ready with the response."""
 
 
 class LogStore(Protocol):
@@ -56,7 +53,7 @@ class LogStore(Protocol):
 
     @property
     def high_watermarks(self) -> Mapping[tuple[str, int], int]:
-        """As the checkpoints had them at start."""
+        """From the checkpoints at startup."""
 
     @property
     def logs(self) -> Mapping[TopicPartition, Log]:
@@ -65,13 +62,13 @@ class LogStore(Protocol):
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes, config: LogConfig, *, is_new: bool
     ) -> Log:
-        """Return the log of a partition, made if there is none.
+        """Return a partition's log, creating it if necessary.
 
         Args:
-            is_new: the partition was just made, so its log cannot lie on a directory that is offline.
+            is_new: the partition was just created, so its log cannot be in an offline directory.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; INCONSISTENT_TOPIC_ID, the log is another topic's of that name.
+            ApiError: KAFKA_STORAGE_ERROR, or INCONSISTENT_TOPIC_ID if the log belongs to an older topic.
         """
 
     def set_aside(self, topic: str, partition: int) -> None:
@@ -82,7 +79,7 @@ class LogStore(Protocol):
         """
 
     def delete(self, topic: str, partition: int) -> None:
-        """Take a log away; its files go later, slices in flight stay good.
+        """Remove a log. Its files are deleted later, and slices in flight stay valid.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -101,7 +98,7 @@ class LogStore(Protocol):
         """Write the replication-offset-checkpoint of every directory."""
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once the log starts of directories are on the disk, or the directories offline."""
+        """Call back once the directories have checkpointed their log start offsets or gone offline."""
 
 
 class HostedPartitions:
@@ -109,22 +106,21 @@ class HostedPartitions:
 
     Args:
         local_id: this broker's node id.
-        image: the live image; read, never kept parts of.
-        log_config_for: the effective log configuration of a topic as the image has it now.
+        image: the live metadata image.
+        log_config_for: returns a topic's effective log configuration.
         now_ms: reads the monotonic clock.
-        call_soon: runs a function at the end of the loop's turn, or of the next one; None opens all at once.
+        call_soon: runs a function at the end of this loop iteration or the next; None queues nothing.
 
     Attributes:
-        directory_ids: of `log.dirs`; a partition that lies in none of them is offline instead of made anew,
-            empty. None where that is not known.
-        adopts_logs: whether a log with offsets but no topic id counts as its partition's. In a cluster it
-            could contradict the other replicas.
-        deleted_topic_ids: topics that the metadata log says were deleted; their logs that `load` finds are
-            what a crash has left of the deletion.
+        directory_ids: those of `log.dirs`, if known. A partition assigned to another directory goes offline
+            instead of being recreated empty.
+        adopts_logs: whether to use a log that has offsets but no topic id. In a cluster it could contradict
+            the other replicas.
+        deleted_topic_ids: topics deleted according to the metadata log; `load` finishes their deletion.
         on_changed: called with each partition whose leader, replicas or state may have changed.
-        on_opened: told (topic id, number) of partitions that were opened or went offline between changes.
+        on_opened: called with (topic id, number) of partitions opened or taken offline outside `apply_delta`.
         removals: how many partitions have left `by_name`.
-        retired_traffic: the sum of what partitions that are gone had counted.
+        retired_traffic: the summed counters of removed partitions.
     """
 
     __slots__ = (
@@ -135,6 +131,7 @@ class HostedPartitions:
         "_log_config_for",
         "_log_manager",
         "_now_ms",
+        "_steps",
         "_to_configure",
         "_to_delete",
         "_unopened",
@@ -160,6 +157,7 @@ class HostedPartitions:
         call_soon: Callable[[Callable[[], None]], None] | None = None,
     ) -> None:
         self._call_soon = call_soon
+        self._steps = StepRunner(lambda: now_ms() * 1000, call_soon) if call_soon else StepRunner()
         self._local_id = local_id
         self._image = image
         self._log_manager = log_manager
@@ -169,10 +167,10 @@ class HostedPartitions:
         self.removals = 0
         self._to_configure: set[str] = set()  # topics whose logs still have an old configuration
         self.retired_traffic = PartitionTraffic()
-        # Hosted by the image's word, but their log could not be opened.
+        # Assigned to this broker, but their log could not be opened.
         self._unopened: set[tuple[str, int]] = set()
         self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
-        self._is_opening = False  # whether `_open_some` is scheduled
+        self._is_opening = False  # whether `_open_batch` is scheduled
         self._to_delete: dict[tuple[str, int], bool] = {}  # in order; False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
         self.adopts_logs = True
@@ -203,7 +201,7 @@ class HostedPartitions:
         return name in self._unopened or (partition is not None and partition.state is PartitionState.OFFLINE)
 
     def missing_error(self, topic: str, partition: int) -> ErrorCode:
-        """Return why a partition is not in `by_name`: 56, 6 when others host it, 3 when nobody does (F10)."""
+        """Return the error for a partition that is not in `by_name` (F10)."""
         if (topic, partition) in self._unopened:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if self._image.partition(topic, partition) is not None:
@@ -224,9 +222,9 @@ class HostedPartitions:
         return found
 
     def leader_of(self, topic: str, partition: int) -> tuple[int, int]:
-        """Return a partition's leader and its epoch as the metadata has them, (-1, -1) when unknown.
+        """Return a partition's leader and leader epoch from the metadata, or (-1, -1) if unknown.
 
-        This broker does not name itself for a partition that it has yet to open.
+        This broker does not report itself as the leader of a partition that it has yet to open.
         """
         known = self._image.partition(topic, partition)
         if known is None or (
@@ -246,11 +244,10 @@ class HostedPartitions:
             yield None
 
     def load(self) -> None:
-        """Open every partition the image gives this broker: at start, once the logs are loaded.
+        """Open every partition assigned to this broker. Called at startup, once the logs are loaded.
 
-        Logs that the metadata does not give this broker are set aside, as Apache Kafka does: the topic was
-        moved away while this broker was down, say, or its deletion is so old that no record tells of it any
-        more. Where one does, this broker was killed while it deleted the topic, and goes on with that.
+        Any other log is renamed to `-stray`, as in Apache Kafka, unless the metadata log records the deletion
+        of its topic. Then the broker was killed during the deletion, and finishes it.
         """
         for topic in self._image.topics.values():
             config = self._log_config_for(topic.name)
@@ -261,13 +258,13 @@ class HostedPartitions:
             try:
                 deleted += self._remove_unknown(name)
             except ApiError as error:
-                logger.warning("%s-%d, unknown to the metadata, stays where it is: %s", *name, error)
+                logger.warning("cannot remove %s-%d, which is not in the metadata: %s", *name, error)
 
         if deleted:
-            logger.info("%d partitions of topics that were deleted before this start are deleted", deleted)
+            logger.info("deleted %d partitions of topics that were deleted before startup", deleted)
 
     def apply_delta(self, delta: MetadataDelta) -> list[Partition]:
-        """Follow a change of the image; return the partitions whose watchers must be woken."""
+        """Apply a metadata change, and return the partitions whose delayed operations must be checked."""
         touched: list[Partition] = []
         deleting = bool(self._to_delete)
         for topic in delta.topics_deleted.values():
@@ -299,7 +296,7 @@ class HostedPartitions:
             if changed is not None:
                 touched.append(changed)
         if self._to_delete and not deleting:
-            self._delete_some()
+            self._delete_batch()
         self._apply_configs(delta)
         self._continue_opening()
         return touched
@@ -308,9 +305,9 @@ class HostedPartitions:
         if self._waiting and not self._is_opening:
             assert self._call_soon is not None
             self._is_opening = True
-            self._call_soon(self._open_some)
+            self._call_soon(self._open_batch)
 
-    def _open_some(self) -> None:
+    def _open_batch(self) -> None:
         self._is_opening = False
         opened = []
         until_ms = self._now_ms() + TURN_MS
@@ -343,7 +340,7 @@ class HostedPartitions:
             self.on_opened(opened)
 
     def directory_failed(self, directory: LogDirectory) -> list[Partition]:
-        """Take the partitions of a failed log directory offline; return them, for their watchers (F43)."""
+        """Take the partitions of a failed log directory offline, and return them (F43)."""
         failed = [
             partition
             for partition in self.by_name.values()
@@ -452,12 +449,12 @@ class HostedPartitions:
         except ApiError as error:
             if error.code is not ErrorCode.INCONSISTENT_TOPIC_ID:
                 raise
-            # The topic was deleted and made again while this broker was down.
+            # The topic was deleted and recreated while this broker was down.
             self._remove_unknown(TopicPartition(topic.name, number))
         return self._log_manager.get_or_create(topic.name, number, topic.topic_id, config, is_new=True)
 
     def _remove_unknown(self, name: TopicPartition) -> bool:
-        """Delete a log whose topic was deleted, and set any other aside; return whether it was deleted."""
+        """Delete a deleted topic's log, or rename any other to `-stray`. Return whether it was deleted."""
         log = self._log_manager.logs[name]
         # The topic id is written with the first record: without both there is nothing to keep.
         if log.topic_id in self.deleted_topic_ids or (log.topic_id is None and log.log_end_offset == 0):
@@ -482,11 +479,11 @@ class HostedPartitions:
             self._to_delete[name] = not delta.is_snapshot
 
     def delete_waiting(self) -> None:
-        """Take away all logs that wait for it: a stop must not leave them for the next start to wonder at."""
+        """Delete all queued logs now, so that a clean shutdown leaves none behind."""
         while self._to_delete:
             self._delete_log(next(iter(self._to_delete)))
 
-    def _delete_some(self) -> None:
+    def _delete_batch(self) -> None:
         if self._call_soon is None:
             self.delete_waiting()
         until_ms = self._now_ms() + TURN_MS
@@ -495,14 +492,14 @@ class HostedPartitions:
             if self._now_ms() >= until_ms:
                 break
         if self._to_delete and self._call_soon is not None:
-            self._call_soon(self._delete_some)
+            self._call_soon(self._delete_batch)
 
     def _delete_log(self, name: tuple[str, int]) -> None:
         remove = self._log_manager.delete if self._to_delete.pop(name) else self._log_manager.set_aside
         try:
             remove(*name)
         except ApiError as error:
-            # Its directory failed; the other partitions of this change must not suffer for it.
+            # Its directory has failed. The other partitions must still be deleted.
             logger.warning("the log of %s-%d was not deleted: %s", *name, error)
 
     def _apply_configs(self, delta: MetadataDelta) -> None:
@@ -513,15 +510,13 @@ class HostedPartitions:
                 is_running = bool(self._to_configure)
                 self._to_configure.update(self._image.topics)  # topics inherit what the broker sets
                 if not is_running:
-                    self._configure_some(FIRST_TURN_MS)
+                    self._steps.run(self._configure_all())
 
-    def _configure_some(self, duration_ms: int = TURN_MS) -> None:
-        until_ms = self._now_ms() + duration_ms
+    def _configure_all(self) -> Steps[None]:
         while self._to_configure:
-            if self._call_soon is not None and self._now_ms() >= until_ms:
-                self._call_soon(self._configure_some)
-                return
             self._configure(self._to_configure.pop())
+            if self._to_configure:
+                yield None
 
     def _configure(self, name: str) -> None:
         topic = self._image.topics.get(name)

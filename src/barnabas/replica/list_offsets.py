@@ -1,8 +1,7 @@
-"""Answers of one partition to ListOffsets and OffsetForLeaderEpoch.
+"""Serves ListOffsets and OffsetForLeaderEpoch for hosted partitions.
 
-Free functions over a Partition: they read it and change nothing. A search by time goes through time indexes
-and batches that nobody may have read for months, so it never waits for the disk on the loop: it is set aside
-and made anew, with more brought in each time, as fetches are.
+A timestamp search often reads old indexes and batches, so it must not block the event loop on the disk. It is
+deferred while a worker thread loads the pages, and each retry reads further ahead.
 """
 
 from __future__ import annotations
@@ -42,19 +41,14 @@ _log = logging.getLogger(__name__)
 Respond = Callable[[list[ListOffsetsResult]], None]
 
 SCAN_BYTES_MAX = 16 * 1024 * 1024
-"""What one try of a search by time brings in at most: a tenth of a second of a plain disk."""
+"""The most that one try of a timestamp search reads ahead: about 0.1 s on a hard disk."""
 
 _EARLIEST = frozenset((EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP))
 _NOT_AVAILABLE_SINCE_VERSION = 5
 
 
 class OffsetsByTime:
-    """Answers ListOffsets; a search that would wait for the disk is set aside (F44).
-
-    Args:
-        partitions: what this broker hosts.
-        lookups: where requests wait for pages, and how often they may.
-    """
+    """Serves ListOffsets. A search that would block on the disk waits in `lookups` (F44)."""
 
     __slots__ = ("_lookups", "_partitions", "_steps")
 
@@ -73,12 +67,12 @@ class OffsetsByTime:
         owner: Hashable | None = None,
         tries: int = 0,
     ) -> None:
-        """Find offsets, in request order; a partition asked for twice is INVALID_REQUEST.
+        """Find offsets in request order. A repeated partition gets INVALID_REQUEST.
 
         Args:
-            respond: called once, possibly before this returns; never after the owner is gone.
+            respond: called once, possibly before this returns, unless the owner disconnects first.
             owner: the connection.
-            tries: how often this was set aside.
+            tries: how often the request has been deferred.
         """
         self._steps.run(self._respond(params, requests, respond, owner, tries))
 
@@ -174,7 +168,7 @@ class OffsetsByTime:
 
 
 def _scan_bytes(tries: int, tries_max: int) -> int | None:
-    """Return how much a search has brought in where it stops; None: it may wait."""
+    """Return how far a deferred search reads ahead, or None if it may block on the disk."""
     if tries_max == 0 or tries >= TIME_SEARCH_TRIES_MAX:
         return None
     return min(SCAN_BYTES << tries, SCAN_BYTES_MAX)
@@ -187,17 +181,16 @@ def list_offset(
     scan_bytes: int | None = None,
     progress: SearchProgress | None = None,
 ) -> ListOffsetsResult:
-    """Find the offset of a timestamp (or of one of the negative constants) in one partition.
+    """Find the offset for a timestamp, or for one of the negative constants, in one partition.
 
-    Consumers hear of nothing at or beyond the offset they could fetch. After an election the high watermark
-    may lag behind where the new leader began; what a consumer would then take for the end is not yet known
-    (KIP-207).
+    Consumers get no offset that they could not fetch. After an election, the latest offset is unavailable
+    until the high watermark reaches the start of the new leader epoch (KIP-207).
 
     Args:
         scan_bytes, progress: see `Log.offset_for_timestamp`.
 
     Raises:
-        ColdReadError: it may not wait for the disk, and would.
+        ColdReadError: the search needs pages that are not in memory.
         ApiError: offline, fenced, not the leader, or OFFSET_NOT_AVAILABLE.
     """
     error = partition.access_error(
@@ -226,7 +219,7 @@ def list_offset(
 def end_offset_for_leader_epoch(
     partition: Partition, request: LeaderEpochPartition, *, only_leader: bool = True
 ) -> EpochEndOffset:
-    """Tell where an epoch ends in the log (KIP-101, KIP-279)."""
+    """Return where a leader epoch ends in the log (KIP-101, KIP-279)."""
     error = partition.access_error(request.current_leader_epoch, only_leader)
     if error is not ErrorCode.NONE:
         return EpochEndOffset(error_code=error)

@@ -1,4 +1,4 @@
-"""What ListOffsets, OffsetForLeaderEpoch and DeleteRecords ask of the replica layer and get back."""
+"""The arguments and results of ListOffsets, OffsetForLeaderEpoch and DeleteRecords."""
 
 from dataclasses import dataclass
 
@@ -8,10 +8,7 @@ from barnabas.replica.fetch import CONSUMER_REPLICA_ID
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListOffsetsPartition:
-    """Attributes:
-    timestamp: milliseconds since 1970, or one of the negative ones of `storage/offset_lookup.py`.
-    current_leader_epoch: -1 when absent.
-    """
+    """`timestamp` is in ms since 1970, or a negative constant from `storage/offset_lookup.py`."""
 
     topic: str
     partition: int
@@ -31,10 +28,12 @@ class ListOffsetsResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListOffsetsParams:
-    """Attributes:
-    read_committed: bound by the last stable offset; only consumers have an isolation.
-    version: of the request; below 5 OFFSET_NOT_AVAILABLE is told as LEADER_NOT_AVAILABLE.
-    timeout_ms: for lookups in tiered storage (KIP-1075); 0 uses the broker's setting.
+    """The parameters that apply to all partitions of a request.
+
+    Attributes:
+        read_committed: stop at the last stable offset; applies only to consumers.
+        version: before 5, OFFSET_NOT_AVAILABLE is returned as LEADER_NOT_AVAILABLE.
+        timeout_ms: for lookups in tiered storage (KIP-1075); 0 uses the broker's setting.
     """
 
     replica_id: int = CONSUMER_REPLICA_ID
@@ -45,7 +44,7 @@ class ListOffsetsParams:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderEpochPartition:
-    """One question of OffsetForLeaderEpoch: where does `leader_epoch` end?"""
+    """One partition of an OffsetForLeaderEpoch request."""
 
     topic: str
     partition: int
@@ -55,7 +54,7 @@ class LeaderEpochPartition:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EpochEndOffset:
-    """The largest epoch at or below the one asked for and the offset where it ends; -1, -1 unknown."""
+    """The largest epoch at or below the requested one, and its end offset; both -1 if unknown."""
 
     error_code: ErrorCode = ErrorCode.NONE
     leader_epoch: int = -1
@@ -64,7 +63,7 @@ class EpochEndOffset:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeleteRecordsPartition:
-    """Delete what lies before `offset`; -1 means before the high watermark."""
+    """Delete the records before `offset`; -1 stands for the high watermark."""
 
     topic: str
     partition: int
@@ -72,7 +71,7 @@ class DeleteRecordsPartition:
 
 
 class DeleteRecordsResult:
-    """`low_watermark` is the smallest log start of all replicas; -1 on errors."""
+    """`low_watermark` is the lowest log start offset of all replicas; -1 on errors."""
 
     __slots__ = ("error_code", "low_watermark")
 

@@ -1,4 +1,4 @@
-"""How far a partition reaches, for everybody who asks, at one moment (F13)."""
+"""A consistent view of a partition's offsets (F13)."""
 
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 

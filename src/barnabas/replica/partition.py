@@ -2,7 +2,7 @@
 
 The log knows bytes and offsets; the partition adds leadership, the high watermark and the last stable offset.
 Bounds carry their byte positions, so a read never searches for where to stop (F13, F20) and a parked fetch
-counts bytes by subtraction (F26). Nothing here waits or wakes: return values say what moved.
+counts bytes by subtraction (F26). Methods return what moved, and their callers wake the delayed operations.
 """
 
 from collections.abc import Callable, Sequence
@@ -41,15 +41,15 @@ LATEST_PRODUCE_VERSION: Final = 13
 
 
 class Partition:
-    """A partition this broker hosts. Compared by identity: a topic made again has new ones.
+    """A partition that this broker hosts. Compared by identity, so a recreated topic has new ones.
 
     Args:
         local_id: this broker's node id.
-        log: open; stays the log manager's to close.
-        high_watermark: from the checkpoint; brought into the log's range.
+        log: an open log, which the log manager closes.
+        high_watermark: from the checkpoint; clamped to the log's range.
 
     Attributes:
-        is_stuck: whether this follower needs an operator to catch up; None while it follows nobody.
+        is_stuck: whether this follower needs an operator to catch up; None unless it is following.
     """
 
     __slots__ = (
@@ -100,12 +100,12 @@ class Partition:
         log.high_watermark_advanced(self._high_watermark.message_offset)
         self.traffic = PartitionTraffic()
         self.quiet_readers: QuietReaders | None = None
-        self._rules_config: LogConfig | None = None  # most of many partitions are never appended to
+        self._rules_config: LogConfig | None = None  # the rules are built on the first append
         self._rules: ValidationRules
 
     @property
     def fetches(self) -> int:
-        """How often fetches read it, counting those that knew from a session that nothing had changed."""
+        """The number of reads, including those that fetch sessions skipped."""
         fetches = self.traffic.fetches
         return fetches if self.quiet_readers is None else fetches + self.quiet_readers.reads_spared()
 
@@ -120,7 +120,7 @@ class Partition:
     # Leadership
 
     def become(self, to: PartitionState) -> None:
-        """Change the state; only along TRANSITIONS."""
+        """Change the state, as TRANSITIONS allows."""
         assert to in TRANSITIONS[self.state], f"{self} cannot become {to.name}"
         self.log.watch.tell()
         self.state = to
@@ -135,10 +135,9 @@ class Partition:
         isr: Sequence[int],
         now_ms: int,
     ) -> bool:
-        """Take over what the metadata says; older partition epochs are ignored.
+        """Apply the leader, replicas and ISR from the metadata, unless the partition epoch is older.
 
-        Returns:
-            Whether the high watermark moved: the ISR may be down to the leader alone.
+        Return whether the high watermark moved, as it can when the ISR shrinks.
         """
         if partition_epoch < self.partition_epoch:
             return False
@@ -168,7 +167,7 @@ class Partition:
 
     @property
     def is_under_min_isr(self) -> bool:
-        """Whether fewer replicas are in sync than acks=-1 needs; asked with every append."""
+        """Whether fewer replicas are in sync than acks=all requires."""
         return not self.replica_set.all_in_sync and len(self.replica_set.isr) < self.min_insync_replicas
 
     def give_way(self, reason: str) -> None:
@@ -177,7 +176,7 @@ class Partition:
             self.replica_set.policy.leader_failed(self, reason)
 
     def check_leader_epoch(self, current_leader_epoch: int) -> ErrorCode:
-        """Compare the epoch a client believes in with ours; -1 is not compared (F11)."""
+        """Compare a client's leader epoch with the current one. -1 skips the check (F11)."""
         if current_leader_epoch in (NO_LEADER_EPOCH, self.leader_epoch):
             return ErrorCode.NONE
         if current_leader_epoch < self.leader_epoch:
@@ -198,14 +197,11 @@ class Partition:
 
     @property
     def high_watermark(self) -> int:
-        """Consumers read what lies before it."""
+        """The offset below which consumers may read."""
         return self._high_watermark.message_offset
 
     def high_watermark_metadata(self) -> LogOffsetMetadata:
-        """The high watermark with its position (F20).
-
-        It is looked up once after a restart, and again when a cleaning has put other segments in the place.
-        """
+        """The high watermark with its position, which is looked up after a restart or a compaction (F20)."""
         if self._high_watermark.segment_base_offset < self.log.places_from:
             self._high_watermark = self.log.offset_metadata(self._high_watermark.message_offset)
         return self._high_watermark
@@ -238,10 +234,10 @@ class Partition:
         )
 
     def maybe_advance_high_watermark(self) -> bool:
-        """Raise the high watermark to what every in-sync replica has; return whether it moved.
+        """Raise the high watermark to the lowest log end offset in the ISR, and return whether it moved.
 
-        It stops before what `flush.messages` wants synced first, never goes back here, and stays put while
-        the ISR is below min.insync.replicas (KIP-966).
+        It stops before records that `flush.messages` requires to be synced, never decreases here, and does
+        not move while the ISR is below `min.insync.replicas` (KIP-966).
         """
         if self.leader_id != self.local_id or self.is_under_min_isr:
             return False
@@ -256,7 +252,7 @@ class Partition:
             if log.first_unstable_offset is not None:
                 log.high_watermark_advanced(reached.message_offset)
             return True
-        # At the same offset the new segment's place still counts, or case F would be seen after a roll.
+        # After a roll, move the position to the new segment, or parked fetches would see case F.
         if (
             reached.message_offset == current.message_offset
             and reached != current
@@ -267,7 +263,7 @@ class Partition:
         return False
 
     def truncate_to(self, offset: int) -> None:
-        """Cut the log where a new leader's history parts from it; the high watermark does not stay beyond.
+        """Truncate the log, and lower the high watermark if it is above the new end.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -288,7 +284,7 @@ class Partition:
         self.log.high_watermark_advanced(offset)
 
     def low_watermark(self) -> int:
-        """The smallest log start of all replicas: what DeleteRecords waits for."""
+        """The lowest log start offset of all replicas, which DeleteRecords waits for."""
         return self.replica_set.lowest_log_start(self.log.log_start_offset)
 
     # Reading
@@ -296,10 +292,10 @@ class Partition:
     def read(
         self, request: FetchPartition, params: FetchParams, max_bytes: int, min_one_message: bool
     ) -> FetchPartitionResult:
-        """Read for a fetch, checks and all (F10-F17). The result's slice is the caller's to release.
+        """Check and read this partition for a fetch (F10-F17). The caller must release the result's slice.
 
         Args:
-            max_bytes: what is left of the limits of partition and request.
+            max_bytes: the lower of the partition's limit and what remains of the request's.
             min_one_message: return the first batch whole even above max_bytes (F7).
         """
         error = self.access_error(request.current_leader_epoch, params.fetch_only_leader)
@@ -348,7 +344,7 @@ class Partition:
                 raise
             result.offset_metadata = data.offset_metadata
             if data.first_entry_incomplete and data.records is not None:
-                # A part of a batch is of no use to anybody, and some clients take it for too large a record.
+                # A partial first batch is useless, and some clients report it as an oversized record.
                 data.records.release()
                 return result
             result.records = data.records
@@ -365,9 +361,9 @@ class Partition:
             self.give_way(str(failure))
 
     def diverging_epoch(self, last_fetched_epoch: int, fetch_offset: int) -> tuple[int, int] | None:
-        """Return where a reader's history parts from ours, None when it does not (F16).
+        """Return the epoch and end offset at which a reader's log diverges, or None if it does not (F16).
 
-        The end offset is -1 when that cannot be told: the reader must start over.
+        An end offset of -1 means that it is unknown, and the reader must reset its position.
         """
         epoch, end_offset = self.log.leader_epochs.end_offset_for(last_fetched_epoch, self.log.log_end_offset)
         if end_offset < 0 or epoch < last_fetched_epoch or end_offset < fetch_offset:
@@ -394,14 +390,14 @@ class Partition:
         verification: VerificationState | None = None,
         validated: ValidBatch | ApiError | None = None,
     ) -> tuple[AppendInfo, bool]:
-        """Check and append one batch; return what became of it and whether the high watermark moved.
+        """Validate and append one batch. Return the result, and whether the high watermark moved.
 
         Args:
             now_ms: wall time, for timestamps.
-            verification: see ProducerStates.check.
+            verification: see `ProducerStates.check`.
         Raises:
-            ApiError: not the leader, too few in-sync replicas for acks=-1 (P1), what validation says (P2),
-                or what the log says (P4).
+            ApiError: not the leader, too few in-sync replicas for acks=all (P1), an invalid batch (P2) or an
+                unexpected sequence number (P4).
         """
         if self.state is not PartitionState.ONLINE or self.leader_id != self.local_id:
             raise ApiError(self.access_error(NO_LEADER_EPOCH, only_leader=True))
@@ -425,11 +421,7 @@ class Partition:
         return info, len(self.replica_set.isr) < 2 and self.maybe_advance_high_watermark()
 
     def has_synced(self, required_offset: int) -> ErrorCode | None:
-        """Tell whether what was appended up to an offset is synced as far as `flush.messages` asks for that.
-
-        Returns:
-            With which error it cannot be acknowledged, or None while that must wait.
-        """
+        """Return the error code for an append that `flush.messages` holds, or None until it is synced."""
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if error is not ErrorCode.NONE:
             return error
@@ -437,21 +429,21 @@ class Partition:
         return None if held is not None and held.message_offset < required_offset else ErrorCode.NONE
 
     def has_replicated(self, required_offset: int) -> ErrorCode | None:
-        """Tell whether acks=-1 may be answered: with which error, or None while it must wait (P1)."""
+        """Return the error code for an acks=all request, or None while it must keep waiting (P1)."""
         if self.state is not PartitionState.ONLINE or self.leader_id != self.local_id:
             return self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if self._high_watermark.message_offset < required_offset:
             return None
         if self.is_under_min_isr:
-            # The records are there, but fewer replicas have them than the topic promises.
+            # The records are appended, but on fewer replicas than `min.insync.replicas`.
             return ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
         return ErrorCode.NONE
 
     def delete_records(self, offset: int) -> int:
-        """Advance the log start; return the offset that `-1` stood for, or the one given.
+        """Advance the log start offset and return it. -1 stands for the high watermark.
 
         Raises:
-            ApiError: not the leader; the topic is only compacted (44); beyond the high watermark (1).
+            ApiError: not the leader, POLICY_VIOLATION for a compacted topic, or OFFSET_OUT_OF_RANGE.
         """
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if error is not ErrorCode.NONE:
@@ -470,14 +462,14 @@ class Partition:
         self.log.delete_records(wanted, self.high_watermark)
         return wanted
 
-    # As a follower. What changes the log raises ApiError KAFKA_STORAGE_ERROR.
+    # As a follower. Methods that change the log can raise ApiError with KAFKA_STORAGE_ERROR.
 
     def append_as_follower(self, records: Buffer) -> int:
-        """Append what the leader of this epoch sent and return the bytes taken; see `Log.append_fetched`."""
+        """Append fetched batches and return the bytes written; see `Log.append_fetched`."""
         return self.log.append_fetched(records, self.leader_epoch)
 
     def follow_watermarks(self, high_watermark: int, log_start_offset: int) -> bool:
-        """Take the leader's watermarks as far as this log reaches; return whether the HW moved (R10)."""
+        """Apply the leader's watermarks up to the local log end; return whether the HW moved (R10)."""
         log = self.log
         reached = min(high_watermark, log.log_end_offset_metadata.message_offset)
         moved = reached > self._high_watermark.message_offset
@@ -505,10 +497,10 @@ class Partition:
     # The leader's followers
 
     def follower_for(self, request: FetchPartition, replica_id: int) -> FollowerState:
-        """Return the follower that fetches.
+        """Return the state of a fetching follower.
 
         Raises:
-            ApiError: it is no replica of ours; UNKNOWN_LEADER_EPOCH when its epoch may be ahead of us.
+            ApiError: it is not a replica; UNKNOWN_LEADER_EPOCH if its metadata may be newer than ours.
         """
         follower = self.replica_set.followers.get(replica_id)
         if follower is not None:
@@ -527,10 +519,10 @@ class Partition:
         leader_log_end_offset: int,
         broker_epoch: int,
     ) -> bool:
-        """Take note of a follower's fetch; return whether a watermark, high or low, moved.
+        """Record a follower's fetch, and return whether the high or low watermark moved.
 
         Raises:
-            ApiError: NOT_LEADER_OR_FOLLOWER, the fetch is from an earlier life of the follower (KIP-903).
+            ApiError: NOT_LEADER_OR_FOLLOWER if the follower's broker epoch is stale (KIP-903).
         """
         low_watermark = self.low_watermark() if log_start_offset > follower.log_start_offset else None
         if not follower.fetched(

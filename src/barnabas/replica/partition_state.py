@@ -1,4 +1,4 @@
-"""Whether this broker can serve a partition: the states, how one becomes another, how each is answered."""
+"""The states of a hosted partition, their transitions and their error codes."""
 
 from enum import Enum
 from typing import Final
@@ -19,7 +19,7 @@ TRANSITIONS: Final[dict[PartitionState, frozenset[PartitionState]]] = {
     PartitionState.ONLINE: frozenset(
         (PartitionState.OFFLINE, PartitionState.REMOVED, PartitionState.DELETED)
     ),
-    # A directory never comes back while the broker runs: the operator restarts it.
+    # An offline directory stays offline until the broker restarts.
     PartitionState.OFFLINE: frozenset((PartitionState.REMOVED, PartitionState.DELETED)),
     PartitionState.REMOVED: frozenset(),
     PartitionState.DELETED: frozenset(),
@@ -27,7 +27,7 @@ TRANSITIONS: Final[dict[PartitionState, frozenset[PartitionState]]] = {
 
 
 def state_error(state: PartitionState) -> ErrorCode:
-    """Return what a request to a partition in this state is told; NONE when online."""
+    """Return the error code for a request to a partition in this state; NONE if it is online."""
     if state is PartitionState.OFFLINE:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if state is PartitionState.REMOVED:

@@ -1,8 +1,7 @@
-"""What came into and went out of one partition: the figures behind Kafka's BrokerTopicMetrics.
+"""Per-partition counters, from which Kafka's BrokerTopicMetrics are summed.
 
-Kept with the partition, where every request finds it without a look-up by topic; whoever wants sums per topic
-adds them up. The figures of partitions that are gone are kept as one sum, so that the broker's totals never
-fall, while those of a deleted topic vanish, as in Kafka.
+The counters of removed partitions are kept as one sum, so that broker totals never decrease, while a deleted
+topic's metrics disappear as in Kafka.
 """
 
 from __future__ import annotations
@@ -20,11 +19,11 @@ class PartitionTraffic:
     """Counters since the partition was opened.
 
     Attributes:
-        messages_in, bytes_in: appended by producers; a repeated batch does not count.
-        bytes_out: of the batches that fetches were answered with.
-        fetches: reads; a fetch that was parked reads twice.
-        produces: batches that were to be appended.
-        failed_produces: those that a check of their content refused.
+        messages_in, bytes_in: appended by producers, not counting duplicates.
+        bytes_out: records sent to consumers.
+        fetches: reads; a parked fetch reads twice.
+        produces: batches received.
+        failed_produces: batches rejected for their content.
     """
 
     __slots__ = ("bytes_in", "bytes_out", "failed_produces", "fetches", "messages_in", "produces")
@@ -38,12 +37,12 @@ class PartitionTraffic:
         self.failed_produces = 0
 
     def add(self, other: PartitionTraffic) -> None:
-        """Take over the figures of a partition that is gone."""
+        """Add the counters of a removed partition."""
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
     def appended(self, info: AppendInfo) -> None:
-        """Count one batch that was appended, or was there already."""
+        """Count a batch that was appended or recognized as a duplicate."""
         self.produces += 1
         if not info.duplicate:
             self.messages_in += info.last_offset - info.first_offset + 1

@@ -1,4 +1,4 @@
-"""What an append from a client asks of the replica layer and what it gets back."""
+"""The arguments and results of an append."""
 
 from collections.abc import Sequence
 from enum import Enum
@@ -13,7 +13,7 @@ TRANSACTION_TOPIC = "__transaction_state"
 
 SHARE_STATE_TOPIC = "__share_group_state"
 INTERNAL_TOPICS = frozenset((OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC))
-"""Topics that only the broker itself writes (Kafka refuses others with INVALID_TOPIC_EXCEPTION)."""
+"""Topics that only the broker writes. Clients get INVALID_TOPIC_EXCEPTION."""
 
 LOG_START_UNTOLD = frozenset(
     (
@@ -27,11 +27,11 @@ LOG_START_UNTOLD = frozenset(
         ErrorCode.KAFKA_STORAGE_ERROR,
     )
 )
-"""Errors of Produce that Apache Kafka answers without a log start offset."""
+"""Produce errors that Apache Kafka returns without a log start offset."""
 
 
 class AppendReason(Enum):
-    """Why a produce was answered when it was: for the request log."""
+    """Why a produce completed, for the request log."""
 
     APPENDED = "appended, nothing to wait for"
     NOTHING_APPENDED = "every partition failed"
@@ -42,7 +42,7 @@ class AppendReason(Enum):
 
 
 class AppendPartition:
-    """One partition of a produce: `records` is one whole record batch as it came off the wire."""
+    """One partition of a produce. `records` is one record batch as received."""
 
     __slots__ = ("partition", "records", "topic", "topic_id", "validated")
 
@@ -58,10 +58,7 @@ class AppendPartition:
 
 
 class VerifiedAppendPartition(AppendPartition):
-    """One partition of a produce that may begin a transaction there: `verification` says that it may.
-
-    A class of its own, so that all other produces need not carry that.
-    """
+    """A partition in which the batch may begin a transaction, as its `verification` confirms."""
 
     __slots__ = ("verification",)
 
@@ -69,14 +66,11 @@ class VerifiedAppendPartition(AppendPartition):
 
 
 class AppendPartitionResult:
-    """What became of one partition of a produce.
+    """The result for one partition of a produce. Offsets are -1 on errors.
 
     Attributes:
-        base_offset: -1 on errors.
-        last_offset: -1 on errors.
-        log_append_time_ms: -1 unless the topic stamps LogAppendTime.
-        log_start_offset: -1 on errors.
-        leader_id, leader_epoch: the leader as far as known when the error calls for it (KIP-951), else -1.
+        log_append_time_ms: -1 unless the topic uses LogAppendTime.
+        leader_id, leader_epoch: the current leader, for errors that report it (KIP-951); otherwise -1.
     """
 
     __slots__ = (
@@ -113,7 +107,7 @@ class AppendPartitionResult:
 
 
 class AppendOutcome:
-    """The answer to a produce.
+    """The results of a produce.
 
     Attributes:
         results: one per partition, in request order.
@@ -136,5 +130,5 @@ class AppendOutcome:
 
     @property
     def has_error(self) -> bool:
-        """Whether any partition failed: with acks=0 the connection closes then (P1)."""
+        """Whether any partition failed, which with acks=0 closes the connection (P1)."""
         return any(result.error_code != ErrorCode.NONE for result in self.results)

@@ -12,12 +12,12 @@ class ChangeListener(Protocol):
 
 
 class QuietReaders:
-    """The sessions for which a partition is quiet, until it changes.
+    """The sessions that skip a partition until it changes.
 
     Attributes:
-        by_session: a session reads a partition once.
-        told: whether it has changed: those that are still here are to be marked.
-        before: those of the time before the last change, while some of them are still to be marked.
+        by_session: each session's entry for the partition.
+        told: whether the partition has changed, so that the remaining sessions have yet to be marked.
+        before: the list from before the last change, while some of its sessions have yet to be marked.
     """
 
     __slots__ = ("_changes", "before", "by_session", "told")
@@ -29,7 +29,7 @@ class QuietReaders:
         self.told = False
 
     def reads_spared(self) -> int:
-        """How often the partition was not read for all of them."""
+        """The number of reads that these sessions have skipped."""
         spared: int = sum([partition.reads_spared for partition in self.by_session.values()])
         return spared if self.before is None else spared + self.before.reads_spared()
 

@@ -46,21 +46,19 @@ from barnabas.timing.timer_wheel import TimerWheel
 
 
 class ReplicaManager:
-    """Lookups, appends, and what waits for them. All calls come from the loop's thread.
+    """Appends, offset lookups and their delayed operations. All calls come from the event loop.
 
     Args:
         local_id: this broker's node id.
-        wheel: shared with others; its owner advances it.
-        call_soon: see Purgatory.
-        image: the live image; `apply_delta` is one of its subscribers.
-        log_config_for: the effective log configuration of a topic as the image has it now.
-        tries_max_per_turn: waiting operations tried in one turn of the loop.
-        cold_reads: who brings in what a look-up needs (F44); None: look-ups wait for the disk.
-        steps: spreads long work over loop iterations; without it, it runs at once.
+        wheel, call_soon, tries_max_per_turn: see `Purgatory`.
+        image: the live metadata image, to which `apply_delta` subscribes.
+        log_config_for: returns a topic's effective log configuration.
+        cold_reads: loads pages for lookups (F44); None makes lookups block on the disk.
+        steps: spreads long work over loop iterations; without it, such work runs at once.
 
     Attributes:
-        partitions: those this broker hosts.
-        fetch_purgatory: where readers wait, keyed by partition.
+        partitions: those that this broker hosts.
+        fetch_purgatory: parked fetches, keyed by partition.
         fetch_reasons: how many fetches completed for each reason.
         grants: what the fast path may do.
         append: see `Appends.append`.
@@ -108,23 +106,23 @@ class ReplicaManager:
         self.fetch_reasons: Counter[FetchReason] = Counter()
         self.replication_bytes_out = 0
 
-    # Partitions come and go
+    # Partition lifecycle
 
     def start(self) -> None:
-        """Open every partition the image gives this broker; call once, when the logs are loaded."""
+        """Open every partition assigned to this broker. Call once, after the logs are loaded."""
         self.partitions.load()
 
     def apply_delta(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Create, change and delete partitions as the image now says; whoever waited for them is told.
+        """Create, update and delete partitions after a metadata change, and wake their delayed operations.
 
         Raises:
-            ApiError: a log could not be made for another reason than its disk.
+            ApiError: a log could not be created, for a reason other than a disk failure.
         """
         assert image is self._image, "there is one image"
         self._wake_all(self.partitions.apply_delta(delta))
 
     def log_directory_failed(self, directory: LogDirectory) -> None:
-        """Take a directory's partitions offline; parked requests hear KAFKA_STORAGE_ERROR (F43)."""
+        """Take a directory's partitions offline. Parked requests get KAFKA_STORAGE_ERROR (F43)."""
         self._wake_all(self.partitions.directory_failed(directory))
 
     def take_offline(self, partition: Partition, reason: str) -> None:
@@ -133,7 +131,7 @@ class ReplicaManager:
         self._wake(partition, True)
 
     def bounds_moved(self, partition: Partition) -> None:
-        """Wake readers after a change that came from outside: LSO up at a transaction's end, say (F29)."""
+        """Wake fetches after a bound has moved, such as the LSO at the end of a transaction (F29)."""
         self.fetch_purgatory.check_later(partition)
 
     def checkpoint_high_watermarks(self) -> None:
@@ -141,7 +139,7 @@ class ReplicaManager:
         self.logs.checkpoint_high_watermarks(self.partitions.high_watermarks())
 
     def shutdown(self) -> None:
-        """Answer what is parked, then checkpoint. Logs are closed by their manager."""
+        """Complete all delayed operations, then checkpoint. The log manager closes the logs."""
         self.fetch_purgatory.shutdown(FetchReason.SHUTDOWN)
         self._produces.shutdown(AppendReason.SHUTDOWN)
         self._deletions.shutdown(DeleteRecordsReason.SHUTDOWN)
@@ -159,7 +157,7 @@ class ReplicaManager:
         )
 
     def waiting_statistics(self) -> WaitingStatistics:
-        """Return what waits and why fetches were answered; does not walk the partitions."""
+        """Return the purgatory metrics without walking the partitions."""
         return WaitingStatistics(
             fetches_by_reason=dict(self.fetch_reasons),
             fetch_purgatory=self.fetch_purgatory.statistics(),
@@ -167,13 +165,10 @@ class ReplicaManager:
             delete_records_purgatory=self._deletions.statistics(),
         )
 
-    # What others want to know
+    # Replication
 
     def offline_replicas(self, partition: PartitionImage) -> list[int]:
-        """Return the replicas of a partition that cannot serve it, for Metadata.
-
-        Their broker is unknown or fenced, or has told that their log directory is lost.
-        """
+        """Return the replicas whose broker is unknown or fenced, or whose log directory is lost."""
         return [
             replica
             for replica, directory in zip(partition.replicas, partition.directories, strict=True)
@@ -213,7 +208,7 @@ class ReplicaManager:
     # Connections
 
     def connection_gone(self, owner: Hashable) -> int:
-        """Drop everything parked for a connection, unanswered (F31); return how many."""
+        """Cancel a closed connection's delayed operations (F31), and return how many there were."""
         return (
             self.fetch_purgatory.cancel_owner(owner)
             + self.cold_lookups.cancel_owner(owner)
@@ -224,7 +219,7 @@ class ReplicaManager:
     # Offsets
 
     def offset_for_leader_epoch(self, partitions: Sequence[LeaderEpochPartition]) -> list[EpochEndOffset]:
-        """Tell where leader epochs end, in request order."""
+        """Return the end offsets of leader epochs, in request order."""
         results = []
         for request in partitions:
             try:
@@ -241,9 +236,9 @@ class ReplicaManager:
         respond: Callable[[list[DeleteRecordsResult]], None],
         owner: Hashable | None = None,
     ) -> None:
-        """Advance log starts, then answer when every replica has followed or timeout_ms has passed.
+        """Advance log start offsets, and respond when all replicas have done so or `timeout_ms` has passed.
 
-        What is answered as deleted stays deleted, whatever happens: the new starts are on the disk by then.
+        The new offsets are checkpointed before the response, so a crash cannot bring the records back.
         """
         deadline_ms = self.clock.monotonic_ms() + timeout_ms
         results: list[DeleteRecordsResult] = []
@@ -276,14 +271,14 @@ class ReplicaManager:
 
         self.logs.when_log_starts_are_written(directories, persisted)
 
-    # Wakes
+    # Wakeups
 
     def log_released(self, log: Log) -> None:
-        """Of a log that held records back until they were synced, more may be shown and acknowledged."""
+        """Advance the high watermark and wake requests after a sync that `flush.messages` required."""
         partition = self.partitions.by_name.get((log.topic, log.partition))
         if partition is not None and partition.log is log:
             partition.maybe_advance_high_watermark()
-            # Also when it did not move: with acks=1 the sync alone was waited for.
+            # Even if it did not move, because acks=1 waits only for the sync.
             self._wake(partition, True)
 
     def appended(self, partition: Partition) -> None:

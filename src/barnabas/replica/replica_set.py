@@ -30,7 +30,7 @@ class ReplicaSet:
     """Assignment, ISR and follower progress.
 
     Attributes:
-        all_in_sync: every assigned replica is in the ISR; cached because each append asks.
+        all_in_sync: every assigned replica is in the ISR; cached because each append checks it.
         followers: by node id; empty unless this broker is the leader.
         proposed: the ISR that the controller was asked for; empty without a pending proposal (R4).
         policy: None on a standalone broker.

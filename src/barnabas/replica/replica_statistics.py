@@ -1,4 +1,4 @@
-"""Figures of the replica layer: its partitions, and what waits."""
+"""Metrics of the hosted partitions and the purgatories."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from barnabas.timing.purgatory import PurgatoryStatistics
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaitingStatistics:
-    """What waits, and how often a fetch was answered for each reason (F46)."""
+    """The purgatories, and how many fetches completed for each reason (F46)."""
 
     fetches_by_reason: dict[FetchReason, int]
     fetch_purgatory: PurgatoryStatistics

@@ -1,8 +1,4 @@
-"""What a topic's log configuration asks of the records that clients produce to it.
-
-Validation takes rules of its own, so that it can be tested without configurations; this is the one place
-that knows how Kafka's config values spell them. Partitions keep the result until their configuration changes.
-"""
+"""Converts a topic's log configuration into the rules for validating produced records."""
 
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import TimestampType as BatchTimestampType
@@ -11,10 +7,10 @@ from barnabas.storage.log_config import LogConfig, TimestampType
 
 
 def validation_rules(config: LogConfig) -> ValidationRules:
-    """Return the rules that a log configuration stands for.
+    """Return the rules for a log configuration.
 
     Raises:
-        ValueError: compression.type names no codec; the metadata layer lets none through.
+        ValueError: `compression.type` is not a codec, which config validation prevents.
     """
     codec = _codec(config.compression_type)
     return ValidationRules(

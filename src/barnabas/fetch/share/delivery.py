@@ -28,7 +28,7 @@ from barnabas.timing.purgatory import DelayedOperation
 _log = logging.getLogger(__name__)
 
 _READS_MAX: Final = 128
-"""Partitions read for one response; the session's rotation gives the others their turn."""
+"""Partitions read for one response; the session rotates them, so none is starved."""
 
 _CHECKED_BYTES_MAX: Final = 1024 * 1024
 """Limits a read whose cost grows with its length, since little of it may be acquired."""
@@ -46,7 +46,7 @@ class Delivered(NamedTuple):
 class Delivery:
     """One fetch. `respond` is called once, unless `owner`, the connection, closes first.
 
-    `may_read` is asked before each acquisition, because ACLs can change during the wait.
+    `may_read` is called before each acquisition, because ACLs can change during the wait.
     """
 
     def __init__(

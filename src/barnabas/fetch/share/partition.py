@@ -86,7 +86,7 @@ class SharePartition:
         self.wake()
 
     def wake(self) -> None:
-        """Have the waiting fetches try again."""
+        """Wake the fetches that wait for this share partition."""
         self._context.replicas.fetch_purgatory.check_later(self)
 
     def _persist(self, api: ApiKey, done: Callable[[Any], None], **fields: Any) -> None:

@@ -1,14 +1,14 @@
 """Produce (key 0), v3-13; 0-13 are advertised, since older librdkafka gives up compression otherwise.
 
-Appends one record batch per partition and answers as acks says.
+Appends one record batch per partition and responds according to `acks`.
 
 Behaviour
-- acks=0 gets no answer; an error closes the connection, which is the only way to tell (P1).
-- Records are handed to the log as they lie in the frame; large or compressed batches are validated first,
+- acks=0 gets no response, so an error is reported by closing the connection (P1).
+- Records go to the log without a copy; large or compressed batches are validated first,
   in steps or on a worker thread.
-- Transactional records need a transactional id (53), and a transaction of it that the partition is a part of:
-  one nobody could end would hold back read_committed consumers for ever. See transactional_produce.py.
-- Unknown topics answer per partition: by name 3, by id 100.
+- Transactional records need a transactional id, and the partition must be in that transaction. Otherwise no
+  marker would end it, and read_committed consumers would block forever. See transactional_produce.py.
+- An unknown topic gets UNKNOWN_TOPIC_OR_PARTITION, or UNKNOWN_TOPIC_ID if it is given by id.
 Versions
 - 5 log start offset; 7 zstd (KIP-110); 8 record errors (KIP-467); 10 leader and endpoints on errors
   (KIP-951); 12 implicit add to a transaction (KIP-890); 13 topic ids (KIP-516)
@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from types import MappingProxyType
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
@@ -38,14 +37,13 @@ NATIVE_VERSIONS = frozenset(range(9, 14))
 """The versions whose response the C extension can encode."""
 
 FIRST_WITH_TOPIC_IDS = 13
-_NOTHING_REFUSED: Mapping[int, AppendPartitionResult] = MappingProxyType({})
 _LOW_ATTRIBUTES_POSITION = ATTRIBUTES_POSITION + 1
 _PRODUCER_ID_POSITION = 43
 _FIRST_WITH_CURRENT_LEADER = 10
 
 
 def handle(context: RequestContext, request: messages.ProduceRequest) -> messages.ProduceResponse | None:
-    """Start the append; it answers through `_PendingProduce.respond`.
+    """Start the append, which responds through `_PendingProduce.respond`.
 
     Raises:
         ApiError: TRANSACTIONAL_ID_AUTHORIZATION_FAILED; INVALID_PRODUCER_ID_MAPPING: transactions of several
@@ -115,7 +113,7 @@ def _admit(pending: _PendingProduce) -> None:
         raise ApiError(
             ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "transactional records need a transactional id"
         )
-    # Most brokers never see a transaction: what only those need is imported with the first one.
+    # Imported on first use, because most brokers never see a transaction.
     from barnabas.handlers.api.transactional_produce import admit  # noqa: PLC0415
 
     admit(context, request.transactional_id, pending.known, pending.transactional, pending.append)
@@ -128,7 +126,7 @@ def _has_producer_id(records: Buffer | None) -> bool:
 def error_response(
     request: messages.ProduceRequest, error: ApiError, version: int
 ) -> messages.ProduceResponse | None:
-    """Every partition failed for the same reason; with acks=0 nobody waits for an answer (P1)."""
+    """Return the same error for every partition, or no response for acks=0 (P1)."""
     if request.acks == 0:
         return None
     return messages.ProduceResponse(
@@ -146,7 +144,7 @@ def error_response(
 
 
 class _PendingProduce:
-    """A produce between its request and its answer."""
+    """A produce between its request and its response."""
 
     __slots__ = ("acks", "context", "is_complete", "known", "refused", "request", "transactional", "unknown")
 
@@ -157,11 +155,11 @@ class _PendingProduce:
         self.is_complete = False
         self.known: list[AppendPartition] = []
         self.unknown: dict[int, ErrorCode] = {}
-        """Position of the topic in the request -> why none of its partitions can be appended to."""
+        """The errors of unknown or denied topics, by their index in the request."""
         self.transactional: list[int] = []
-        """Positions in `known` of those with records of a transaction."""
-        self.refused: Mapping[int, AppendPartitionResult] = _NOTHING_REFUSED
-        """Position in `known` -> why nothing may be appended there."""
+        """The indexes in `known` of the transactional batches."""
+        self.refused: Mapping[int, AppendPartitionResult] = {}
+        """The results of batches that failed the transaction check, by their index in `known`."""
         image, known = context.services.image, self.known
         with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
         for position, asked in enumerate(request.topic_data):
@@ -213,7 +211,7 @@ class _PendingProduce:
             context.allow_pipelining(is_idempotent=bool(idempotent))
 
     def respond(self, outcome: AppendOutcome) -> None:
-        """Answer, or with acks=0 only tell of errors by hanging up (P1)."""
+        """Send the response. With acks=0, close the connection on an error instead (P1)."""
         context, results = self.context, outcome.results
         self.is_complete = True
         if self.refused:
@@ -275,7 +273,7 @@ class _PendingProduce:
     def _partition_response(
         self, index: int, result: AppendPartitionResult, leaders: NamedLeaders
     ) -> messages.ProduceResponsePartitionProduceResponse:
-        answer = messages.ProduceResponsePartitionProduceResponse(
+        data = messages.ProduceResponsePartitionProduceResponse(
             index=index,
             error_code=result.error_code,
             base_offset=result.base_offset,
@@ -284,18 +282,18 @@ class _PendingProduce:
             error_message=result.error_message,
         )
         if result.record_errors:
-            answer.record_errors = [
+            data.record_errors = [
                 messages.ProduceResponseBatchIndexAndErrorMessage(
                     batch_index=error.batch_index, batch_index_error_message=error.message
                 )
                 for error in result.record_errors
             ]
         if result.leader_id >= 0 and self.context.api_version >= _FIRST_WITH_CURRENT_LEADER:
-            answer.current_leader = messages.ProduceResponseLeaderIdAndEpoch(
+            data.current_leader = messages.ProduceResponseLeaderIdAndEpoch(
                 leader_id=result.leader_id, leader_epoch=result.leader_epoch
             )
             leaders.add(result.leader_id)
-        return answer
+        return data
 
 
 def _failed(

@@ -4,8 +4,7 @@ Reads records for consumers and followers; parks when there is too little to sen
 
 Behaviour
 - One byte limit is shared by all partitions in request order; the first batch is never refused (F6, F7).
-- Partitions that cannot be read at all come last, of them unknown ids first; the others in request order
-  (F8).
+- Partitions are returned in request order, except that unknown ones come last (F8).
 Versions
 - 5 log start offset; 7 sessions (KIP-227); 9 leader epochs (KIP-320); 11 rack (KIP-392);
   12 diverging epochs (KIP-595); 13 topic ids (KIP-516); 15 replica state (KIP-903);
@@ -32,10 +31,10 @@ def handle(context: RequestContext, request: messages.FetchRequest) -> None:
 
 
 def error_response(request: messages.FetchRequest, error: ApiError, version: int) -> messages.FetchResponse:
-    """The answer to a request that failed as a whole."""
+    """Return the response to a request that failed as a whole."""
     response = messages.FetchResponse(error_code=error.code, session_id=request.session_id)
     if version < FIRST_WITH_TOPIC_IDS:
-        # Clients of the first versions find no error but those of partitions.
+        # Old clients see only partition errors.
         response.responses = [
             messages.FetchResponseFetchableTopicResponse(
                 topic=topic.topic,

@@ -1,12 +1,11 @@
-"""Which records of transactions a produce may append, by what the transaction's coordinator knows (KIP-890).
+"""Checks a transactional produce with the transaction coordinator before the append (KIP-890).
 
-Records that the coordinator does not know of would never be committed nor aborted. So the first batch of a
-transaction in a partition waits for it: clients of Produce 12 leave it to the broker to add the partition to
-the transaction; those before have done so themselves, and that is verified. Later batches find the
-transaction open in the partition and pass.
+Records that the coordinator does not know about would never be committed or aborted. So a transaction's first
+batch in a partition waits until the coordinator has added the partition (Produce v12 and later) or verified
+that the client did. Later batches find the transaction open in the partition and skip the check.
 
-While the coordinator is asked the transaction can end. What may begin one therefore carries a verification
-that a marker makes worthless, and what found one open is looked at again.
+The transaction can end during that wait. A first batch therefore carries a verification guard, which a marker
+invalidates, and transactions that were found open are checked again.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
 _FIRST_WITH_TRANSACTION_ABORTABLE: Final = 11
 _FIRST_WITH_IMPLICIT_ADD: Final = 12
 
-_PASSES_SOON: Final = frozenset(
+_TRANSIENT_ERRORS: Final = frozenset(
     (
         ErrorCode.CONCURRENT_TRANSACTIONS,
         ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
@@ -39,7 +38,7 @@ _PASSES_SOON: Final = frozenset(
         ErrorCode.NOT_COORDINATOR,
     )
 )
-"""What a coordinator says for now only. Old producers give up upon it, and retry upon NOT_ENOUGH_REPLICAS."""
+"""Transient coordinator errors. Old producers treat them as fatal, but retry NOT_ENOUGH_REPLICAS."""
 
 Refused = Mapping[int, AppendPartitionResult]
 
@@ -51,14 +50,14 @@ def admit(
     transactional: Sequence[int],
     append: Callable[[Refused], None],
 ) -> None:
-    """Find out what may be appended, and call `append` with what may not, perhaps before this returns.
+    """Call `append` with the results of the rejected partitions, possibly before this returns.
 
     Args:
-        partitions: of the whole request; those that may begin a transaction are replaced by verified ones.
-        transactional: positions in `partitions` of those with records of a transaction.
+        partitions: of the whole request; those that begin a transaction are replaced by verified ones.
+        transactional: the indexes in `partitions` of the transactional batches.
 
     Raises:
-        ApiError: INVALID_PRODUCER_ID_MAPPING: the records are of several producers.
+        ApiError: INVALID_PRODUCER_ID_MAPPING if the batches come from several producers.
     """
     headers = {position: header for position in transactional if (header := _header(partitions[position]))}
     producers = {(header.producer_id, header.producer_epoch) for header in headers.values()}
@@ -70,12 +69,12 @@ def admit(
         return
     admission = _Admission(context, partitions, append, adds=adds)
     for position, header in headers.items():
-        admission.look_at(position, header)
-    admission.ask(transactional_id, *producers.pop())
+        admission.check(position, header)
+    admission.verify(transactional_id, *producers.pop())
 
 
 def _header(partition: AppendPartition) -> BatchHeader | None:
-    """Return the header of a producer's batch; what has none is refused when it shall be appended."""
+    """Return the header of a batch with a producer id. The append rejects any other batch."""
     assert partition.records is not None
     try:
         header = parse_header(partition.records)
@@ -85,9 +84,9 @@ def _header(partition: AppendPartition) -> BatchHeader | None:
 
 
 class _Admission:
-    """The transactional partitions of one produce while they are looked at."""
+    """The transaction check of one produce."""
 
-    __slots__ = ("_adds", "_append", "_asked", "_context", "_open", "_partitions", "_refused")
+    __slots__ = ("_adds", "_append", "_context", "_open", "_partitions", "_pending", "_refused")
 
     def __init__(
         self,
@@ -102,11 +101,11 @@ class _Admission:
         self._append = append
         self._adds = adds
         self._refused: dict[int, AppendPartitionResult] = {}
-        self._asked: list[tuple[TopicPartition, int]] = []
+        self._pending: list[tuple[TopicPartition, int]] = []
         self._open: list[tuple[int, ProducerStates, BatchHeader]] = []
 
-    def look_at(self, position: int, header: BatchHeader) -> None:
-        """Note whether a partition is to be asked about: the transaction is not open there."""
+    def check(self, position: int, header: BatchHeader) -> None:
+        """Queue a partition for the coordinator, unless the transaction is already open in it."""
         asked = self._partitions[position]
         try:
             if self._adds and asked.topic in INTERNAL_TOPICS:
@@ -127,20 +126,20 @@ class _Admission:
             header.producer_id, header.base_sequence, header.producer_epoch, starts_at_zero=self._adds
         )
         self._partitions[position] = verified
-        self._asked.append(((asked.topic, asked.partition), position))
+        self._pending.append(((asked.topic, asked.partition), position))
 
-    def ask(self, transactional_id: str, producer_id: int, producer_epoch: int) -> None:
-        """Let the coordinator add or verify what was noted."""
-        if not self._asked:
+    def verify(self, transactional_id: str, producer_id: int, producer_epoch: int) -> None:
+        """Have the coordinator add or verify the queued partitions."""
+        if not self._pending:
             self._append(self._refused)
             return
         transactions = self._context.services.transactions
         producer = ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=producer_epoch)
-        asked = [partition for partition, _ in self._asked]
-        transactions.admit(transactional_id, producer, asked, self._told, adds=self._adds)
+        asked = [partition for partition, _ in self._pending]
+        transactions.admit(transactional_id, producer, asked, self._verified, adds=self._adds)
 
-    def _told(self, codes: Mapping[TopicPartition, ErrorCode]) -> None:
-        for partition, position in self._asked:
+    def _verified(self, codes: Mapping[TopicPartition, ErrorCode]) -> None:
+        for partition, position in self._pending:
             code = codes[partition]
             if code is not ErrorCode.NONE:
                 self._refused[position] = _refusal(code, self._context.api_version)
@@ -151,8 +150,8 @@ class _Admission:
 
 
 def _refusal(code: ErrorCode, version: int) -> AppendPartitionResult:
-    """Return what a producer is told, in codes that its version knows and acts rightly upon."""
-    if code in _PASSES_SOON:
+    """Translate a coordinator error into one that this Produce version handles correctly."""
+    if code in _TRANSIENT_ERRORS:
         return AppendPartitionResult(
             ErrorCode.NOT_ENOUGH_REPLICAS,
             error_message=f"whether the partition is part of the transaction is not known yet: {code.name}",
