@@ -46,9 +46,12 @@ def write_response(  # noqa: PLR0917 - a released signature
             context.respond_parts(parts)
             return
     response = messages.FetchResponse(session_id=session_id)
-    leaders = [result.leader_id for result in results if result.leader_id >= 0]
+    leaders: dict[int, None] = {}
+    for result in results:
+        if result.leader_id >= 0:
+            leaders[result.leader_id] = None
     if leaders and version >= _FIRST_WITH_LEADERS and not from_follower:
-        response.node_endpoints = context.leader_endpoints(list(dict.fromkeys(leaders)))
+        response.node_endpoints = context.leader_endpoints(list(leaders))
     if is_large:
         topics = partial(_topics, version, partitions, results, failed)
         context.run(None, _write_large(context, response, topics, results))
@@ -78,27 +81,33 @@ def _topics(
     failed: Failed,
 ) -> list[messages.FetchResponseFetchableTopicResponse]:
     """Group partitions by topic; only consecutive ones share an entry (F8)."""
-    entries = [
-        (one, _partition_data(one.partition, result, version))
-        for one, result in zip(partitions, results, strict=True)
-    ]
-    if failed:
-        # Equal entries share their objects, which saves memory when many topics are missing.
-        failed_data = cache(failed_partition)
-        entries += [(partition, failed_data(partition.partition, code)) for partition, code in failed]
     topics: list[messages.FetchResponseFetchableTopicResponse] = []
-    last: str | bytes | None = None
-    for partition, data in entries:
-        name = partition.topic_id if version >= FIRST_WITH_TOPIC_IDS else partition.topic
-        if name != last:
-            last = name
-            topics.append(
-                messages.FetchResponseFetchableTopicResponse(
-                    topic=partition.topic, topic_id=partition.topic_id
-                )
-            )
-        topics[-1].partitions.append(data)
+    for index, partition in enumerate(partitions):
+        _append(topics, version, partition, _partition_data(partition.partition, results[index], version))
+    if failed:
+        failed_data = cache(failed_partition)  # equal entries share their objects, to save memory
+        for partition, code in failed:
+            _append(topics, version, partition, failed_data(partition.partition, code))
     return topics
+
+
+def _append(
+    topics: list[messages.FetchResponseFetchableTopicResponse],
+    version: int,
+    partition: FetchPartition,
+    data: messages.FetchResponsePartitionData,
+) -> None:
+    by_id = version >= FIRST_WITH_TOPIC_IDS
+    if topics and (
+        topics[-1].topic_id == partition.topic_id if by_id else topics[-1].topic == partition.topic
+    ):
+        topics[-1].partitions.append(data)
+    else:
+        topics.append(
+            messages.FetchResponseFetchableTopicResponse(
+                topic=partition.topic, topic_id=partition.topic_id, partitions=[data]
+            )
+        )
 
 
 def _partition_data(

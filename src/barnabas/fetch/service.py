@@ -111,15 +111,17 @@ class FetchService:
         parked_us: int = -1,
     ) -> Steps[None]:
         """Read, then respond or park. A woken fetch brings the `reason` that ended its wait."""
-        session = partitions if isinstance(partitions, SessionPartitions) else None
-        requests = partitions.to_read() if isinstance(partitions, SessionPartitions) else partitions
-        removals, marks = self._partitions.removals, 0 if session is None else session.marks
+        session, requests, marks = None, partitions, 0
+        if isinstance(requests, SessionPartitions):
+            session, requests = requests, requests.to_read()
+            marks = session.marks
+        removals = self._partitions.removals
         outcome = FetchOutcome(requests, [], reason or FetchReason.ERROR, 0, parked_us)
         try:
             urgent = yield from self._read(params, outcome, owner, is_first=reason is None)
         except Exception:
             outcome.release()
-            if reason is not None or params.cold_tries or _is_large(requests):
+            if reason is not None or params.cold_tries or len(requests) > INLINE_FETCH_PARTITIONS_MAX:
                 self._fail(params, outcome, respond)  # the dispatcher is no longer on the stack to do it
             raise
         if len(outcome.results) < len(requests):  # the connection has closed
@@ -149,7 +151,7 @@ class FetchService:
         Other requests run only while this waits for the disk (F44) or between the steps of a large fetch.
         """
         requests, urgent = outcome.partitions, None
-        is_large = _is_large(requests)
+        is_large = len(requests) > INLINE_FETCH_PARTITIONS_MAX
         step = _PARTITIONS_PER_STEP if is_large else len(requests)
         if is_large:
             yield from next_iteration()
@@ -243,7 +245,7 @@ class FetchService:
 
     def settle(self, session: SessionPartitions, outcome: FetchOutcome) -> None:
         """Note that the client receives `outcome`: skip its idle partitions until they change (F37)."""
-        if _is_large(outcome.partitions):
+        if len(outcome.results) > INLINE_FETCH_PARTITIONS_MAX:
             self._replicas.steps.run(self._settle_in_steps(session, outcome))
         else:
             session.settle(outcome.partitions, outcome.results, self._partitions.by_name, self.quiet_changes)
@@ -267,7 +269,3 @@ class FetchService:
                 and now.log_start_offset == result.log_start_offset
             ):
                 session.settle((request,), (result,), by_name, self.quiet_changes)
-
-
-def _is_large(requests: Sequence[FetchPartition]) -> bool:
-    return len(requests) > INLINE_FETCH_PARTITIONS_MAX
