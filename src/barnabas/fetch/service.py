@@ -4,6 +4,7 @@ A fetch with too few bytes is parked in the fetch purgatory. It keeps no records
 goes through the same function again when its wait ends.
 """
 
+import logging
 from collections.abc import Callable, Hashable, Sequence
 from typing import TYPE_CHECKING
 
@@ -35,6 +36,8 @@ from barnabas.timing.steps import Steps, next_iteration
 
 if TYPE_CHECKING:
     from barnabas.fetch.verifier import FetchVerifier
+
+_log = logging.getLogger(__name__)
 
 _PARTITIONS_PER_STEP = 256
 
@@ -188,6 +191,7 @@ class FetchService:
 
     def _fail(self, params: FetchParams, outcome: FetchOutcome, respond: Respond) -> None:
         """Respond after an internal error, so that the client does not wait forever."""
+        _log.error("internal error while reading for a fetch")  # the event loop logs the traceback
         outcome.results = [FetchPartitionResult(ErrorCode.UNKNOWN_SERVER_ERROR) for _ in outcome.partitions]
         outcome.records_bytes = 0
         self._respond(params, outcome, respond)
