@@ -279,7 +279,7 @@ def test_r21_an_unclean_election_excuses_no_later_loss(stage):
     for node_id in (1, 3):
         stage.start(node_id)
     assert_nothing_is_lost(stage)
-    stage.replica(2).log.truncate_to(1)
+    stage.replica(2).log.truncation.truncate_to(1)
     stage.run_for(2000)
     assert stage.values(1) == stage.values(3) == [b"a", b"b"]
 

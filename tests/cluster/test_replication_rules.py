@@ -223,9 +223,9 @@ def test_a_truncation_replays_producer_state_in_steps(stage, monkeypatch):
         log.append(
             [build_batch([b"x"], producer_id=7, producer_epoch=0, base_sequence=sequence)], leader_epoch=0
         )
-    assert len(list(log.prepare_truncation(1900))) == 3
+    assert len(list(log.truncation.prepare(1900))) == 3
     monkeypatch.setattr("barnabas.storage.producer_state.replay.apply_head", None)
-    log.truncate_to(1900)
+    log.truncation.truncate_to(1900)
     assert [batch.last_offset for batch in log.producers.producers[7].batches][-1] == 1899
 
 

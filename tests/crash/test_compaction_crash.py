@@ -158,7 +158,7 @@ class Machine(FailingMachine):
             target = self.random.randrange(self.lowest_cut(log), log.log_end_offset)
             # A crash in the middle may leave either, and a batch across the target goes whole.
             self.model.flushed_end = min(self.model.flushed_end, max(target - 4, 0))
-            log.truncate_to(target)
+            log.truncation.truncate_to(target)
             self.model.truncate(log.log_end_offset)
         elif action == 29 and self.random.randrange(8) == 0:
             target = self.random.randrange(log.log_start_offset, log.log_end_offset + 1)

@@ -102,7 +102,7 @@ class Machine(FailingMachine):
             # From the call on: a crash in the middle may leave either. A batch across the target goes whole.
             across = max((base for base in self.model.batches if base <= target), default=0)
             self.model.flushed_end = min(self.model.flushed_end, across)
-            log.truncate_to(target)
+            log.truncation.truncate_to(target)
             self.model.truncate(log.log_end_offset)
         elif action == 20 and self.random.randrange(3) == 0:
             target = self.random.randrange(log.log_start_offset, log.log_end_offset + 1)
@@ -196,7 +196,7 @@ def test_after_power_loss_the_log_is_a_prefix_with_all_that_was_flushed(
 @pytest.mark.parametrize("new_start", [50, 200])
 def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int) -> None:
     def restart_and_append(log: Log) -> None:
-        log.restart_step(new_start)
+        log.truncation.restart_step(new_start)
         for _ in range(3):
             log.append([batch()], leader_epoch=3)
 
@@ -205,7 +205,7 @@ def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int)
         machine = Machine(seed)
         manager = machine.start()
         log = manager.registry.get_or_create(TOPIC, 0, TOPIC_ID, machine.config)
-        log.truncate_fully(100)
+        log.truncation.truncate_fully(100)
         for _ in range(3):
             log.append([batch()], leader_epoch=7)
         log.flush()

@@ -37,7 +37,7 @@ def test_kafka_dump_log_accepts_every_file(tmp_path: Path) -> None:
         if number % 9 == 0:
             log.append([marker(5, commit=False)], leader_epoch=number // 50, origin=AppendOrigin.COORDINATOR)
         if number == 100:
-            log.truncate_to(log.log_end_offset - 7)
+            log.truncation.truncate_to(log.log_end_offset - 7)
             sequence = log.producers.producers[5].last_sequence + 1
             if log.producers.open_transaction_start(5) is not None:
                 log.append([marker(5, commit=False)], leader_epoch=2, origin=AppendOrigin.COORDINATOR)

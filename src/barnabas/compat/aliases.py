@@ -157,6 +157,7 @@ NAMES: dict[str, dict[str, str]] = {
     "controller.directory_changes": {".controller.node_records": "offline_records"},
     "net.output": {".compat.adapters": "read_slice"},
     "system.page_cache": {".system.features": "NOT_SUPPORTED=REFUSED"},
+    "storage.producer_state.replay": {".compat.storage": "replay_some"},
     "storage.log_reader": {".compat.adapters": "LogReader"},
     "storage.segmented_log": {".storage.log": "CleaningClaim SegmentedLog=Log"},
     "storage.log_registry": {".storage.log_registry": "PartitionLogs=LogRegistry"},
@@ -206,6 +207,14 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},
     "timing.purgatory": {"Purgatory": {".compat.fetch": "has_more_to_try"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
+    "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
+    "storage.log": {
+        "Log": {
+            "truncation": "prepare_truncation=prepare restart_after_remote restart_step truncate_fully "
+            "truncate_step truncate_to",
+            "replacer": "replace_segments=begin step_replacement=step",
+        }
+    },
     "storage.log_manager": {
         "LogManager": {
             "registry": "add checkpoint_high_watermarks checkpoints config delete flush_times future_logs "

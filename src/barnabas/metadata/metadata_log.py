@@ -226,7 +226,7 @@ class MetadataLog:
                 "%s: truncated %d bytes of an unacknowledged append", self._path, result.truncated_bytes
             )
         if opened.log_end_offset < latest.end_offset:
-            opened.truncate_fully(latest.end_offset)
+            opened.truncation.truncate_fully(latest.end_offset)
 
     def become_leader(self) -> None:
         """Take the next epoch and say so in the log; a flush() is to follow.

@@ -268,12 +268,12 @@ class Partition:
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
-        self.log.truncate_to(offset)
+        self.log.truncation.truncate_to(offset)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
 
     def truncate_step(self, offset: int) -> bool:
-        """As `Log.truncate_step`."""
-        has_cut = self.log.truncate_step(offset)
+        """As `LogTruncation.truncate_step`."""
+        has_cut = self.log.truncation.truncate_step(offset)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
         return has_cut
 
@@ -491,7 +491,7 @@ class Partition:
 
     def restart_step(self, offset: int) -> None:
         """As `restart_at`, leaving the sync to the caller."""
-        self.log.restart_step(offset)
+        self.log.truncation.restart_step(offset)
         self._set_high_watermark(offset)
 
     # The leader's followers

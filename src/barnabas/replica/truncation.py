@@ -15,7 +15,7 @@ def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Calla
         is_wanted: checked after each wait, because the leader may have changed.
     """
     log = partition.log
-    for _ in log.prepare_truncation(offset):
+    for _ in log.truncation.prepare(offset):
         yield None
         if not is_wanted():
             return

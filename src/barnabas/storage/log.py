@@ -12,8 +12,7 @@ One event loop owns a log, so there are no locks. Worker threads see only FlushW
 An OSError is reported to the log directory and becomes ApiError KAFKA_STORAGE_ERROR.
 """
 
-from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -47,7 +46,7 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import topic_id_content, write_topic_id
 from barnabas.storage.producer_state.entry import BatchMetadata
-from barnabas.storage.producer_state.replay import apply_head, rebuild_producers, replay_some
+from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import (
     AppendOrigin,
     EndTransactionMarker,
@@ -59,12 +58,12 @@ from barnabas.storage.remote_tier import RemoteTier
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
 from barnabas.storage.segment_files import sync_files
-from barnabas.storage.segment_replacement import NewSegment, SegmentReplacement, rename_segment
+from barnabas.storage.segment_replacement import SegmentReplacement, SegmentReplacer
 from barnabas.storage.segments import Segments
-from barnabas.storage.swap_files import SWAP_SUFFIX
+from barnabas.storage.truncation import LogTruncation
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.disk import Buffer, FileReplacements
-from barnabas.timing.steps import StepRunner, Steps, in_thread
+from barnabas.timing.steps import Steps
 
 _MOVES_FIRST_UNSTABLE = TRANSACTIONAL_BIT | CONTROL_BIT
 _new_tuple = tuple.__new__  # LogOffsetMetadata(...) would be one more Python call for each use
@@ -116,8 +115,6 @@ class Log:
     """
 
     __slots__ = (
-        "_factory",
-        "_replacement",
         "_topic_id_stored",
         "cleaning",
         "config",
@@ -133,6 +130,8 @@ class Log:
         "places_from",
         "producers",
         "remote",
+        "replacement",
+        "segment_factory",
         "segments",
         "topic",
         "topic_id",
@@ -169,16 +168,16 @@ class Log:
         self.remote: RemoteTier | None = None
         self.places_from = 0
         self.watch = ChangeWatch()
-        self._factory = factory
+        self.segment_factory = factory
         active = segments.active
         self.log_end_offset_metadata = LogOffsetMetadata(log_end_offset, active.base_offset, active.size)
         self.first_unstable_offset: LogOffsetMetadata | None = None
-        self._find_first_unstable()
+        self.update_first_unstable_offset()
         self.config = config
         self.durability = durability
         self.is_idle = as_closed
         self.cleaning: CleaningClaim | None = None
-        self._replacement: SegmentReplacement | None = None
+        self.replacement: SegmentReplacement | None = None
         self.topic_id = topic_id
         self._topic_id_stored = topic_id_stored
         self.topic_id_durable = topic_id_durable
@@ -195,7 +194,7 @@ class Log:
     @property
     def path(self) -> str:
         """The partition's directory."""
-        return self._factory.path
+        return self.segment_factory.path
 
     @property
     def log_end_offset(self) -> int:
@@ -224,6 +223,16 @@ class Log:
             self.log_end_offset_metadata.message_offset - self.durability.recovery_point
             >= self.config.flush_messages
         )
+
+    @property
+    def truncation(self) -> LogTruncation:
+        """Drops the newest records, or all of them."""
+        return LogTruncation(self)
+
+    @property
+    def replacer(self) -> SegmentReplacer:
+        """Swaps compacted segments in."""
+        return SegmentReplacer(self)
 
     def statistics(self) -> dict[str, int]:
         """Figures for metrics: offsets, bytes, segments, producers."""
@@ -395,9 +404,10 @@ class Log:
         """Tell the log the new high watermark; `first_unstable_offset` may move."""
         if self.first_unstable_offset is not None:
             self.producers.high_watermark_advanced(high_watermark)
-            self._find_first_unstable()
+            self.update_first_unstable_offset()
 
-    def _find_first_unstable(self) -> None:
+    def update_first_unstable_offset(self) -> None:
+        """Recompute `first_unstable_offset` from the producer state."""
         first = self.producers.first_unstable()
         if first is not None and (first.message_offset_only or first.message_offset < self.log_start_offset):
             first = self.offset_metadata(max(first.message_offset, self.log_start_offset))
@@ -519,7 +529,7 @@ class Log:
             if self.durability.is_cut_unsynced:
                 self.sync_cut()
             segment = self.segments.active
-            if roll_is_due(segment, self.config, self._factory.clock, incoming):
+            if roll_is_due(segment, self.config, self.segment_factory.clock, incoming):
                 end = self.log_end_offset_metadata.message_offset
                 if is_fetched and incoming.last_offset - end < 2**31:
                     # Recovery takes a gap between segments for lost data, and a compacted leader sends gaps.
@@ -541,7 +551,7 @@ class Log:
         if producer_id >= 0:
             apply_head(segment, self.producers, head, position, marker)
             if attributes & _MOVES_FIRST_UNSTABLE:
-                self._find_first_unstable()
+                self.update_first_unstable_offset()
 
     def _advance_end(self, first_offset: int, last: BatchHead, size: int) -> AppendInfo:
         """Move the log end offset past a write that ended with the batch `last`."""
@@ -650,10 +660,10 @@ class Log:
             assert active.size == 0, active
             active.abandon()
         else:
-            self._factory.trim(active)
+            self.segment_factory.trim(active)
             active.seal()
             is_synced = self.durability.sealed(active, end)
-        segment = self._factory.new(base_offset, self.config)
+        segment = self.segment_factory.new(base_offset, self.config)
         self.durability.names_unsynced = True
         self.segments.add(segment)
         self.log_end_offset_metadata = LogOffsetMetadata(end, base_offset, 0)
@@ -664,198 +674,7 @@ class Log:
             self.directory.disk.sync_dir(self.path)
         return segment
 
-    # Truncating and deleting ---------------------------------------------------------------------
-
-    def prepare_truncation(self, offset: int) -> Iterator[None]:
-        """Write a producer snapshot at `offset` in steps, so that `truncate_to` has nothing to replay.
-
-        Nothing may be appended or cut between the steps. Raises as `truncate_to`.
-        """
-        first_offset, path = self.segments.first.base_offset, self.path
-        if not first_offset < offset < self.log_end_offset:
-            return
-        try:
-            producers = self.producers.earlier(first_offset, offset, self._factory.clock.wall_ms())
-            while replay_some(producers, self.segments, offset):
-                yield
-                if (first_offset, path) != (self.segments.first.base_offset, self.path):
-                    return  # retention or a move came between
-            producers.take_snapshot()
-        except OSError as error:
-            raise self.directory.failed(error, f"truncating {self.name}") from error
-
-    def truncate_to(self, offset: int) -> None:
-        """Cut the log so that it ends at `offset`, or where the batch that holds `offset` begins.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        while self.truncate_step(offset):
-            self.sync_cut()
-
-    def sync_cut(self) -> None:
-        """Sync the last `truncate_step`, if no flush has. The recovery point stays. Raises as `flush`."""
-        if work := self.begin_cut_sync():
-            self.finish_flush(work, work.try_run())
-
-    def begin_cut_sync(self) -> FlushWork | None:
-        """As `begin_flush`, for `sync_cut`."""
-        return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
-
-    def truncate_step(self, offset: int) -> bool:
-        """Do the next part of `truncate_to` without syncing it; return False if nothing was left to cut.
-
-        The log is consistent after each step. Unless the caller has flushed it by then, the next step or
-        append does: old batches that came back after new ones would pass every check.
-        """
-        if offset < 0:
-            raise ValueError(f"no log ends at offset {offset}")
-        self.directory.check()
-        if offset >= self.log_end_offset:
-            self.watch.grant = None  # the latest epoch may go, which no read depends on
-            self.leader_epochs.truncate_from_end(self.log_end_offset)
-            return False
-        self.end_cleaning()
-        self.is_idle = False
-        self.sync_cut()
-        last = self.segments.floor(offset)
-        if last is None:
-            # The log start must not rise: as a leader, this replica would delete the remote data below it.
-            self.restart_step(min(offset, self.log_start_offset))
-            return True
-        try:
-            self._truncate(last, offset)
-        except OSError as error:
-            raise self.directory.failed(error, f"truncating {self.name}") from error
-        return True
-
-    def _truncate(self, last: LogSegment, offset: int) -> None:
-        self.watch.tell()
-        found = last.find(offset)
-        end = offset if found is None else min(offset, last.base_offset_at(found[0]))
-        self.durability.lower(end)
-        self.durability.names_unsynced = self.durability.is_cut_unsynced = True
-        if later := self.segments.at_or_above(last.base_offset + 1):
-            # A step of its own: if they came back after the cut of `last`, the log would have a gap.
-            found, end = None, later[0].base_offset
-            for segment in reversed(later):
-                self._take_away(segment, snapshot=False)
-        may_be_leased = found is not None and last.may_be_leased
-        last.unseal()
-        self.durability.forget(last)
-        if found is None:
-            last.remember_from(end)
-        else:
-            last.truncate_to(found[0], end)
-        self.log_end_offset_metadata = LogOffsetMetadata(end, last.base_offset, last.size)
-        self.leader_epochs.truncate_from_end(end)
-        self.log_start_offset = min(self.log_start_offset, end)
-        self._rebuild_producers()
-        # A slice that reaches past the cut must find the end of the file there, never new records (R13).
-        if may_be_leased and last.size:
-            self._roll(end)
-        elif may_be_leased:
-            self._take_away(last, snapshot=False)
-            self.segments.add(self._factory.new(last.base_offset, self.config))
-
-    def truncate_fully(self, new_start_offset: int) -> None:
-        """Drop everything and go on, empty, at `new_start_offset`.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        self.restart_step(new_start_offset)
-        self.sync_cut()
-
-    def restart_step(self, new_start_offset: int) -> None:
-        """As `truncate_fully`, leaving the sync to the caller as `truncate_step` does."""
-        self.directory.check()
-        self.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name
-        self.end_cleaning()
-        self.watch.tell()
-        self.is_idle = False
-        self.durability.lower(new_start_offset)
-        self.durability.names_unsynced = self.durability.is_cut_unsynced = True
-        try:
-            for segment in reversed(list(self.segments)):
-                self._take_away(segment, snapshot=True)
-            self.leader_epochs.delete(self.directory.disk)
-            self.segments.add(self._factory.new(new_start_offset, self.config))
-            self.log_end_offset_metadata = LogOffsetMetadata(new_start_offset, new_start_offset, 0)
-            self.log_start_offset = new_start_offset
-            self._rebuild_producers()
-        except OSError as error:
-            raise self.directory.failed(error, f"truncating {self.name}") from error
-
-    def restart_after_remote(
-        self, offset: int, epochs: Sequence[tuple[int, int]], snapshot: bytes, batches: bytes = b""
-    ) -> None:
-        """Drop all segments and continue at `offset`, keeping the log start: the rest is in the remote tier.
-
-        Args:
-            epochs, snapshot, batches: the leader epochs and the two producer state files as of `offset`.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        self.restart_step(self.log_start_offset)
-        StepRunner().run(self.continue_after_remote(offset, epochs, snapshot, batches, lambda: True))
-
-    def continue_after_remote(
-        self,
-        offset: int,
-        epochs: Sequence[tuple[int, int]],
-        snapshot: bytes,
-        batches: bytes,
-        is_wanted: Callable[[], bool],
-    ) -> Steps[None]:
-        """The part of `restart_after_remote` that follows `restart_step`, with the syncs on a worker thread.
-
-        Leaves the sync of the new segment's name to the caller, as `truncate_step` does. Does nothing if the
-        log changes meanwhile or `is_wanted` becomes false. Calls must not overlap.
-        """
-        directory, path, end = self.directory, self.path, self.log_end_offset_metadata
-        # The log keeps an empty instance meanwhile, so that no checkpoint writes the file.
-        self.leader_epochs, restored = (LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}") for _ in range(2))
-
-        def is_unchanged() -> bool:
-            is_empty = self.log_end_offset_metadata is end and not self.leader_epochs.dirty
-            return is_wanted() and is_empty and self.path == path and directory.online
-
-        if work := self.begin_cut_sync():
-            self.finish_flush(work, (yield from in_thread(work.try_run)))
-        if not is_unchanged():
-            return
-        for epoch, start_offset in epochs:
-            restored.assign(epoch, start_offset)
-        restored.truncate_from_start(self.log_start_offset)
-        files = FileReplacements(directory.disk)
-        try:
-            restored.persist(directory.disk, offset, files)
-            if batches:
-                files.add(self.producers.batches_path(offset), batches)
-            files.add(self.producers.path(offset), snapshot)
-            if not (yield from replace_durably(directory.disk, path, files, is_unchanged)):
-                if self.path == path and offset not in self.producers.snapshot_offsets:
-                    self.producers.drop_snapshot(offset)
-                return
-            # The segment comes last. After a crash without it, or with the old one too, the log is empty.
-            self.watch.tell()
-            self.durability.lower(offset)
-            self.durability.names_unsynced = self.durability.is_cut_unsynced = True
-            self._take_away(self.segments.active, snapshot=True)
-            self.segments.add(self._factory.new(offset, self.config))
-            self.log_end_offset_metadata = LogOffsetMetadata(offset, offset, 0)
-            self.leader_epochs = restored
-            self.producers.found_snapshots([offset])
-            self._rebuild_producers()
-        except OSError as error:
-            raise directory.failed(error, f"restarting {self.name}") from error
-
-    def _rebuild_producers(self) -> None:
-        end, now_ms = self.log_end_offset_metadata.message_offset, self._factory.clock.wall_ms()
-        rebuild_producers(self.producers, self.segments, self.log_start_offset, end, now_ms)
-        self._find_first_unstable()
+    # Deleting ----------------------------------------------------------------------------------
 
     def delete_records(self, up_to_offset: int, high_watermark: int) -> int:
         """Advance the log's start and drop the segments that lie before it; return the new start.
@@ -888,7 +707,7 @@ class Log:
             self.log_start_offset = offset
             self.leader_epochs.truncate_from_start(offset)
             self.producers.log_start_advanced(offset)
-            self._find_first_unstable()
+            self.update_first_unstable_offset()
         self.delete_segments_before_start()
 
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
@@ -910,7 +729,7 @@ class Log:
             return 0
         try:
             for segment in gone:
-                self._take_away(segment, snapshot=True)
+                self.delete_segment(segment, with_snapshot=True)
         except OSError as error:
             raise self.directory.failed(error, f"deleting segments of {self.name}") from error
         return len(gone)
@@ -941,17 +760,17 @@ class Log:
         assert self.segments.first.sealed, self.segments.first
         self.end_cleaning()
         try:
-            self._take_away(self.segments.first, snapshot=True)
+            self.delete_segment(self.segments.first, with_snapshot=True)
         except OSError as error:
             raise self.directory.failed(error, f"deleting segments of {self.name}") from error
 
-    def _take_away(self, segment: LogSegment, *, snapshot: bool) -> None:
+    def delete_segment(self, segment: LogSegment, *, with_snapshot: bool) -> None:
         """Rename the files of a segment, which are unlinked later, and drop the snapshot at its base."""
         self.is_idle = False
         self.segments.remove(segment.base_offset)
         self.durability.forget(segment)
-        self._factory.take_away(segment, self.config)
-        if snapshot and segment.base_offset in self.producers.snapshot_offsets:
+        self.segment_factory.take_away(segment, self.config)
+        if with_snapshot and segment.base_offset in self.producers.snapshot_offsets:
             self.producers.drop_snapshot(segment.base_offset)
 
     def move_directory(self, path: str) -> None:
@@ -965,7 +784,7 @@ class Log:
             self.directory.disk.rename(self.path, path)
         except OSError as error:
             raise self.directory.failed(error, f"renaming {self.path}") from error
-        self._factory.path = path
+        self.segment_factory.path = path
         for segment in self.segments:
             segment.directory = path
         self._files_moved(path)
@@ -979,7 +798,7 @@ class Log:
         self.end_cleaning()
         self.is_idle = False
         self.directory = directory
-        self._factory.path = path
+        self.segment_factory.path = path
         for segment in self.segments:
             segment.continue_in(path)
         self._files_moved(path)
@@ -988,59 +807,6 @@ class Log:
     def _files_moved(self, path: str) -> None:
         self.producers.move(path)
         self.leader_epochs.move(f"{path}/{LEADER_EPOCH_FILE}")
-
-    # Cleaning ------------------------------------------------------------------------------------
-
-    def replace_segments(self, segments: Sequence[NewSegment]) -> SegmentReplacement:
-        """Begin to put cleaned segments in the place of sealed ones; `step_replacement` goes on with it.
-
-        Args:
-            segments: in order, their files named `.cleaned` and synced; see SegmentReplacement.
-
-        Raises:
-            ValueError: what they replace is not there, or not side by side.
-        """
-        assert self._replacement is None, f"{self.name} is being cleaned twice"
-        bases = self.segments.base_offsets
-        for new in segments:
-            at = bisect_left(bases, new.base_offset)
-            end = at + len(new.replaced)
-            if not new.replaced or bases[at:end] != list(new.replaced) or end >= len(bases):
-                raise ValueError(f"{self.name} has no sealed segments {new.replaced} side by side")
-        self._replacement = SegmentReplacement(self._factory.disk, self.path, segments, self._swap_in)
-        return self._replacement
-
-    def step_replacement(self) -> bool:
-        """Put the next segment in its place: see SegmentReplacement.step.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        assert self._replacement is not None, f"{self.name} is not being cleaned"
-        self.directory.check()
-        try:
-            goes_on = self._replacement.step()
-        except OSError as error:
-            raise self.directory.failed(error, f"replacing segments of {self.name}") from error
-        if not goes_on:
-            self._replacement = None
-        return goes_on
-
-    def _swap_in(self, new: NewSegment) -> None:
-        self.watch.tell()
-        for base_offset in new.replaced:
-            old = self.segments.floor(base_offset)
-            assert old is not None
-            # The snapshot at the new segment's base stays, as every segment has one at its base.
-            self._take_away(old, snapshot=base_offset != new.base_offset)
-        rename_segment(self._factory.disk, self.path, new.base_offset, SWAP_SUFFIX, "")
-        segment = self._factory.existing(new.base_offset, self.config)
-        segment.mark_sealed()
-        self.segments.add(segment)
-        self.durability.names_unsynced = True
-        higher = self.segments.higher(new.base_offset)
-        assert higher is not None, "the active segment is never replaced"
-        self.places_from = max(self.places_from, higher.base_offset)
 
     def end_cleaning(self) -> None:
         """Have whoever cleans the log stop; of what he wrote, nothing that is not in yet gets in.
@@ -1051,7 +817,7 @@ class Log:
         claim, self.cleaning = self.cleaning, None
         if claim is not None:
             claim.end()
-        replacement, self._replacement = self._replacement, None
+        replacement, self.replacement = self.replacement, None
         if replacement is not None and self.directory.online:
             try:
                 replacement.undo()
@@ -1120,6 +886,15 @@ class Log:
         if self.durability.held is not None:
             self._release(work.log_end if is_same_log else None)
 
+    def sync_cut(self) -> None:
+        """Sync the last truncation step unless a flush has. The recovery point stays. Raises as `flush`."""
+        if work := self.begin_cut_sync():
+            self.finish_flush(work, work.try_run())
+
+    def begin_cut_sync(self) -> FlushWork | None:
+        """As `begin_flush`, for `sync_cut`."""
+        return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
+
     def _release(self, synced_end: LogOffsetMetadata | None) -> None:
         """Hold back no more than must be, after a sync up to `synced_end` (None: no place any more)."""
         durability = self.durability
@@ -1163,7 +938,7 @@ class Log:
                 self._write_idle()
                 return None
             self.producers.take_snapshot()
-            self._factory.trim(self.segments.active)
+            self.segment_factory.trim(self.segments.active)
             self.segments.active.finish_indexes()
         except OSError as error:
             raise self.directory.failed(error, f"closing {self.name}") from error
@@ -1181,7 +956,7 @@ class Log:
             write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)
         self.leader_epochs.persist(self.directory.disk, self.log_end_offset_metadata.message_offset)
         active = self.segments.active
-        if self._factory.trim(active):
+        if self.segment_factory.trim(active):
             active.leased.file.sync()  # what a clean stop leaves is trusted to its end
 
     def abandon(self) -> None:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import STEP_US
 from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.scheduler import FlushScheduler
@@ -35,6 +34,7 @@ from barnabas.storage.retention import Retention
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.worker import RunBlocking, run_inline
+from barnabas.timing.steps import Steps, run_slice
 
 if TYPE_CHECKING:  # imported when a log moves, and when one is to be compacted
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
@@ -107,6 +107,7 @@ class LogManager:
         self.was_clean = True
         self.recovery = RecoveryProgress()
         now_ms = clock.monotonic_ms()
+        self._epoch_writes: Steps[None] | None = None
         self._due_ms = {chore: now_ms + interval_ms for chore, interval_ms in self._chores()}
         first_ms = now_ms + self.registry.config.initial_task_delay_ms
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
@@ -295,8 +296,10 @@ class LogManager:
             self.retention.take_turn()
 
     def _checkpoint_recovery_points(self, now_ms: int) -> None:
-        checkpoints, until_us = self.registry.checkpoints, self._clock.monotonic_us() + STEP_US
-        if checkpoints.write_some_epochs(lambda: self._clock.monotonic_us() < until_us):
+        checkpoints = self.registry.checkpoints
+        self._epoch_writes = self._epoch_writes or checkpoints.write_epochs()
+        if run_slice(self._epoch_writes, self._clock.monotonic_us):
+            self._epoch_writes = None
             checkpoints.write_recovery_points()
         else:
             self._due_ms["recovery_points"] = now_ms

@@ -14,12 +14,18 @@ In between the log is as it would be had the cleaning ended there. All at once w
 tell which old segments go with which new ones, and a value without the tombstone behind it would be back.
 """
 
+from __future__ import annotations
+
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX
 from barnabas.system.disk import Disk
+
+if TYPE_CHECKING:
+    from barnabas.storage.log import Log
 
 
 class NewSegment(Protocol):
@@ -32,6 +38,69 @@ class NewSegment(Protocol):
     @property
     def replaced(self) -> Sequence[int]:
         """Base offsets of the old ones, ascending."""
+
+
+class SegmentReplacer:
+    """Swaps compacted segments into one log. `Log.replacement` holds the progress."""
+
+    __slots__ = ("_log",)
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+
+    def begin(self, segments: Sequence[NewSegment]) -> SegmentReplacement:
+        """Start replacing sealed segments; `step` continues.
+
+        Args:
+            segments: in offset order, with synced `.cleaned` files.
+
+        Raises:
+            ValueError: the segments to replace are missing, active or not adjacent.
+        """
+        log = self._log
+        assert log.replacement is None, f"{log.name} is being cleaned twice"
+        bases = log.segments.base_offsets
+        for new in segments:
+            at = bisect_left(bases, new.base_offset)
+            end = at + len(new.replaced)
+            if not new.replaced or bases[at:end] != list(new.replaced) or end >= len(bases):
+                raise ValueError(f"{log.name} has no sealed segments {new.replaced} in a row")
+        log.replacement = SegmentReplacement(log.segment_factory.disk, log.path, segments, self._swap_in)
+        return log.replacement
+
+    def step(self) -> bool:
+        """As `SegmentReplacement.step`.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        log = self._log
+        assert log.replacement is not None, f"{log.name} is not being cleaned"
+        log.directory.check()
+        try:
+            has_more = log.replacement.step()
+        except OSError as error:
+            raise log.directory.failed(error, f"replacing segments of {log.name}") from error
+        if not has_more:
+            log.replacement = None
+        return has_more
+
+    def _swap_in(self, new: NewSegment) -> None:
+        log = self._log
+        log.watch.tell()
+        for base_offset in new.replaced:
+            old = log.segments.floor(base_offset)
+            assert old is not None
+            # Every segment has a producer snapshot at its base offset, so the new segment's stays.
+            log.delete_segment(old, with_snapshot=base_offset != new.base_offset)
+        rename_segment(log.segment_factory.disk, log.path, new.base_offset, SWAP_SUFFIX, "")
+        segment = log.segment_factory.existing(new.base_offset, log.config)
+        segment.mark_sealed()
+        log.segments.add(segment)
+        log.durability.names_unsynced = True
+        higher = log.segments.higher(new.base_offset)
+        assert higher is not None, "the active segment is never replaced"
+        log.places_from = max(log.places_from, higher.base_offset)
 
 
 class SegmentReplacement:

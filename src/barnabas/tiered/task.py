@@ -368,7 +368,9 @@ class PartitionTask:
                     state, self._is_restarting = self._state(), True
                     epochs = [e for e in manifest.epochs if e.start_offset < end]
                     try:
-                        yield from log.continue_after_remote(end, epochs, bytes(snapshot), batches, is_wanted)
+                        yield from log.truncation.continue_after_remote(
+                            end, epochs, bytes(snapshot), batches, is_wanted
+                        )
                     finally:
                         self._is_restarting = False
                     restored = log.segments.first.base_offset == end == log.log_end_offset

@@ -86,6 +86,12 @@ def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[
     return results
 
 
+def run_slice(steps: Steps[None], now_us: Callable[[], int]) -> bool:
+    """Advance steps that never wait by one time slice, for a caller on a timer. Return whether they ended."""
+    until_us = now_us() + STEP_US
+    return all(now_us() < until_us for _ in steps)
+
+
 class StepRunner:
     """Runs generators round robin, one time slice per loop iteration. The defaults never pause.
 

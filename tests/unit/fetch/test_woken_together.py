@@ -149,7 +149,7 @@ def changes() -> dict[str, Callable[[Broker], object]]:
     return {
         "an append": lambda broker: broker.append(settle=False),
         "deleted records": lambda broker: broker.partition().delete_records(1),
-        "a truncation": lambda broker: broker.partition().log.truncate_to(1),
+        "a truncation": lambda broker: broker.partition().log.truncation.truncate_to(1),
         "a leader's epoch": lambda broker: broker.replay(
             broker.partition_record(0, leader_epoch=1, partition_epoch=1)
         ),

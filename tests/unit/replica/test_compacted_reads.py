@@ -53,8 +53,8 @@ def compact(broker: Broker) -> int:
     task = make_task(log, found, CleanerConfig(), now_ms=broker.clock.wall_ms(), hash_seed=1)
     result = InProcessCleaning(task, broker.logs.disk, broker.clock, lambda _: None).run()
     assert result.failure is None
-    replacement = log.replace_segments(result.groups)
-    while log.step_replacement():
+    replacement = log.replacer.begin(result.groups)
+    while log.replacer.step():
         replacement.run()
         replacement.synced()
     broker.settle()

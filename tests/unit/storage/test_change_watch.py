@@ -35,8 +35,8 @@ CHANGES: dict[str, Callable[[Log], object]] = {
     "log start": lambda log: log.advance_log_start(3),
     "records deleted": lambda log: log.delete_records(9, 10),
     "oldest segments dropped": lambda log: log.delete_oldest_segments(list(log.segments)[:1]),
-    "cut": lambda log: log.truncate_to(9),
-    "cut to nothing": lambda log: log.truncate_fully(4),
+    "cut": lambda log: log.truncation.truncate_to(9),
+    "cut to nothing": lambda log: log.truncation.truncate_fully(4),
 }
 
 
@@ -57,7 +57,7 @@ def test_what_changes_nothing_is_not_told() -> None:
     log, told = filled(), Told()
     log.watch.add(told)
     log.advance_log_start(0)
-    log.truncate_to(100)
+    log.truncation.truncate_to(100)
     log.flush()
     assert told.times == 0
     assert list(log.watch) == [told]

@@ -94,7 +94,7 @@ def test_a_preallocated_segment_loses_what_is_left_of_it_when_it_rolls() -> None
     active = harness.content(f"{4:020d}.log")
     assert (len(active), any(active[SIZE:])) == (5 * SIZE - 1, False)
     assert (log.size, [segment.size for segment in log.segments]) == (5 * SIZE, [4 * SIZE, SIZE])
-    log.truncate_fully(9)
+    log.truncation.truncate_fully(9)
     assert harness.content(f"{9:020d}.log") == bytes(5 * SIZE - 1)
 
 
@@ -264,7 +264,7 @@ def test_a_flush_that_was_overtaken_by_a_truncation_moves_nothing() -> None:
     work = log.begin_flush()
     assert work is not None
     work.run()
-    log.truncate_to(2)
+    log.truncation.truncate_to(2)
     for _ in range(5):
         log.append([batch()], leader_epoch=1)
     log.finish_flush(work)
@@ -278,7 +278,7 @@ def test_truncation_drops_a_batch_that_reaches_across_and_lowers_the_recovery_po
     for epoch in range(5):
         log.append([batch(4, producer_id=1, producer_epoch=0, base_sequence=4 * epoch)], leader_epoch=epoch)
     log.flush()
-    log.truncate_to(14)
+    log.truncation.truncate_to(14)
     assert (log.log_end_offset, bases(log)) == (12, [0, 8])
     assert lowered == [12]
     assert log.leader_epochs.entries == [(0, 0), (1, 4), (2, 8)]
@@ -291,7 +291,7 @@ def test_truncate_fully_starts_over_where_it_is_told() -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch(4)], leader_epoch=0)
-    log.truncate_fully(100)
+    log.truncation.truncate_fully(100)
     assert (log.log_start_offset, log.log_end_offset, bases(log)) == (100, 100, [100])
     assert log.append([batch()], leader_epoch=3).first_offset == 100
     assert log.leader_epochs.entries == [(3, 100)]

@@ -112,7 +112,7 @@ def test_a_log_is_a_list_of_batches(seed: int) -> None:
             log = harness.open(log_start_offset=model.start)
         elif action == 38:
             target = source.randrange(model.start, model.end + 1)
-            log.truncate_to(target)
+            log.truncation.truncate_to(target)
             model.batches = [entry for entry in model.batches if entry[1] < target]
             model.end = log.log_end_offset
             model.start = min(model.start, model.end)

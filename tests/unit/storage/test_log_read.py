@@ -204,7 +204,7 @@ def test_f22_a_slice_survives_what_happens_to_its_segment(what: str) -> None:
     if what == "retention":
         log.advance_log_start(60)
     elif what == "truncation":
-        log.truncate_fully(500)
+        log.truncation.truncate_fully(500)
     elif what == "close":
         log.close()
     elif what == "deletion":

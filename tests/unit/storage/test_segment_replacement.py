@@ -66,8 +66,8 @@ def swap(log: Log, groups: Sequence[CleanedGroup]) -> None:
 
 def steps(log: Log, groups: Sequence[CleanedGroup]) -> Iterator[None]:
     """Yield before each sync."""
-    replacement = log.replace_segments(groups)
-    while log.step_replacement():
+    replacement = log.replacer.begin(groups)
+    while log.replacer.step():
         yield
         replacement.run()
         replacement.synced()
@@ -215,8 +215,8 @@ def test_retention_goes_on_behind_an_empty_new_segment(harness: LogHarness) -> N
 
 
 CUTS: list[Callable[[Log], object]] = [
-    lambda log: log.truncate_to(10),
-    lambda log: log.truncate_fully(50),
+    lambda log: log.truncation.truncate_to(10),
+    lambda log: log.truncation.truncate_fully(50),
     lambda log: log.move_directory("/data/t-0.x-delete"),
 ]
 
@@ -249,7 +249,7 @@ def test_a_truncation_is_not_undone_by_a_swap_that_a_start_completes(harness: Lo
         next(way)
         harness.disk.sync_dir(log.path)
         harness.disk.sync_dir("/")
-        log.truncate_to(10)
+        log.truncation.truncate_to(10)
         append(log, [(7, 100), (8, 101)])
         log.flush()
         harness.disk.crash(random.Random(seed))
@@ -275,12 +275,12 @@ def test_what_is_not_there_side_by_side_is_not_replaced(harness: LogHarness, log
     bases = log.segments.base_offsets
     for replaced in ([1], [bases[0], bases[2]], [bases[-1]], []):
         with pytest.raises(ValueError, match="no sealed segments"):
-            log.replace_segments([CleanedGroup(replaced[0] if replaced else 0, 0, tuple(replaced), -1, 0, 0)])
+            log.replacer.begin([CleanedGroup(replaced[0] if replaced else 0, 0, tuple(replaced), -1, 0, 0)])
 
 
 def test_a_disk_that_refuses_takes_the_directory_offline(harness: LogHarness, log: Log) -> None:
     groups = clean(harness, log)
-    log.replace_segments(groups)
+    log.replacer.begin(groups)
 
     def refuse(what: str, path: str) -> None:
         if what == "rename":
@@ -288,7 +288,7 @@ def test_a_disk_that_refuses_takes_the_directory_offline(harness: LogHarness, lo
 
     harness.disk.on_operation = refuse
     with pytest.raises(ApiError, match="replacing segments"):
-        log.step_replacement()
+        log.replacer.step()
     assert not harness.directory.online
     log.end_cleaning()
 

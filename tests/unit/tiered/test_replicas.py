@@ -272,13 +272,13 @@ def test_a_new_follower_takes_epochs_and_producers_from_the_store(world):
     assert results == [False, True]
     assert follower.read() == leader.read()[:10]
     follower.append(*numbered(2))
-    follower.log.truncate_to(10)
+    follower.log.truncation.truncate_to(10)
     follower.storage.disk.crash(world.random)
     for log in (follower.log, follower.storage.open()):
         assert (log.log_start_offset, log.local_log_start_offset, log.log_end_offset) == (0, 10, 10)
         assert log.leader_epochs.entries == [(0, 0), (1, 7)]
         assert log.first_unstable_offset.message_offset == 7
-    log.truncate_to(8)
+    log.truncation.truncate_to(8)
     assert (log.log_start_offset, log.log_end_offset) == (0, 0)
 
 

@@ -13,6 +13,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.steps import Steps
 
 
 class LogCheckpoints:
@@ -38,7 +39,6 @@ class LogCheckpoints:
     ) -> None:
         self._directories = directories
         self._logs = logs
-        self._unwritten_epochs: list[TopicPartition] = []
         self.writes = CheckpointWrites(run_blocking)
         self._awaited_starts: dict[str, list[Callable[[], None]]] = {}  # by directory, who waits for a write
         self._writing_starts: set[str] = set()  # directories whose log starts are being written for somebody
@@ -96,22 +96,20 @@ class LogCheckpoints:
         here = (*self.logs_of(directory), *self.unopened_starts[directory.path])
         return {key: self.cleaner_offsets[key] for key in here if key in self.cleaner_offsets}
 
-    def write_some_epochs(self, has_time: Callable[[], bool]) -> bool:
-        """Write leader epoch files ahead of `write_recovery_points`; return whether all are written.
+    def write_epochs(self) -> Steps[None]:
+        """Write the leader epoch files ahead of `write_recovery_points`, one log per step.
 
         Each costs a sync, and one DeleteRecords request can change thousands.
         """
-        left = self._unwritten_epochs = self._unwritten_epochs or list(self._logs)
-        while left:
-            known = self._logs.get(left.pop())
+        for number, key in enumerate(reversed(list(self._logs))):
+            if number:
+                yield None
+            known = self._logs.get(key)
             if known is not None and known.directory.online:
                 try:
                     known.leader_epochs.persist(known.directory.disk, known.recovery_point)
                 except OSError as error:
                     known.directory.failed(error, f"writing the leader epochs of {known.name}")
-            if not has_time():
-                break
-        return not left
 
     def write_recovery_points(self) -> None:
         """Have recovery points, and leader epochs that changed, of every directory written."""

@@ -363,7 +363,7 @@ class OpeningLog:
             self._drop(other)
         if segment.sealed:
             segment.unseal()
-        # As in Log.truncate_to: names first, and the cut for certain before anything is appended behind it.
+        # As in LogTruncation: names first, and the cut for certain before anything is appended behind it.
         self._disk.sync_dir(self._path)
         segment.leased.file.truncate(checked.valid_bytes)
         segment.leased.file.sync()

@@ -352,7 +352,7 @@ class LogCleaner:
 
     def _swap(self, run: CleaningRun, result: CleaningResult) -> None:
         try:
-            run.replacement = run.log.replace_segments(result.groups)
+            run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # a fault of ours: nothing takes segments away without ending the claim
             log.error("what was cleaned does not fit: %s", error)
             run.log.cleaning = None
@@ -367,7 +367,7 @@ class LogCleaner:
             return
         assert run.replacement is not None
         try:
-            goes_on = run.log.step_replacement()
+            goes_on = run.log.replacer.step()
         except ApiError as error:
             log.error("%s", error)
             self._over(run)

@@ -135,7 +135,7 @@ class FutureLog:
         if self._unsynced_bytes >= SYNC_EVERY_BYTES:
             self._sync(step)
         elif self._is_much_left() or not step.is_empty:
-            self._copy_some(step, bytes_max)
+            self._add_copies(step, bytes_max)
         elif (
             self._unsynced_bytes > self._allowed(UNSYNCED_BYTES_MAX)
             or len(self._unsynced) > UNSYNCED_FILES_MAX
@@ -226,7 +226,7 @@ class FutureLog:
             del self._copied[segment]
             self._whole.discard(segment)
 
-    def _copy_some(self, step: CopyStep, bytes_max: int) -> None:
+    def _add_copies(self, step: CopyStep, bytes_max: int) -> None:
         for segment in self.source.segments:
             if segment in self._whole:
                 continue

@@ -4,6 +4,7 @@ State is the newest usable snapshot plus the batches behind it, so a clean stop,
 at the log's end, reads nothing.
 """
 
+from collections.abc import Iterator
 from itertools import islice
 
 from barnabas.protocol.record_batch import CONTROL_BIT
@@ -48,8 +49,13 @@ def apply_head(
     producers.complete(completed)
 
 
-def _read_marker(segment: LogSegment, head: BatchHead) -> EndTransactionMarker | None:
-    return parse_marker(segment.leased.file.read_at(head.position, head.size)) if head.is_control else None
+def _replay_batch(segment: LogSegment, producers: ProducerStates, head: BatchHead) -> None:
+    if head.producer_id >= 0:
+        marker = None
+        if head.is_control:
+            marker = parse_marker(segment.leased.file.read_at(head.position, head.size))
+        apply_head(segment, producers, head, marker=marker, indexed=False)
+    producers.map_end_offset = head.last_offset + 1
 
 
 def rebuild_producers(
@@ -94,25 +100,23 @@ def rebuild_producers(
         for head in read_heads(segment.leased.file, found[0], segment.size):
             if head.base_offset >= end_offset:
                 break
-            if head.producer_id >= 0:
-                apply_head(segment, producers, head, marker=_read_marker(segment, head), indexed=False)
-            producers.map_end_offset = head.last_offset + 1
+            _replay_batch(segment, producers, head)
     producers.map_end_offset = end_offset
     if snapshot:
         producers.take_snapshot()
 
 
-def replay_some(producers: ProducerStates, segments: Segments, end_offset: int) -> bool:
-    """Apply a few more of the batches that end before `end_offset`; return whether any may be left."""
-    start = producers.map_end_offset
-    for segment in segments.from_floor(start):
-        if (found := segment.find(start)) is None:
-            continue
+def replay_in_steps(producers: ProducerStates, segments: Segments, end_offset: int) -> Iterator[None]:
+    """Apply the batches that end before `end_offset`. Each step looks its position up again."""
+    while True:
+        start = producers.map_end_offset
+        for segment in segments.from_floor(start):
+            if (found := segment.find(start)) is not None:
+                break
+        else:
+            return
         for head in islice(read_heads(segment.leased.file, found[0], segment.size), _BATCHES_PER_STEP):
             if head.last_offset >= end_offset:
-                return False
-            if head.producer_id >= 0:
-                apply_head(segment, producers, head, marker=_read_marker(segment, head), indexed=False)
-            producers.map_end_offset = head.last_offset + 1
-        return True
-    return False
+                return
+            _replay_batch(segment, producers, head)
+        yield

@@ -105,7 +105,7 @@ def test_a_truncation_makes_dirty_what_comes_next() -> None:
     machine.work()
     key = TopicPartition("t", 0)
     assert machine.manager.registry.checkpoints.cleaner_offsets[key] > 20
-    log.truncate_to(20)
+    log.truncation.truncate_to(20)
     assert machine.manager.registry.checkpoints.cleaner_offsets[key] <= 20
 
 
@@ -134,7 +134,7 @@ def test_a_sync_before_a_cleaning_may_fail_or_come_too_late() -> None:
     for one, error in ((log, None), (other, OSError(errno.EIO, "input/output error"))):
         _, done = machine.syncs.pop()
         if error is None:
-            one.truncate_to(0)
+            one.truncation.truncate_to(0)
         done(error)
         machine.turn()
     assert machine.tasks == []
@@ -199,7 +199,7 @@ def test_a_truncation_ends_the_cleaning_and_the_log_is_cleaned_again() -> None:
     machine.start()
     work, done = machine.works.pop()
     work()
-    log.truncate_to(30)
+    log.truncation.truncate_to(30)
     done(None)
     machine.turn()
     machine.work()

@@ -226,7 +226,7 @@ def test_a_move_follows_what_happens_to_the_log_meanwhile(seed: int) -> None:
                     dice.randrange(log.log_start_offset, log.log_end_offset + 1), log.log_end_offset
                 )
             case 3:
-                log.truncate_to(dice.randrange(log.log_start_offset, log.log_end_offset + 1))
+                log.truncation.truncate_to(dice.randrange(log.log_start_offset, log.log_end_offset + 1))
             case 4:
                 log.flush()
             case _:
@@ -418,7 +418,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         assert len(offline) <= 1, fail_at
         if offline and log.directory.path not in offline:
             machine.append(log, 1)  # the other directory is as good as ever
-            log.truncate_to(20)
+            log.truncation.truncate_to(20)
             assert records(log) == before
         machine.disk.on_operation = None
         machine.disk.crash(random.Random(fail_at))

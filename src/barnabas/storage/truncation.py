@@ -1,0 +1,209 @@
+"""Truncates a log: drops its newest records, or all of them.
+
+Truncation proceeds in steps, and the log is consistent after each. A step must be synced before the next step
+or append, because old batches that reappeared after new ones would pass every recovery check. The caller may
+sync on a worker thread; if it has not, the next step or append syncs inline.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
+from barnabas.storage.flush.small_files import replace_durably
+from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.storage.producer_state.replay import rebuild_producers, replay_in_steps
+from barnabas.storage.segment import LogSegment
+from barnabas.system.disk import FileReplacements
+from barnabas.timing.steps import StepRunner, Steps, in_thread
+
+if TYPE_CHECKING:
+    from barnabas.storage.log import Log
+
+
+class LogTruncation:
+    """The truncating operations of one log. Each raises ApiError KAFKA_STORAGE_ERROR if the disk fails."""
+
+    __slots__ = ("_log",)
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+
+    def prepare(self, offset: int) -> Iterator[None]:
+        """Write a producer snapshot at `offset` in steps, so that truncating there has nothing to replay.
+
+        The log must not be appended to or truncated between the steps.
+        """
+        log = self._log
+        first_offset, path = log.segments.first.base_offset, log.path
+        if not first_offset < offset < log.log_end_offset:
+            return
+        try:
+            producers = log.producers.earlier(first_offset, offset, log.segment_factory.clock.wall_ms())
+            for _ in replay_in_steps(producers, log.segments, offset):
+                yield
+                if (first_offset, path) != (log.segments.first.base_offset, log.path):
+                    return  # retention or a move intervened
+            producers.take_snapshot()
+        except OSError as error:
+            raise log.directory.failed(error, f"truncating {log.name}") from error
+
+    def truncate_to(self, offset: int) -> None:
+        """Make the log end at `offset`, or at the start of the batch that contains it."""
+        while self.truncate_step(offset):
+            self._log.sync_cut()
+
+    def truncate_step(self, offset: int) -> bool:
+        """Do one step of `truncate_to` without syncing. Return False if nothing was left to truncate."""
+        log = self._log
+        if offset < 0:
+            raise ValueError(f"no log ends at offset {offset}")
+        log.directory.check()
+        if offset >= log.log_end_offset:
+            log.watch.grant = None  # the latest epoch may be removed, which affects no read
+            log.leader_epochs.truncate_from_end(log.log_end_offset)
+            return False
+        log.end_cleaning()
+        log.is_idle = False
+        log.sync_cut()
+        last = log.segments.floor(offset)
+        if last is None:
+            # The log start must not rise: as a leader, this replica would delete the remote data below it.
+            self.restart_step(min(offset, log.log_start_offset))
+            return True
+        try:
+            self._truncate(last, offset)
+        except OSError as error:
+            raise log.directory.failed(error, f"truncating {log.name}") from error
+        return True
+
+    def _truncate(self, last: LogSegment, offset: int) -> None:
+        log = self._log
+        log.watch.tell()
+        found = last.find(offset)
+        end = offset if found is None else min(offset, last.base_offset_at(found[0]))
+        log.durability.lower(end)
+        log.durability.names_unsynced = log.durability.is_cut_unsynced = True
+        if later := log.segments.at_or_above(last.base_offset + 1):
+            # A separate step: if these reappeared after `last` was truncated, the log would have a gap.
+            found, end = None, later[0].base_offset
+            for segment in reversed(later):
+                log.delete_segment(segment, with_snapshot=False)
+        may_be_leased = found is not None and last.may_be_leased
+        last.unseal()
+        log.durability.forget(last)
+        if found is None:
+            last.remember_from(end)
+        else:
+            last.truncate_to(found[0], end)
+        log.log_end_offset_metadata = LogOffsetMetadata(end, last.base_offset, last.size)
+        log.leader_epochs.truncate_from_end(end)
+        log.log_start_offset = min(log.log_start_offset, end)
+        self._rebuild_producers()
+        # A slice in flight that extends past the new end must find end of file, never new records (R13).
+        if may_be_leased and last.size:
+            log.roll()
+        elif may_be_leased:
+            log.delete_segment(last, with_snapshot=False)
+            self._start_segment(last.base_offset)
+
+    def truncate_fully(self, new_start_offset: int) -> None:
+        """Delete all segments and continue, empty, at `new_start_offset`."""
+        self.restart_step(new_start_offset)
+        self._log.sync_cut()
+
+    def restart_step(self, new_start_offset: int) -> None:
+        """As `truncate_fully`, without syncing."""
+        log = self._log
+        log.directory.check()
+        log.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name
+        log.end_cleaning()
+        log.watch.tell()
+        log.is_idle = False
+        log.durability.lower(new_start_offset)
+        log.durability.names_unsynced = log.durability.is_cut_unsynced = True
+        try:
+            for segment in reversed(list(log.segments)):
+                log.delete_segment(segment, with_snapshot=True)
+            log.leader_epochs.delete(log.directory.disk)
+            self._start_segment(new_start_offset)
+            log.log_end_offset_metadata = LogOffsetMetadata(new_start_offset, new_start_offset, 0)
+            log.log_start_offset = new_start_offset
+            self._rebuild_producers()
+        except OSError as error:
+            raise log.directory.failed(error, f"truncating {log.name}") from error
+
+    def restart_after_remote(
+        self, offset: int, epochs: Sequence[tuple[int, int]], snapshot: bytes, batches: bytes = b""
+    ) -> None:
+        """Delete all segments and continue at `offset`. The log start stays: the remote tier has the rest.
+
+        Args:
+            epochs, snapshot, batches: the leader epochs and the two producer state files as of `offset`.
+        """
+        self.restart_step(self._log.log_start_offset)
+        StepRunner().run(self.continue_after_remote(offset, epochs, snapshot, batches, lambda: True))
+
+    def continue_after_remote(
+        self,
+        offset: int,
+        epochs: Sequence[tuple[int, int]],
+        snapshot: bytes,
+        batches: bytes,
+        is_wanted: Callable[[], bool],
+    ) -> Steps[None]:
+        """The part of `restart_after_remote` that follows `restart_step`, with the syncs on a worker thread.
+
+        Leaves the sync of the new segment's name to the caller, as `truncate_step` does. Does nothing if the
+        log changes meanwhile or `is_wanted` becomes false. Calls must not overlap.
+        """
+        log = self._log
+        directory, path, end = log.directory, log.path, log.log_end_offset_metadata
+        # The log keeps an empty instance meanwhile, so that no checkpoint writes the file.
+        log.leader_epochs, restored = (LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}") for _ in range(2))
+
+        def is_unchanged() -> bool:
+            is_empty = log.log_end_offset_metadata is end and not log.leader_epochs.dirty
+            return is_wanted() and is_empty and log.path == path and directory.online
+
+        if work := log.begin_cut_sync():
+            log.finish_flush(work, (yield from in_thread(work.try_run)))
+        if not is_unchanged():
+            return
+        for epoch, start_offset in epochs:
+            restored.assign(epoch, start_offset)
+        restored.truncate_from_start(log.log_start_offset)
+        files = FileReplacements(directory.disk)
+        try:
+            restored.persist(directory.disk, offset, files)
+            if batches:
+                files.add(log.producers.batches_path(offset), batches)
+            files.add(log.producers.path(offset), snapshot)
+            if not (yield from replace_durably(directory.disk, path, files, is_unchanged)):
+                if log.path == path and offset not in log.producers.snapshot_offsets:
+                    log.producers.drop_snapshot(offset)
+                return
+            # The segment comes last. After a crash without it, or with the old one too, the log is empty.
+            log.watch.tell()
+            log.durability.lower(offset)
+            log.durability.names_unsynced = log.durability.is_cut_unsynced = True
+            log.delete_segment(log.segments.active, with_snapshot=True)
+            self._start_segment(offset)
+            log.log_end_offset_metadata = LogOffsetMetadata(offset, offset, 0)
+            log.leader_epochs = restored
+            log.producers.found_snapshots([offset])
+            self._rebuild_producers()
+        except OSError as error:
+            raise directory.failed(error, f"restarting {log.name}") from error
+
+    def _start_segment(self, base_offset: int) -> None:
+        log = self._log
+        log.segments.add(log.segment_factory.new(base_offset, log.config))
+
+    def _rebuild_producers(self) -> None:
+        log = self._log
+        now_ms = log.segment_factory.clock.wall_ms()
+        rebuild_producers(log.producers, log.segments, log.log_start_offset, log.log_end_offset, now_ms)
+        log.update_first_unstable_offset()
