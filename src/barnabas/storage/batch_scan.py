@@ -149,15 +149,18 @@ def find_timestamp(  # noqa: PLR0917 - where, and what
         position += size
 
 
-def read_heads(file: DiskFile, start: int, end: int) -> Iterator[BatchHead]:
-    """Yield the header of every batch in [start, end)."""
+def read_heads(
+    file: DiskFile, start: int, end: int, read_at: Callable[[int, int], Buffer] | None = None
+) -> Iterator[BatchHead]:
+    """Yield the header of every batch in [start, end). Arguments and errors are those of `find_offset`."""
     position = window_start = start
-    window = b""
+    window: Buffer = b""
+    read_at = read_at or file.read_at
     window_bytes = HEADER_BYTES
     while position + HEADER_BYTES <= end:
         at = position - window_start
         if at + HEADER_BYTES > len(window):
-            window = file.read_at(position, min(window_bytes, end - position))
+            window = read_at(position, min(window_bytes, end - position))
             window_start, at = position, 0
             if len(window) < HEADER_BYTES:
                 raise corrupt(file, position, "the file ends inside a batch header")

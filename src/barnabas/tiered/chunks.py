@@ -5,15 +5,16 @@ import tempfile
 import time
 from array import array
 from bisect import bisect_right
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import partial
-from itertools import count
-from struct import Struct
-from typing import Final
+from typing import Final, TypeVar
 
+from barnabas.base.errors import DecodeError
 from barnabas.protocol.checksum import crc32c
-from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC
+from barnabas.protocol.record_batch import NO_TIMESTAMP, iter_batches
 from barnabas.storage import batch_scan, cold_lookup
+from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
 from barnabas.system.descriptors import retrying
 from barnabas.system.disk import Buffer, DiskFile, OsFile
 from barnabas.system.page_cache import PageCache
@@ -24,24 +25,17 @@ CHUNK_BYTES: Final = 4 * 1024 * 1024
 """Only a chunk of one batch is larger."""
 
 _INDEX_INTERVAL_BYTES: Final = 4096
-_PREFIX: Final = Struct(">qi")
-_HEADER: Final = Struct(">16xbI2xi8xq")  # magic, CRC, last offset delta, max timestamp
+_BATCHES_PER_GIL_RELEASE: Final = 256
+
+T = TypeVar("T")
 
 
-def _batches(content: Buffer) -> Iterator[tuple[int, int, int]]:
-    """Yield base offset, start and end of each whole batch."""
-    position, size = 0, len(content)
-    for number in count(1):
-        if position + HEADER_BYTES > size:
-            return
-        base_offset, length = _PREFIX.unpack_from(content, position)
-        end = position + LOG_OVERHEAD_BYTES + length
-        if not position + HEADER_BYTES <= end <= size:
-            return
-        yield base_offset, position, end
-        position = end
-        if not number % 512:
-            time.sleep(0)  # or the event loop would wait 5 ms for the GIL
+def _releasing_gil(batches: Iterable[T]) -> Iterator[T]:
+    """Without this, the event loop would wait 5 ms for the GIL during a walk over small batches."""
+    for number, batch in enumerate(batches, 1):
+        yield batch
+        if not number % _BATCHES_PER_GIL_RELEASE:
+            time.sleep(0)
 
 
 def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> Chunk:
@@ -50,20 +44,18 @@ def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> 
     Raises:
         ApiError: CORRUPT_MESSAGE.
     """
-    first_size = LOG_OVERHEAD_BYTES + int.from_bytes(file.read_at(position + 8, 4))
-    if position + first_size > file_size or first_size < HEADER_BYTES:
-        raise batch_scan.corrupt(file, position, f"invalid batch size {first_size}")
-    content = memoryview(file.read_at(position, min(max(CHUNK_BYTES, first_size), file_size - position)))
-    size, next_offset, max_timestamp = 0, offsets.start, -1
-    for base_offset, start, size in _batches(content):
-        magic, crc, delta, timestamp = _HEADER.unpack_from(content, start)
-        in_order = next_offset <= base_offset <= base_offset + delta < offsets.stop
-        if magic != MAGIC or not in_order or crc32c(content[start + ATTRIBUTES_POSITION : size], 0) != crc:
-            raise batch_scan.corrupt(file, position + start, "corrupt batch; run barnabas doctor")
-        next_offset, max_timestamp = base_offset + delta + 1, max(max_timestamp, timestamp)
-    if not size:
-        raise batch_scan.corrupt(file, position, "the file ends inside a batch")
-    return Chunk(_PREFIX.unpack_from(content)[0], next_offset, size, crc32c(content[:size], 0), max_timestamp)
+    batches = BatchReader(file, file_size, CHUNK_BYTES).verified_batches(position, offsets)
+    base_offset = end_offset = size = crc = 0
+    max_timestamp = NO_TIMESTAMP
+    try:
+        for batch, header in _releasing_gil(batches):
+            if not size:
+                base_offset = header.base_offset
+            end_offset, max_timestamp = header.next_offset, max(max_timestamp, header.max_timestamp)
+            size, crc = size + len(batch), crc32c(batch, crc)
+    except CorruptBatchError as error:
+        raise CorruptBatchError(file, error.position, f"{error.reason}; run barnabas doctor") from None
+    return Chunk(base_offset, end_offset, size, crc, max_timestamp)
 
 
 class CachedChunk:
@@ -72,10 +64,11 @@ class CachedChunk:
     def __init__(self, content: Buffer, directory: str, page_cache: PageCache) -> None:
         self.size = len(content)
         self._offsets, self._positions = array("q", [-1]), array("I", [0])
-        for base_offset, position, _ in _batches(content):
-            if position >= self._positions[-1] + _INDEX_INTERVAL_BYTES:
-                self._offsets.append(base_offset)
-                self._positions.append(position)
+        with suppress(DecodeError):  # `find` reports a malformed batch when a fetch reaches it
+            for position, header in _releasing_gil(iter_batches(content)):
+                if position >= self._positions[-1] + _INDEX_INTERVAL_BYTES:
+                    self._offsets.append(header.base_offset)
+                    self._positions.append(position)
         with retrying(lambda: tempfile.TemporaryFile(dir=directory)) as file:
             file.write(content)
             file.flush()

@@ -2,25 +2,14 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
-from struct import Struct
+from functools import partial
 from typing import Final
 
-from barnabas.protocol.record_batch import (
-    CONTROL_BIT,
-    HEADER_BYTES,
-    LOG_OVERHEAD_BYTES,
-    MAGIC,
-    TRANSACTIONAL_BIT,
-)
-from barnabas.storage.batch_scan import corrupt
+from barnabas.storage.batch_scan import corrupt, read_heads
 from barnabas.storage.cold_lookup import try_read_at
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
-from barnabas.system.disk import Buffer
 from barnabas.system.region import FileSlice
 
-_HEADER: Final = Struct(">qi4xb4xhi16xq")
-_SMALL_BATCH_BYTES: Final = 2048
-_WINDOW_BYTES: Final = 16 * 1024
 _COLD_READ_BYTES: Final = 4 * 1024 * 1024
 
 
@@ -63,35 +52,22 @@ class Batches:
 
     def _scan(self, offset: int) -> None:
         leased, end = self._records.leased, self._records.position + self._records.length
-        position = window_start = self._positions[-1]
         previous = self.lasts[-1] if self.lasts else -1
-        window: Buffer = b""
-        window_end, size = 0, _SMALL_BATCH_BYTES
-        while previous < offset and position + HEADER_BYTES <= end:
-            if position + HEADER_BYTES > window_end:
-                length = min(_WINDOW_BYTES if size < _SMALL_BATCH_BYTES else HEADER_BYTES, end - position)
-                if self._may_wait:
-                    window = leased.file.read_at(position, length)
-                else:
-                    window = try_read_at(leased, end, position, length, scan_bytes=_COLD_READ_BYTES)
-                window_start, window_end = position, position + len(window)
-                if len(window) < HEADER_BYTES:
-                    raise corrupt(leased.file, position, "the file ends inside a batch header")
-            first, size, magic, flags, delta, producer_id = _HEADER.unpack_from(
-                window, position - window_start
-            )
-            size += LOG_OVERHEAD_BYTES
-            if size < HEADER_BYTES or magic != MAGIC or delta < 0 or first <= previous:
-                raise corrupt(leased.file, position, "invalid batch header")
-            position += size
-            if position > end:
+        read_at = None if self._may_wait else partial(try_read_at, leased, end, scan_bytes=_COLD_READ_BYTES)
+        for head in read_heads(leased.file, self._positions[-1], end, read_at):
+            first, last = head.base_offset, head.last_offset
+            if first <= previous:
+                raise corrupt(leased.file, head.position, "invalid batch header")
+            if head.position + head.size > end:
                 return
-            previous = first + delta
-            self._positions.append(position)
+            self._positions.append(head.position + head.size)
             self.firsts.append(first)
-            self.lasts.append(previous)
-            if flags & TRANSACTIONAL_BIT and not flags & CONTROL_BIT and self._is_aborted(producer_id, first):
-                self.aborted.append((first, previous))
+            self.lasts.append(last)
+            if head.is_transactional and not head.is_control and self._is_aborted(head.producer_id, first):
+                self.aborted.append((first, last))
+            if last >= offset:
+                return
+            previous = last
 
     def _is_aborted(self, producer_id: int, offset: int) -> bool:
         transactions = self._transactions.get(producer_id, ())

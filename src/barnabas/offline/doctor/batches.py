@@ -22,16 +22,15 @@ from barnabas.offline.doctor.restoring import (
     records_are_whole,
     restore_batch,
 )
-from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import (
-    ATTRIBUTES_POSITION,
     CRC_POSITION,
     HEADER,
     HEADER_BYTES,
-    LOG_OVERHEAD_BYTES,
     MAGIC,
     BatchHeader,
+    crc_matches,
 )
+from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
 from barnabas.system.disk import DiskFile
 
 WINDOW_BYTES = 1024 * 1024
@@ -84,6 +83,10 @@ class SegmentPlace:
     synced_to: int
 
 
+def _is_plausible(header: BatchHeader) -> bool:
+    return HEADER_BYTES <= header.size_bytes <= WHOLE_BATCH_BYTES_MAX and header.last_offset_delta >= 0
+
+
 class SegmentScan:
     """Iterates over good batches, in order; findings gather in `findings`.
 
@@ -102,8 +105,7 @@ class SegmentScan:
         self._file = file
         self._size = file.size()
         self._place = place
-        self._window = b""
-        self._window_start = 0
+        self._reader = BatchReader(file, self._size, WINDOW_BYTES)
         self._bad: tuple[int, int, str, str] | None = None  # damage whose lost offsets the next batch tells
         self._suspect: GoodBatch | None = None  # waits for the batch behind it
 
@@ -125,8 +127,7 @@ class SegmentScan:
     def _batch_at(self, position: int) -> tuple[GoodBatch | None, int, tuple[str, str]]:
         """Return the batch at a position or None, where to go on, and what is wrong instead of a batch."""
         header = self._header(position)
-        if header is not None and self._crc_of(position, header.size_bytes) == header.crc:
-            content = self._read(position, header.size_bytes)
+        if header is not None and (content := self._verified(position, header)):
             batch = GoodBatch(position=position, header=header, content=content)
             if records_are_whole(content):
                 return batch, batch.end, _FINE
@@ -146,19 +147,16 @@ class SegmentScan:
 
     def _header(self, position: int) -> BatchHeader | None:
         """Return what looks like a header, of a batch that fits into the file."""
-        data = self._read(position, HEADER_BYTES)
-        return self._plausible(data, 0, position) if len(data) == HEADER_BYTES else None
-
-    def _plausible(self, data: bytes, at: int, position: int) -> BatchHeader | None:
-        header = BatchHeader._make(HEADER.unpack_from(data, at))
-        size = header.batch_length + LOG_OVERHEAD_BYTES
-        if (
-            header.magic != MAGIC
-            or not HEADER_BYTES <= size <= min(self._size - position, WHOLE_BATCH_BYTES_MAX)
-            or header.last_offset_delta < 0
-        ):
+        try:
+            header = self._reader.header_at(position)
+        except CorruptBatchError:
             return None
-        return header
+        return header if _is_plausible(header) else None
+
+    def _verified(self, position: int, header: BatchHeader) -> bytes | None:
+        """Return the batch's bytes if its checksum is right."""
+        content = self._reader.read(position, header.size_bytes)
+        return content if crc_matches(content, 0, header) else None
 
     def _resync(self, position: int, header: BatchHeader | None) -> int:
         """Return where the next good batch begins, or the file's end."""
@@ -181,14 +179,14 @@ class SegmentScan:
         """Return where a good batch begins within a piece of the file."""
         at = piece.find(MAGIC, MAGIC_POSITION) - MAGIC_POSITION
         while at >= 0 and at + HEADER_BYTES <= len(piece):
-            header = self._plausible(piece, at, start + at)
+            header = BatchHeader._make(HEADER.unpack_from(piece, at))
             if (
-                header is not None
+                _is_plausible(header)
                 and header.base_offset >= 0
                 and not header.attributes & ~_KNOWN_ATTRIBUTES
                 and header.attributes & 0x07 <= _CODEC_MAX
                 and 0 <= header.records_count <= header.last_offset_delta + 1
-                and self._crc_of(start + at, header.size_bytes) == header.crc
+                and self._is_good_at(start + at)
             ):
                 return start + at
             at = piece.find(MAGIC, at + MAGIC_POSITION + 1) - MAGIC_POSITION
@@ -196,14 +194,14 @@ class SegmentScan:
 
     def _is_good_at(self, position: int) -> bool:
         header = self._header(position)
-        return header is not None and self._crc_of(position, header.size_bytes) == header.crc
+        return header is not None and self._verified(position, header) is not None
 
     def _restored(self, position: int, end: int) -> GoodBatch | None:
         """Return the batch that should lie there, if that can be told; and tell what is to be put back."""
         size = end - position
         if size < HEADER_BYTES or size > WHOLE_BATCH_BYTES_MAX:
             return None
-        data = self._read(position, size)
+        data = self._reader.read(position, size)
         patches = restore_batch(data, size, position)
         if not patches:
             return None
@@ -212,8 +210,8 @@ class SegmentScan:
             at = patch.position - position
             mended[at : at + len(patch.content)] = patch.content
         content = bytes(mended)
-        header = self._plausible(content, 0, position)
-        if header is None or not records_are_whole(content):
+        header = BatchHeader._make(HEADER.unpack_from(content))
+        if not _is_plausible(header) or not records_are_whole(content):
             return None
         kind, name = _RESTORED.get(patches[0].position - position, ("batch-bit", ""))
         cause = (
@@ -348,16 +346,3 @@ class SegmentScan:
                 ),
             )
         )
-
-    # Reading
-
-    def _read(self, position: int, length: int) -> bytes:
-        """Return bytes of the file, by way of a window that moves on."""
-        at = position - self._window_start
-        if at < 0 or at + length > len(self._window):
-            self._window = self._file.read_at(position, max(length, WINDOW_BYTES))
-            self._window_start, at = position, 0
-        return self._window[at : at + length]
-
-    def _crc_of(self, position: int, size: int) -> int:
-        return crc32c(memoryview(self._read(position, size))[ATTRIBUTES_POSITION:], 0)

@@ -13,14 +13,13 @@ from barnabas.offline.dump.findings import Findings, Problem, Row
 from barnabas.protocol.control_records import parse_control_type
 from barnabas.protocol.message_json import bytes_to_json
 from barnabas.protocol.record_batch import (
-    HEADER_BYTES,
     BatchHeader,
     TimestampType,
     crc_matches,
-    parse_header,
     parse_records,
 )
 from barnabas.protocol.records import Record
+from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
 from barnabas.system.disk import DiskFile
 
 DecodeRecord = Callable[[Record], dict[str, Any]]
@@ -52,22 +51,13 @@ class BatchOptions:
 
 def read_spans(file: DiskFile) -> Iterator[BatchSpan | Problem]:
     """Yield every batch's place, then a Problem when the rest of the file is no whole batch."""
-    size = file.size()
-    position = 0
+    size, position = file.size(), 0
+    reader = BatchReader(file, size)
     while position < size:
         try:
-            header = parse_header(file.read_at(position, HEADER_BYTES))
-        except DecodeError as error:
-            yield Problem(
-                text=f"{size - position} bytes from here to the end are not a batch: {error}",
-                position=position,
-            )
-            return
-        if header.size_bytes > size - position:
-            yield Problem(
-                text=f"batch of {header.size_bytes} bytes is truncated, {size - position} are left",
-                position=position,
-            )
+            header = reader.header_at(position)
+        except CorruptBatchError as error:
+            yield Problem(text=error.reason, position=position)
             return
         yield BatchSpan(position=position, header=header)
         position += header.size_bytes

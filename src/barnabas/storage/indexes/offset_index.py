@@ -7,56 +7,37 @@ anyway, so a write per entry would buy nothing. Mapping the file as Kafka does n
 trim before every clean stop; an unmapped file never has padding.
 """
 
-import sys
 from array import array
 from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
 
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_scan import parse_head
-from barnabas.storage.indexes.index_file import read_entries, write_entries
-from barnabas.system.disk import Disk, DiskFile
+from barnabas.storage.indexes.sparse_index import SparseIndex
+from barnabas.system.disk import DiskFile
 
 ENTRY_BYTES = 8
-_LITTLE = sys.byteorder == "little"
 
 
-class OffsetIndex:
-    """The entries of one segment.
+class OffsetIndex(SparseIndex):
+    """Maps offsets to file positions."""
 
-    Args:
-        base_offset: the segment's.
-    """
+    __slots__ = ("_positions",)
 
-    __slots__ = ("_offsets", "_positions", "_written", "base_offset")
+    entry_bytes = ENTRY_BYTES
 
     def __init__(self, base_offset: int) -> None:
-        self.base_offset = base_offset
-        self._offsets = array("I")
+        super().__init__(base_offset)
         self._positions = array("I")
-        self._written = 0  # entries that the file holds as they are here
 
-    @classmethod
-    def load(cls, disk: Disk, path: str, base_offset: int) -> "OffsetIndex":
-        """Read a file, without the zeros that a killed Kafka leaves behind the entries.
+    def _columns(self) -> Sequence["array[int]"]:
+        return self._offsets, self._positions
 
-        Raises:
-            OSError: it cannot be read; FileNotFoundError when there is none.
-        """
-        content = read_entries(disk, path)
-        whole = len(content) - len(content) % ENTRY_BYTES
-        words = array("I", content[:whole])
-        if _LITTLE:
-            words.byteswap()
-        index = cls(base_offset)
-        index._offsets = words[0::2]
-        index._positions = words[1::2]
-        # No entry ever has position 0: the first batch of a segment gets none.
-        count = len(index._positions)
-        while count and index._positions[count - 1] == 0:
+    def _count_entries(self, nonzero_count: int, _file_bytes: int, /) -> int:
+        count = nonzero_count
+        while count and self._positions[count - 1] == 0:  # the first batch of a segment never gets an entry
             count -= 1
-        del index._offsets[count:], index._positions[count:]
-        index._written = count if count * ENTRY_BYTES == len(content) else -1
-        return index
+        return count
 
     @classmethod
     def made_of(cls, base_offset: int, offsets: "array[int]", positions: "array[int]") -> "OffsetIndex":
@@ -69,14 +50,6 @@ class OffsetIndex:
         index = cls(base_offset)
         index._offsets, index._positions, index._written = offsets, positions, -1
         return index
-
-    def __len__(self) -> int:
-        return len(self._offsets)
-
-    @property
-    def size(self) -> int:
-        """Bytes of all entries."""
-        return len(self._offsets) * ENTRY_BYTES
 
     def append(self, last_offset: int, position: int) -> None:
         """Add an entry behind all others.
@@ -122,35 +95,6 @@ class OffsetIndex:
     def entry(self, number: int) -> tuple[int, int]:
         """Return (offset, position) of one entry."""
         return self.base_offset + self._offsets[number], self._positions[number]
-
-    def truncate_to(self, offset: int) -> None:
-        """Drop every entry at or beyond `offset`."""
-        count = bisect_left(self._offsets, max(offset - self.base_offset, 0))
-        if count < len(self._offsets):
-            del self._offsets[count:], self._positions[count:]
-            self._written = -1
-
-    def clear(self) -> None:
-        """Drop all entries."""
-        self._offsets = array("I")
-        self._positions = array("I")
-        self._written = -1
-
-    @property
-    def unwritten(self) -> bool:
-        """Whether the file differs from what is here."""
-        return self._written != len(self._offsets)
-
-    def write(self, disk: Disk, path: str) -> None:
-        """Bring the file up to date; it is exactly as long as its entries then."""
-        first = max(self._written, 0)
-        words = array("I", bytes((len(self._offsets) - first) * ENTRY_BYTES))
-        words[0::2] = self._offsets[first:]
-        words[1::2] = self._positions[first:]
-        if _LITTLE:
-            words.byteswap()
-        write_entries(disk, path, words.tobytes(), self._written * ENTRY_BYTES)
-        self._written = len(self._offsets)
 
 
 def last_entry_fits(index: OffsetIndex, file: DiskFile, size: int) -> bool:

@@ -5,68 +5,33 @@ Timestamps ascend strictly, since an entry is only made when the maximum has gro
 written as the offset index is, for the same reason.
 """
 
-import sys
 from array import array
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
+from collections.abc import Sequence
 
-from barnabas.storage.indexes.index_file import read_entries, write_entries
-from barnabas.system.disk import Disk
+from barnabas.storage.indexes.sparse_index import SparseIndex
 
 ENTRY_BYTES = 12
 NO_TIMESTAMP = -1
-_LITTLE = sys.byteorder == "little"
-_HIGH, _LOW = (1, 0) if _LITTLE else (0, 1)
 
 
-class TimeIndex:
-    """The entries of one segment.
+class TimeIndex(SparseIndex):
+    """Maps timestamps to offsets."""
 
-    Args:
-        base_offset: the segment's.
-    """
+    __slots__ = ("_timestamps",)
 
-    __slots__ = ("_offsets", "_timestamps", "_written", "base_offset")
+    entry_bytes = ENTRY_BYTES
 
     def __init__(self, base_offset: int) -> None:
-        self.base_offset = base_offset
+        super().__init__(base_offset)
         self._timestamps = array("q")
-        self._offsets = array("I")
-        self._written = 0
 
-    @classmethod
-    def load(cls, disk: Disk, path: str, base_offset: int) -> "TimeIndex":
-        """Read a file, without the zeros that a killed Kafka leaves behind the entries.
+    def _columns(self) -> Sequence["array[int]"]:
+        return self._timestamps, self._offsets
 
-        Raises:
-            OSError: it cannot be read; FileNotFoundError when there is none.
-        """
-        content = read_entries(disk, path)
-        index = cls(base_offset)
-        words = array("I", content[: len(content) - len(content) % ENTRY_BYTES])
-        if _LITTLE:
-            words.byteswap()
-        count = len(words) // 3
-        halves = array("I", bytes(count * 8))
-        halves[_HIGH::2] = words[0::3]
-        halves[_LOW::2] = words[1::3]
-        index._timestamps = array("q", halves.tobytes())
-        index._offsets = words[2::3]
-        # Padding reads as timestamp 0 at relative offset 0, which can only be the first entry.
-        while count and index._timestamps[count - 1] == 0 and index._offsets[count - 1] == 0:
-            if count == 1 and len(content) == ENTRY_BYTES:
-                break
-            count -= 1
-        del index._offsets[count:], index._timestamps[count:]
-        index._written = count if count * ENTRY_BYTES == len(content) else -1
-        return index
-
-    def __len__(self) -> int:
-        return len(self._offsets)
-
-    @property
-    def size(self) -> int:
-        """Bytes of all entries."""
-        return len(self._offsets) * ENTRY_BYTES
+    def _count_entries(self, nonzero_count: int, file_bytes: int, /) -> int:
+        # Timestamp 0 at relative offset 0 is a real entry if the file has nothing else.
+        return 1 if file_bytes == ENTRY_BYTES else nonzero_count
 
     def maybe_append(self, timestamp: int, offset: int) -> None:
         """Add an entry if the maximum timestamp has grown.
@@ -95,35 +60,3 @@ class TimeIndex:
     def entry(self, number: int) -> tuple[int, int]:
         """Return (timestamp, offset) of one entry."""
         return self._timestamps[number], self.base_offset + self._offsets[number]
-
-    def truncate_to(self, offset: int) -> None:
-        """Drop every entry at or beyond `offset`."""
-        count = bisect_left(self._offsets, max(offset - self.base_offset, 0))
-        if count < len(self._offsets):
-            del self._offsets[count:], self._timestamps[count:]
-            self._written = -1
-
-    def clear(self) -> None:
-        """Drop all entries."""
-        self._timestamps = array("q")
-        self._offsets = array("I")
-        self._written = -1
-
-    @property
-    def unwritten(self) -> bool:
-        """Whether the file differs from what is here."""
-        return self._written != len(self._offsets)
-
-    def write(self, disk: Disk, path: str) -> None:
-        """Bring the file up to date; it is exactly as long as its entries then."""
-        first = max(self._written, 0)
-        count = len(self._offsets) - first
-        halves = array("I", self._timestamps[first:].tobytes())
-        words = array("I", bytes(count * ENTRY_BYTES))
-        words[0::3] = halves[_HIGH::2]
-        words[1::3] = halves[_LOW::2]
-        words[2::3] = self._offsets[first:]
-        if _LITTLE:
-            words.byteswap()
-        write_entries(disk, path, words.tobytes(), self._written * ENTRY_BYTES)
-        self._written = len(self._offsets)

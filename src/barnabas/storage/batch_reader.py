@@ -1,0 +1,81 @@
+"""Reads whole batches from a segment file, for compaction, uploads and the offline tools.
+
+The memory needed is one buffer, or the largest batch. To walk headers alone, see `batch_scan.py`.
+"""
+
+from collections.abc import Iterator
+
+from barnabas.base.errors import ApiError, DecodeError, ErrorCode
+from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader, crc_matches, iter_batches, parse_header
+from barnabas.system.disk import DiskFile
+
+
+class CorruptBatchError(ApiError):
+    """CORRUPT_MESSAGE: the file has no valid batch at `position`."""
+
+    def __init__(self, file: DiskFile, position: int, reason: str) -> None:
+        super().__init__(ErrorCode.CORRUPT_MESSAGE, f"{file.path} at byte {position}: {reason}")
+        self.position = position
+        self.reason = reason
+
+
+class BatchReader:
+    """Buffered access to the batches in the first `size` bytes of a file."""
+
+    def __init__(self, file: DiskFile, size: int, buffer_bytes: int = 0) -> None:
+        self._file = file
+        self._size = size
+        self._buffer_bytes = buffer_bytes
+        self._buffer = b""
+        self._buffer_position = 0
+
+    def read(self, position: int, length: int) -> bytes:
+        """Return bytes of the file; fewer than `length` if it ends first."""
+        at = position - self._buffer_position
+        if at < 0 or at + length > len(self._buffer):
+            self._buffer = self._file.read_at(position, self._read_size(position, length))
+            self._buffer_position, at = position, 0
+        return self._buffer[at : at + length]
+
+    def _read_size(self, position: int, length: int) -> int:
+        return max(length, min(self._buffer_bytes, self._size - position))
+
+    def header_at(self, position: int) -> BatchHeader:
+        """Return the header of the batch at `position`.
+
+        Raises:
+            CorruptBatchError: there is no header, or the batch extends past the end.
+        """
+        left = self._size - position
+        try:
+            header = parse_header(self.read(position, HEADER_BYTES))
+        except DecodeError as error:
+            reason = f"{left} bytes from here to the end are not a batch: {error}"
+            raise CorruptBatchError(self._file, position, reason) from None
+        if header.size_bytes > left:
+            reason = f"batch of {header.size_bytes} bytes is truncated, {left} are left"
+            raise CorruptBatchError(self._file, position, reason)
+        return header
+
+    def verified_batches(self, position: int, offsets: range) -> Iterator[tuple[bytes, BatchHeader]]:
+        """Yield the batches from `position` that fit in one buffer, and at least one.
+
+        Raises:
+            CorruptBatchError: a batch is malformed, fails its CRC, is out of order or is outside `offsets`.
+        """
+        content = self.read(position, self._read_size(position, self.header_at(position).size_bytes))
+        end, next_offset = 0, offsets.start
+        try:
+            for start, header in iter_batches(content, allow_partial_tail=True):
+                if not crc_matches(content, start, header):
+                    raise DecodeError("the checksum is wrong")
+                first, last = header.base_offset, header.last_offset
+                if not next_offset <= first <= last < offsets.stop:
+                    expected = f"{next_offset} to {offsets.stop - 1}"
+                    raise DecodeError(f"the batch has offsets {first} to {last}, not within {expected}")
+                end, next_offset = start + header.size_bytes, last + 1
+                yield content[start:end], header
+        except DecodeError as error:
+            raise CorruptBatchError(self._file, position + end, str(error)) from None
+        if not end:
+            raise CorruptBatchError(self._file, position, "the file ends inside a batch")
