@@ -118,7 +118,7 @@ class Machine:
         failure = self.failures.get(self.topic_of(task))
         if failure is not None:
             return FailingCleaning(task, failure)
-        return InProcessCleaning(task, self.disk, self.clock, lambda _: None)
+        return InProcessCleaning(task, self.disk, self.clock, self.clock.advance_ms)
 
     @staticmethod
     def topic_of(task: CleaningTask) -> str:

@@ -202,7 +202,7 @@ def parse_head(buffer: bytes | bytearray | memoryview, at: int, position: int) -
     ) = HEADER.unpack_from(buffer, at)  # fmt: skip
     if length < HEADER_BYTES - LOG_OVERHEAD_BYTES or magic != MAGIC or last_delta < 0 or base_offset < 0:
         return None
-    return tuple.__new__(BatchHead, (  # faster than the constructor
+    return BatchHead(
         position, LOG_OVERHEAD_BYTES + length, base_offset, base_offset + last_delta, leader_epoch,
         attributes, base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count,
-    ))  # fmt: skip
+    )  # fmt: skip

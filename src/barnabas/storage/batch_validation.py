@@ -64,16 +64,10 @@ _INT64_MAX = (1 << 63) - 1
 _ZSTD_VERSION_MIN = 7
 _KEYLESS = "a record of a compacted topic needs a key"
 
-# Looking a member up in its enum costs more than any check below it, so the hot path uses these.
 _CODECS = tuple(Codec)
 _USUAL_ATTRIBUTES = frozenset(codec | bit for codec in Codec for bit in (0, TRANSACTIONAL_BIT))
 _NO_HEADER = (0,) * len(BatchHeader._fields)
-"""Stands for the fields where no header fits: no frame is as short as its length says."""
-_NONE = Codec.NONE
-_ZSTD = Codec.ZSTD
-_LOG_APPEND_TIME = TimestampType.LOG_APPEND_TIME
-_CLIENT = AppendOrigin.CLIENT
-_INVALID_RECORD = ErrorCode.INVALID_RECORD
+"""Stands in for the header of a frame that is too short. It always fails the length check."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,11 +123,11 @@ def appended_at(validated: ValidBatch | ApiError, now_ms: int) -> ValidBatch:
     if len(parts) > 1:  # it was stamped
         header = BatchHeader._make(fields)
         if header.attributes & TIMESTAMP_TYPE_BIT and header.max_timestamp != now_ms:
-            return _restamped(header, parts[1], _LOG_APPEND_TIME, now_ms)
+            return _restamped(header, parts[1], TimestampType.LOG_APPEND_TIME, now_ms)
     return validated
 
 
-def validate_produced_records(  # noqa: PLR0912 - every produce passes here, and calls are slow
+def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in order
     records: Buffer | None,
     rules: ValidationRules,
     *,
@@ -166,52 +160,52 @@ def validate_produced_records(  # noqa: PLR0912 - every produce passes here, and
     fields: HeaderFields = HEADER.unpack_from(frame) if size_bytes >= HEADER_BYTES else _NO_HEADER
     (base_offset, length, _, magic, crc, attributes, last_delta, base_timestamp, max_timestamp, producer_id,
      _, base_sequence, count) = fields  # fmt: skip
-    # All is asked at once of what nearly every producer sends: one batch, the whole frame, nothing amiss.
+    # One test accepts the usual frame, a single valid batch. Without it a small Produce costs a tenth more.
     if (
         length != size_bytes - LOG_OVERHEAD_BYTES
         or size_bytes > rules.max_message_bytes
         or magic != MAGIC
         or base_offset
         or attributes not in _USUAL_ATTRIBUTES
-        or (api_version < _ZSTD_VERSION_MIN and attributes & CODEC_MASK == _ZSTD)
+        or (api_version < _ZSTD_VERSION_MIN and attributes & CODEC_MASK == Codec.ZSTD)
         or not 0 <= last_delta == count - 1
         or (base_sequence < 0 <= producer_id)
         or crc32c(frame[ATTRIBUTES_POSITION:], 0) != crc
     ):
-        # One thing after the other, in Kafka's order, to say what is wrong, if anything is.
+        # Find the error, if there is one, in Kafka's order.
         _check_header(_only_batch(frame, api_version), frame, rules, origin)
         frame = frame[: length + LOG_OVERHEAD_BYTES]
     stored = frame[HEADER_BYTES:]
     codec = _CODECS[attributes & CODEC_MASK]
     try:
         section: Buffer | None = stored
-        if quickly and (codec is not _NONE or size_bytes > QUICK_BYTES_MAX):
+        if quickly and (codec is not Codec.NONE or size_bytes > QUICK_BYTES_MAX):
             section = decompress_quickly(codec, stored, count)
-        elif codec is not _NONE:
+        elif codec is not Codec.NONE:
             section = decompress(codec, stored, decompressed_bytes_max=decompressed_bytes_max)
         if section is None:
             raise SlowValidationError
         delta_max, delta_min, keyless_index, misplaced_index = walk_records(section, count)
-        if codec is not _NONE and len(section) > rules.max_decompressed_message_bytes:
+        if codec is not Codec.NONE and len(section) > rules.max_decompressed_message_bytes:
             if count > limits.SIZE_CHECKED_RECORDS_MAX:
-                raise ApiError(_INVALID_RECORD, f"{count} records are too many to check their sizes")
+                raise ApiError(ErrorCode.INVALID_RECORD, f"{count} records are too many to check their sizes")
             check_record_sizes(section, rules.max_decompressed_message_bytes)
     except DecodeError as error:
         raise ApiError(ErrorCode.INVALID_RECORD, f"malformed records: {error}") from None
 
     highest = base_timestamp + delta_max
-    by_append_time = rules.timestamp_type is _LOG_APPEND_TIME
+    by_append_time = rules.timestamp_type is TimestampType.LOG_APPEND_TIME
     if by_append_time:
         is_mistimed = False
         largest = now_ms
     else:
-        # A sum beyond 64 bits wraps in Java; it is then looked at record by record.
+        # A sum beyond 64 bits wraps in Java, so each record is then checked.
         is_mistimed = (
             highest > now_ms + rules.timestamp_after_max_ms
             or base_timestamp + delta_min < now_ms - rules.timestamp_before_max_ms
             or highest > _INT64_MAX
         )
-        largest = highest if highest > NO_TIMESTAMP else NO_TIMESTAMP
+        largest = max(highest, NO_TIMESTAMP)
     if is_mistimed or (rules.is_compacted and keyless_index >= 0):
         if _may_go_one_by_one(count, stored, quickly):
             _refuse_wrong_records(fields, section, (delta_min, delta_max), rules, now_ms)
@@ -219,7 +213,9 @@ def validate_produced_records(  # noqa: PLR0912 - every produce passes here, and
             raise ApiError(ErrorCode.INVALID_TIMESTAMP, f"some of {count} timestamps are out of range")
         elif rules.is_compacted and keyless_index >= 0:
             first = RecordError(batch_index=keyless_index, message=_KEYLESS)
-            raise RecordsRejectedError(_INVALID_RECORD, f"some of {count} records were refused", [first])
+            raise RecordsRejectedError(
+                ErrorCode.INVALID_RECORD, f"some of {count} records were refused", [first]
+            )
 
     if misplaced_index >= 0 or (rules.codec is not None and rules.codec is not codec):
         if quickly and _is_slow_to_rewrite(len(section), rules):
@@ -227,7 +223,7 @@ def validate_produced_records(  # noqa: PLR0912 - every produce passes here, and
         if misplaced_index >= 0:
             if not _may_go_one_by_one(count, stored, quickly):
                 raise ApiError(
-                    _INVALID_RECORD, f"record {misplaced_index} of {count} has a wrong offset delta"
+                    ErrorCode.INVALID_RECORD, f"record {misplaced_index} of {count} has a wrong offset delta"
                 )
             section = renumber_records(section, count)
         return _rewritten(fields, section, largest, codec if rules.codec is None else rules.codec, rules)
@@ -246,7 +242,7 @@ def _may_go_one_by_one(count: int, stored: memoryview, quickly: bool) -> bool:
 
 
 def _is_slow_to_rewrite(size_bytes: int, rules: ValidationRules) -> bool:
-    level, levels = rules.compression_level, LEVEL_RANGES.get(rules.codec or _NONE)
+    level, levels = rules.compression_level, LEVEL_RANGES.get(rules.codec or Codec.NONE)
     is_thorough = level is not None and levels is not None and level > levels[2]
     return is_thorough or size_bytes > limits.INLINE_COMPRESSED_BYTES_MAX
 
@@ -266,7 +262,7 @@ def _only_batch(frame: memoryview, api_version: int) -> BatchHeader:
     codec_id = header.attributes & CODEC_MASK
     if codec_id >= len(_CODECS):
         raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"unknown compression type id {codec_id}")
-    if api_version < _ZSTD_VERSION_MIN and codec_id == _ZSTD:
+    if api_version < _ZSTD_VERSION_MIN and codec_id == Codec.ZSTD:
         raise ApiError(
             ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"zstd needs Produce v7, this is v{api_version}"
         )
@@ -296,7 +292,7 @@ def _check_header(
     header: BatchHeader, frame: memoryview, rules: ValidationRules, origin: AppendOrigin
 ) -> None:
     """Check all that the header says, in Kafka's order."""
-    invalid = _INVALID_RECORD
+    invalid = ErrorCode.INVALID_RECORD
     size_bytes = header.batch_length + LOG_OVERHEAD_BYTES
     if header.base_offset != 0:
         raise ApiError(invalid, f"base offset is {header.base_offset}, a producer's is 0")
@@ -313,11 +309,11 @@ def _check_header(
         raise ApiError(invalid, f"records count is {header.records_count}")
     if header.records_count != header.last_offset_delta + 1:
         raise ApiError(invalid, f"{header.records_count} records in offsets 0 to {header.last_offset_delta}")
-    if header.attributes & CONTROL_BIT and origin is _CLIENT:
+    if header.attributes & CONTROL_BIT and origin is AppendOrigin.CLIENT:
         raise ApiError(invalid, "control batches are not for clients to write")
-    if header.producer_id >= 0 and header.base_sequence < 0 and origin is _CLIENT:
+    if header.producer_id >= 0 and header.base_sequence < 0 and origin is AppendOrigin.CLIENT:
         raise ApiError(invalid, f"producer id {header.producer_id} with base sequence {header.base_sequence}")
-    if header.attributes & TIMESTAMP_TYPE_BIT and rules.timestamp_type is _LOG_APPEND_TIME:
+    if header.attributes & TIMESTAMP_TYPE_BIT and rules.timestamp_type is TimestampType.LOG_APPEND_TIME:
         raise ApiError(ErrorCode.INVALID_TIMESTAMP, "the timestamp type LogAppendTime is the broker's to set")
 
 
@@ -328,7 +324,7 @@ def _refuse_wrong_records(
     header = BatchHeader._make(fields)
     highest = now_ms + rules.timestamp_after_max_ms
     lowest = now_ms - rules.timestamp_before_max_ms
-    checks_time = rules.timestamp_type is not _LOG_APPEND_TIME
+    checks_time = rules.timestamp_type is not TimestampType.LOG_APPEND_TIME
     errors: list[RecordError] = []
     total = 0
     code = ErrorCode.INVALID_RECORD
@@ -356,7 +352,7 @@ def _rewritten(
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
     """Return the batch with other record bytes: another codec, or offset deltas put right."""
     level = rules.compression_level if codec is rules.codec else None
-    stored: Buffer = section if codec is _NONE else compress(codec, section, level)
+    stored: Buffer = section if codec is Codec.NONE else compress(codec, section, level)
     size_bytes = HEADER_BYTES + len(stored)
     if size_bytes > rules.max_message_bytes:
         raise ApiError(

@@ -1,6 +1,7 @@
 """From bytes that shall be appended to headers and the parts of one write."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -22,11 +23,9 @@ from barnabas.storage.producer_state.states import EndTransactionMarker, parse_m
 from barnabas.system.disk import Buffer
 
 _unpack_crc = Struct(f">{CRC_POSITION}xI").unpack_from
-_NO_HEAD = BatchHead(0, HEADER_BYTES, *[-1] * 10)
-_PREFIX_BYTES = PREFIX.size
-_new_tuple = tuple.__new__  # BatchHead(...) would be one more Python call for every append
 
 
+@dataclass(slots=True, eq=False)
 class IncomingBatches:
     """Batches that are ready to be written.
 
@@ -38,23 +37,12 @@ class IncomingBatches:
         markers: by number of the batch, for those that end a transaction.
     """
 
-    __slots__ = ("heads", "last_offset", "markers", "max_timestamp", "parts", "size")
-
-    def __init__(  # noqa: PLR0917 - the hot path gives them by place, which costs less than by name
-        self,
-        heads: list[BatchHead],
-        parts: list[Buffer],
-        size: int,
-        last_offset: int,
-        max_timestamp: int,
-        markers: dict[int, EndTransactionMarker],
-    ) -> None:
-        self.heads = heads
-        self.parts = parts
-        self.size = size
-        self.last_offset = last_offset
-        self.max_timestamp = max_timestamp
-        self.markers = markers
+    heads: list[BatchHead]
+    parts: list[Buffer]
+    size: int
+    last_offset: int
+    max_timestamp: int
+    markers: dict[int, EndTransactionMarker]
 
 
 def header_of(parts: Sequence[Buffer]) -> HeaderFields:
@@ -99,16 +87,11 @@ def stamp_batch(
     """Return one batch's final header, the bytes to write, and its marker if it ends a transaction."""
     (_, length, _, _, _, attributes, last_delta, base_timestamp, max_timestamp, producer_id,
      producer_epoch, base_sequence, count) = header  # fmt: skip
-    head = _new_tuple(BatchHead, (
+    head = BatchHead(
         position, length + LOG_OVERHEAD_BYTES, offset, offset + last_delta, leader_epoch, attributes,
         base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count,
-    ))  # fmt: skip
-    first = parts[0]
-    if not isinstance(first, memoryview):
-        first = memoryview(first)
-    written: tuple[Buffer, ...] = (PREFIX.pack(offset, length, leader_epoch), first[_PREFIX_BYTES:])
-    if len(parts) > 1:
-        written += tuple(parts[1:])
+    )  # fmt: skip
+    written = (PREFIX.pack(offset, length, leader_epoch), memoryview(parts[0])[PREFIX.size :], *parts[1:])
     marker = parse_marker(b"".join(parts)) if attributes & CONTROL_BIT and producer_id >= 0 else None
     return head, written, marker
 
@@ -132,32 +115,28 @@ def take_batches(
     position, total, newest = 0, len(view), NO_TIMESTAMP
     while position < total:
         head = parse_head(view, position, position) if total - position >= HEADER_BYTES else None
-        _, size, base_offset, last_offset, epoch, attributes, _, timestamp, _, _, _, _ = head or _NO_HEAD
-        end = position + size
-        if leader_epoch is not None and (
-            end > total
-            or epoch > leader_epoch
-            or (heads and (end > bytes_max or last_offset - heads[0].base_offset > RELATIVE_OFFSET_MAX))
-        ):
+        end = position + (HEADER_BYTES if head is None else head.size)
+        if leader_epoch is not None and (end > total or (heads and end > bytes_max)):
             break
         if head is None or end > total:
             raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"no whole batch at byte {position}")
+        if leader_epoch is not None and (
+            head.leader_epoch > leader_epoch
+            or (heads and head.last_offset - heads[0].base_offset > RELATIVE_OFFSET_MAX)
+        ):
+            break
         if crc32c(view[position + ATTRIBUTES_POSITION : end], 0) != _unpack_crc(view, position)[0]:
-            raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {base_offset} is corrupt")
-        if base_offset < next_offset:
+            raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {head.base_offset} is corrupt")
+        if head.base_offset < next_offset:
             raise ApiError(
-                ErrorCode.OFFSET_OUT_OF_RANGE, f"offset {base_offset} where {next_offset} is expected"
+                ErrorCode.OFFSET_OUT_OF_RANGE, f"offset {head.base_offset} where {next_offset} is expected"
             )
-        if attributes & CONTROL_BIT and head.producer_id >= 0:
-            _note_marker(markers, len(heads), view[position:end])
+        if (
+            head.is_control
+            and head.producer_id >= 0
+            and (marker := parse_marker(view[position:end])) is not None
+        ):
+            markers[len(heads)] = marker
         heads.append(head)
-        newest = timestamp if timestamp > newest else newest
-        next_offset, position = last_offset + 1, end
+        next_offset, position, newest = head.last_offset + 1, end, max(newest, head.max_timestamp)
     return IncomingBatches(heads, [view[:position]], position, next_offset - 1, newest, markers)
-
-
-def _note_marker(markers: dict[int, EndTransactionMarker], number: int, batch: Buffer) -> None:
-    """Note the marker of a control batch, if it is one that ends a transaction."""
-    marker = parse_marker(batch)
-    if marker is not None:
-        markers[number] = marker

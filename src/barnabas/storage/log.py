@@ -17,10 +17,8 @@ from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol.record_batch import (
-    CONTROL_BIT,
     NO_TIMESTAMP,
     TIMESTAMP_TYPE_BIT,
-    TRANSACTIONAL_BIT,
     HeaderFields,
 )
 from barnabas.storage import log_read
@@ -64,9 +62,6 @@ from barnabas.storage.truncation import LogTruncation
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.disk import Buffer, FileReplacements
 from barnabas.timing.steps import Steps
-
-_MOVES_FIRST_UNSTABLE = TRANSACTIONAL_BIT | CONTROL_BIT
-_new_tuple = tuple.__new__  # LogOffsetMetadata(...) would be one more Python call for each use
 
 
 class FlushTaker(Protocol):
@@ -219,10 +214,7 @@ class Log:
     @property
     def flush_is_due(self) -> bool:
         """Whether as many offsets as `flush.messages` says are not known to be synced."""
-        return (
-            self.log_end_offset_metadata.message_offset - self.durability.recovery_point
-            >= self.config.flush_messages
-        )
+        return self.log_end_offset - self.durability.recovery_point >= self.config.flush_messages
 
     @property
     def truncation(self) -> LogTruncation:
@@ -238,7 +230,7 @@ class Log:
         """Figures for metrics: offsets, bytes, segments, producers."""
         return {
             "log_start_offset": self.log_start_offset,
-            "log_end_offset": self.log_end_offset_metadata.message_offset,
+            "log_end_offset": self.log_end_offset,
             "size_bytes": self.size,
             "segments": len(self.segments),
             "producers": len(self.producers.producers),
@@ -271,10 +263,8 @@ class Log:
             ApiError: OFFSET_OUT_OF_RANGE outside of [log start, log end], CORRUPT_MESSAGE for a damaged
                 segment, KAFKA_STORAGE_ERROR.
         """
-        directory = self.directory
-        if directory.failure is not None:
-            directory.check()
-        if not self.log_start_offset <= start_offset <= self.log_end_offset_metadata.message_offset:
+        self.directory.check()
+        if not self.log_start_offset <= start_offset <= self.log_end_offset:
             raise self._out_of_range(start_offset)
         segment: LogSegment | None = None
         if start_offset >= bound.message_offset:
@@ -298,14 +288,14 @@ class Log:
                     segment, position, size = found
                     data = log_read.cut_slice(
                         segment,
-                        _new_tuple(LogOffsetMetadata, (start_offset, segment.base_offset, position)),
+                        LogOffsetMetadata(start_offset, segment.base_offset, position),
                         first_batch_size=size,
                         bound=bound,
                         max_bytes=max_bytes,
                         min_one_message=min_one_message,
                     )
             except OSError as error:
-                raise directory.failed(error, f"reading {self.name}") from error
+                raise self.directory.failed(error, f"reading {self.name}") from error
         if include_aborted:
             self._add_aborted(data, segment, may_wait)
         return data
@@ -334,7 +324,7 @@ class Log:
                     self.segments,
                     segment,
                     data,
-                    self.log_end_offset_metadata.message_offset,
+                    self.log_end_offset,
                     may_wait=may_wait,
                 )
             except ColdReadError:
@@ -350,9 +340,9 @@ class Log:
         Raises:
             ApiError: OFFSET_OUT_OF_RANGE outside of [log start, log end], KAFKA_STORAGE_ERROR.
         """
-        if offset == self.log_end_offset_metadata.message_offset:
+        if offset == self.log_end_offset:
             return self.log_end_offset_metadata
-        if not self.log_start_offset <= offset < self.log_end_offset_metadata.message_offset:
+        if not self.log_start_offset <= offset < self.log_end_offset:
             raise self._out_of_range(offset)
         if offset < self.segments.first.base_offset:
             return LogOffsetMetadata(offset)
@@ -435,7 +425,7 @@ class Log:
         Raises:
             ApiError: RECORD_LIST_TOO_LARGE, the errors of P4, KAFKA_STORAGE_ERROR. Nothing is appended then.
         """
-        first_offset = self.log_end_offset_metadata.message_offset
+        first_offset = self.log_end_offset
         head, written, marker = stamp_batch(header or header_of(parts), parts, first_offset, leader_epoch, 0)
         if head.producer_id >= 0:
             repeated = check_producer(self.producers, head, marker, origin, verification)
@@ -472,7 +462,7 @@ class Log:
             ApiError: CORRUPT_MESSAGE for a wrong CRC or a cut batch, OFFSET_OUT_OF_RANGE when they do not
                 lie behind the log's end in order, KAFKA_STORAGE_ERROR.
         """
-        info = self._append_all(take_batches(records, self.log_end_offset_metadata.message_offset))
+        info = self._append_all(take_batches(records, self.log_end_offset))
         if self.durability.held is not None:
             self.flush()
         return info
@@ -484,7 +474,7 @@ class Log:
         """
         view, taken = memoryview(records), 0
         while taken < len(view):
-            end = self.log_end_offset_metadata.message_offset
+            end = self.log_end_offset
             incoming = take_batches(view[taken:], end, leader_epoch, self.config.segment_bytes)
             if not incoming.size:
                 break
@@ -518,9 +508,7 @@ class Log:
         is_fetched: bool = False,
     ) -> int:
         """Roll if due and write checked batches; return their position in the active segment."""
-        directory = self.directory
-        if directory.failure is not None:
-            directory.check()
+        self.directory.check()
         self.watch.tell()
         self.is_idle = False
         try:
@@ -530,7 +518,7 @@ class Log:
                 self.sync_cut()
             segment = self.segments.active
             if roll_is_due(segment, self.config, self.segment_factory.clock, incoming):
-                end = self.log_end_offset_metadata.message_offset
+                end = self.log_end_offset
                 if is_fetched and incoming.last_offset - end < 2**31:
                     # Recovery takes a gap between segments for lost data, and a compacted leader sends gaps.
                     # Size is no objection: the leader may have accepted it under a larger segment.bytes.
@@ -539,29 +527,26 @@ class Log:
                     segment = self._roll_for(first_offset, incoming.size)
             return segment.append(parts)
         except OSError as error:
-            raise directory.failed(error, f"appending to {self.name}") from error
+            raise self.directory.failed(error, f"appending to {self.name}") from error
 
     def _note_batch(self, head: BatchHead, position: int, marker: EndTransactionMarker | None) -> None:
         """Update leader epochs, indexes and producer state for a batch of the write at `position`."""
-        start, size, base_offset, last_offset, epoch, attributes, _, timestamp, producer_id, _, _, _ = head
         segment = self.segments.active
-        if epoch != self.leader_epochs.latest_epoch and epoch >= 0:
-            self.leader_epochs.assign(epoch, base_offset)
-        segment.note_batch(position + start, size, last_offset, timestamp)
-        if producer_id >= 0:
+        if head.leader_epoch >= 0 and head.leader_epoch != self.leader_epochs.latest_epoch:
+            self.leader_epochs.assign(head.leader_epoch, head.base_offset)
+        segment.note_batch(position + head.position, head.size, head.last_offset, head.max_timestamp)
+        if head.producer_id >= 0:
             apply_head(segment, self.producers, head, position, marker)
-            if attributes & _MOVES_FIRST_UNSTABLE:
+            if head.is_transactional or head.is_control:
                 self.update_first_unstable_offset()
 
     def _advance_end(self, first_offset: int, last: BatchHead, size: int) -> AppendInfo:
         """Move the log end offset past a write that ended with the batch `last`."""
         segment, end_before = self.segments.active, self.log_end_offset_metadata
         next_offset = last.last_offset + 1
-        self.log_end_offset_metadata = _new_tuple(
-            LogOffsetMetadata, (next_offset, segment.base_offset, segment.size)
-        )
+        self.log_end_offset_metadata = LogOffsetMetadata(next_offset, segment.base_offset, segment.size)
         self.producers.map_end_offset = next_offset
-        if next_offset - self.durability.recovery_point >= self.config.flush_messages:
+        if self.flush_is_due:
             self._hold_from(end_before)
         append_time_ms = last.max_timestamp if last.attributes & TIMESTAMP_TYPE_BIT else NO_TIMESTAMP
         return AppendInfo(first_offset, next_offset - 1, append_time_ms, self.log_start_offset, size)
@@ -645,14 +630,14 @@ class Log:
         """
         if self.segments.active.size:
             try:
-                self._roll(self.log_end_offset_metadata.message_offset)
+                self._roll(self.log_end_offset)
             except OSError as error:
                 raise self.directory.failed(error, f"rolling {self.name}") from error
 
     def _roll(self, first_offset: int) -> LogSegment:
         self.watch.tell()
         self.is_idle = False
-        end = self.log_end_offset_metadata.message_offset
+        end = self.log_end_offset
         base_offset = max(first_offset, end)
         active, is_synced = self.segments.active, False
         if active.base_offset == base_offset:
@@ -702,7 +687,7 @@ class Log:
         """
         self.directory.check()
         if offset > self.log_start_offset:
-            assert offset <= self.log_end_offset_metadata.message_offset, f"{self.name} ends before {offset}"
+            assert offset <= self.log_end_offset, f"{self.name} ends before {offset}"
             self.watch.tell()
             self.log_start_offset = offset
             self.leader_epochs.truncate_from_start(offset)
@@ -802,7 +787,7 @@ class Log:
         for segment in self.segments:
             segment.continue_in(path)
         self._files_moved(path)
-        self.durability.continue_in(directory.path, self.log_end_offset_metadata.message_offset)
+        self.durability.continue_in(directory.path, self.log_end_offset)
 
     def _files_moved(self, path: str) -> None:
         self.producers.move(path)
@@ -850,7 +835,7 @@ class Log:
         self.directory.check()
         if self.is_idle:
             return None  # durable, or so new that the metadata make it again
-        log_end = self.log_end_offset_metadata.message_offset
+        log_end = self.log_end_offset
         end = log_end if up_to_offset is None else min(up_to_offset, log_end)
         try:
             if not self.topic_id_durable:
@@ -954,7 +939,7 @@ class Log:
         """Spare idle logs their syncs; an empty one that is lost is made again from the metadata."""
         if not self._topic_id_stored and self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)
-        self.leader_epochs.persist(self.directory.disk, self.log_end_offset_metadata.message_offset)
+        self.leader_epochs.persist(self.directory.disk, self.log_end_offset)
         active = self.segments.active
         if self.segment_factory.trim(active):
             active.leased.file.sync()  # what a clean stop leaves is trusted to its end

@@ -54,7 +54,7 @@ def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> 
             end_offset, max_timestamp = header.next_offset, max(max_timestamp, header.max_timestamp)
             size, crc = size + len(batch), crc32c(batch, crc)
     except CorruptBatchError as error:
-        raise CorruptBatchError(file, error.position, f"{error.reason}; run barnabas doctor") from None
+        raise CorruptBatchError(file, error.position, "corrupt batch; run barnabas doctor") from error
     return Chunk(base_offset, end_offset, size, crc, max_timestamp)
 
 

@@ -35,8 +35,8 @@ def apply_head(
         indexed: False when the index knows what the batch tells.
     """
     if not head.attributes & CONTROL_BIT:
-        place = (head.base_offset, segment.base_offset, base_position + head.position)
-        producers.apply_batch(head, tuple.__new__(LogOffsetMetadata, place))  # faster than the constructor
+        start = LogOffsetMetadata(head.base_offset, segment.base_offset, base_position + head.position)
+        producers.apply_batch(head, start)
         return
     completed = producers.apply_marker(head, marker) if marker is not None else None
     if completed is None:

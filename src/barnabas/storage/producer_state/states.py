@@ -38,9 +38,6 @@ class AppendOrigin(Enum):
     REPLICATION = "replication"
 
 
-_CLIENT = AppendOrigin.CLIENT  # looking up an enum member is slow on Python 3.11
-
-
 class EndTransactionMarker(NamedTuple):
     """The content of a control batch that ends a transaction."""
 
@@ -238,7 +235,7 @@ class ProducerStates:
                 ErrorCode.INVALID_TXN_STATE,
                 f"producer {producer_id} writes outside of its open transaction",
             )
-        if origin is _CLIENT:
+        if origin is AppendOrigin.CLIENT:
             self._check_sequence(head, state, waiting)
             if state.epoch == NO_EPOCH and self.admit is not None:
                 self.admit()
@@ -298,13 +295,10 @@ class ProducerStates:
         if state is None:
             state = self._producers[head.producer_id] = ProducerState(head.producer_id)
         state.raise_epoch(head.producer_epoch)
-        batch = (
-            head.last_sequence,
-            head.last_offset,
-            head.last_offset - head.base_offset,
-            head.max_timestamp,
+        offset_delta = head.last_offset - head.base_offset
+        state.batches.append(
+            BatchMetadata(head.last_sequence, head.last_offset, offset_delta, head.max_timestamp)
         )
-        state.batches.append(tuple.__new__(BatchMetadata, batch))  # faster than the constructor
         state.last_timestamp = head.max_timestamp
         if head.attributes & TRANSACTIONAL_BIT:
             self._verifications.pop(head.producer_id, None)
@@ -508,7 +502,7 @@ def check_producer(
         if marker is not None:
             producers.check_marker(head, marker, origin)
         return None
-    if origin is _CLIENT:
+    if origin is AppendOrigin.CLIENT:
         repeated = producers.find_duplicate(head)
         if repeated is not None:
             return repeated
