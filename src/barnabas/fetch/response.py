@@ -20,9 +20,6 @@ FIRST_WITH_TOPIC_IDS = 13
 _LAST_WITHOUT_STORAGE_ERROR = 5
 _FIRST_WITH_LEADERS = 16
 
-_EMPTY = messages.FetchResponsePartitionData()
-"""All entries share its default sub-structures, which would otherwise be three more objects each."""
-
 Failed = Sequence[tuple[FetchPartition, ErrorCode]]
 """Requested partitions that do not exist or may not be read."""
 
@@ -110,10 +107,16 @@ def _append(
         )
 
 
+@cache
+def _defaults() -> messages.FetchResponsePartitionData:
+    """Return the entry whose sub-structures all others share. Built late, to keep startup short."""
+    return messages.FetchResponsePartitionData()
+
+
 def _partition_data(
     index: int, result: FetchPartitionResult, version: int
 ) -> messages.FetchResponsePartitionData:
-    aborted = result.aborted_transactions
+    aborted, defaults = result.aborted_transactions, _defaults()
     data = messages.FetchResponsePartitionData(
         partition_index=index,
         error_code=result.error_code,
@@ -130,9 +133,9 @@ def _partition_data(
         ],
         preferred_read_replica=result.preferred_read_replica,
         records=b"" if result.records is None else result.records,
-        diverging_epoch=_EMPTY.diverging_epoch,
-        current_leader=_EMPTY.current_leader,
-        snapshot_id=_EMPTY.snapshot_id,
+        diverging_epoch=defaults.diverging_epoch,
+        current_leader=defaults.current_leader,
+        snapshot_id=defaults.snapshot_id,
     )
     if version <= _LAST_WITHOUT_STORAGE_ERROR and result.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
         data.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
