@@ -8,6 +8,7 @@ claim to be a member: replaying the record then makes a group that holds nothing
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -79,10 +80,7 @@ def commit_offsets(
     topics = []
     for topic in request.topics:
         answered = [
-            messages.OffsetCommitResponseOffsetCommitResponsePartition(
-                partition_index=partition.partition_index,
-                error_code=commit.add(topic.name, topic.topic_id, partition),
-            )
+            _partition_result(partition.partition_index, commit.add(topic.name, topic.topic_id, partition))
             for partition in topic.partitions
         ]
         topics.append(
@@ -92,6 +90,14 @@ def commit_offsets(
         )
     offsets.commits += len(commit.records)
     return Outcome(records=commit.records, response=messages.OffsetCommitResponse(topics=topics))
+
+
+@lru_cache(maxsize=1024)
+def _partition_result(
+    index: int, error: ErrorCode
+) -> messages.OffsetCommitResponseOffsetCommitResponsePartition:
+    """Return a response entry. Responses share it, so it must not be modified."""
+    return messages.OffsetCommitResponseOffsetCommitResponsePartition(partition_index=index, error_code=error)
 
 
 def commit_transactional_offsets(

@@ -25,7 +25,7 @@ Reply = Callable[[Response], None]
 """How an operation that waits answers later; called at most once."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # one per committed offset, and a frozen one takes three times as long to create
 class CoordinatorRecord:
     """One record of an internal topic: the key's message, and the value's or None for a tombstone.
 

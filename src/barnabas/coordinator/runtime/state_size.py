@@ -82,7 +82,8 @@ class StateSize:
         elif record.key.api_key not in self._uncounted:
             size = _size(record, key, value)
             if producer_id == NO_PRODUCER_ID:
-                self._keep(name, _owner(record), size)
+                if size != self._by_key.get(name):
+                    self._keep(name, _owner(record), size)
             else:
                 pending = self._by_producer.setdefault(producer_id, {})
                 self._limit.used_bytes += size - pending.get(name, (0, 0))[1]
