@@ -18,6 +18,7 @@ speedups = Extension(
     "barnabas.native._speedups",
     sources=sorted(glob("src/barnabas/native/*.c")),
     depends=glob("src/barnabas/native/*.h"),
+    extra_compile_args=["-fvisibility=hidden", "-fno-plt"],  # direct calls within it and into Python
     py_limited_api=True,
     optional=True,  # without a compiler the Python implementation runs
 )

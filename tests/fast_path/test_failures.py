@@ -126,8 +126,8 @@ def failing_allocations():
 def failing_fetch(number, steady):
     fast, context = steady.broker.services.fast_path._fetches, steady.client
     frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
-    with_failing_allocation(number, fast.native.decode_fetch, fast.grants, frame, 0, FETCH)
-    requests = fast.native.decode_fetch(fast.grants, frame, 0, FETCH)[0]
+    with_failing_allocation(number, fast.native.decode_fetch, fast.grants, frame, 0, FETCH, 2**20)
+    requests = fast.native.decode_fetch(fast.grants, frame, 0, FETCH, 2**20)[0]
     params = FetchParams(0, 1, 1 << 20, FetchIsolation.TXN_COMMITTED)
     arguments = fast.grants, params, requests, False, None, None, FETCH, 1, 0, context.traffic
     if result := with_failing_allocation(number, fast.native.fetch, *arguments):

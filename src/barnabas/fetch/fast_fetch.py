@@ -6,34 +6,24 @@ request may be declined up to then, and a parked fetch may be completed by eithe
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Sequence
 from types import ModuleType
-from typing import Any, Final
+from typing import Any
 
 from barnabas.base.errors import ApiError
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.permissions import Permitted, permitted_topics
-from barnabas.fetch.request import FIRST_WITH_RACK, PendingFetch
+from barnabas.fetch.request import PendingFetch
 from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session import FINAL_EPOCH, FetchSession
-from barnabas.replica.fetch import (
-    UNTOLD_CLIENT,
-    FetchParams,
-    FetchPartition,
-    FetchReason,
-    bounded_limits,
-    fetch_isolation,
-)
+from barnabas.replica.fetch import FetchParams, FetchPartition, FetchReason, bounded_limits
 from barnabas.replica.grants import Decline, Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
-
-_NO_WAIT: Final = FetchReason.NO_WAIT
-_ENOUGH_BYTES: Final = FetchReason.ENOUGH_BYTES
 
 Read = tuple[tuple[Partition, ...], tuple[LogOffsetMetadata, ...], list[Any], list[int]]
 """For each request its partition and the position of its fetch offset; of a session also the requests that
@@ -52,7 +42,7 @@ class FastFetches:
     ) -> None:
         self.native = native
         self.grants = grants
-        self.paths: Counter[str | None] = Counter()
+        self.paths: defaultdict[str | None, int] = defaultdict(int)
         self._replicas = replicas
         self._fetches = fetches
 
@@ -61,30 +51,23 @@ class FastFetches:
     ) -> str | None:
         """Serve or park a request whose body starts at `offset`, or return a `Decline`."""
         version = context.api_version
-        decoded = self.native.decode_fetch(self.grants, frame, offset, version)
+        decoded = self.native.decode_fetch(self.grants, frame, offset, version, fetch_max_bytes)
         if isinstance(decoded, str):
             return decoded
-        (requests, replica_id, replica_epoch, wait_ms, min_bytes, max_bytes, isolation_level, session_id,
-         session_epoch, has_rack) = decoded  # fmt: skip
+        requests, params, session_id, session_epoch, has_rack = decoded
         if self._fetches.verifier is not None or (has_rack and self._fetches.selects_replicas):
             return Decline.CONFIG
-        if replica_id >= 0 and not context.admit_follower():
+        if params.is_from_follower and not context.admit_follower():
             return Decline.CONFIG
-        quota = context.fetch_quota
-        quota_bytes = None if quota is None else quota.fetch_bytes_max()
-        max_bytes, min_bytes = bounded_limits(max_bytes, min_bytes, fetch_max_bytes, quota_bytes)
-        params = FetchParams(
-            wait_ms and context.wait_within_login(wait_ms),
-            min_bytes,
-            max_bytes,
-            fetch_isolation(replica_id, isolation_level),
-            replica_id,
-            replica_epoch,
-            UNTOLD_CLIENT if version >= FIRST_WITH_RACK else None,
-        )
-        permitted = (
-            None if context.services.authorizer is None else permitted_topics(context, replica_id >= 0)
-        )
+        if (quota := context.fetch_quota) is not None:
+            params.max_bytes, params.min_bytes = bounded_limits(
+                params.max_bytes, params.min_bytes, fetch_max_bytes, quota.fetch_bytes_max()
+            )
+        if params.max_wait_ms:
+            params.max_wait_ms = context.wait_within_login(params.max_wait_ms)
+        permitted = None
+        if context.services.authorizer is not None:
+            permitted = permitted_topics(context, params.is_from_follower)
         session = None
         if session_id or session_epoch != FINAL_EPOCH:
             session, _ = context.services.fetch_sessions.resume(
@@ -120,7 +103,7 @@ class FastFetches:
         if params.is_from_follower:
             self._update_followers(params, requests, read)
         if parts is not None:
-            self._replicas.fetch_reasons[_ENOUGH_BYTES if may_wait else _NO_WAIT] += 1
+            self._replicas.fetch_reasons[FetchReason.ENOUGH_BYTES if may_wait else FetchReason.NO_WAIT] += 1
             self.respond(context, params, requests, session, result)
             return None
         context.connection.outlives_peer = False

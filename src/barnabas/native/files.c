@@ -8,6 +8,9 @@
 #include <unistd.h>
 #endif
 
+/* Copying this much costs less than the kernel's handling of two buffers. */
+enum { JOIN_BYTES_MAX = 4096 };
+
 /* The segment's OsFile, borrowed; NULL if it is closed or of another class. */
 static PyObject *open_file(PyObject *segment) {
     PyObject *leased = SLOT(segment, _leased);
@@ -25,8 +28,16 @@ static PyObject *descriptor_of(PyObject *file) {
 static bool write_natively(const Write *write) {
 #ifdef __linux__
     int64_t size = write->body.end - write->body.at;
+    int64_t total = write->prefix_size + size;
+    uint8_t joined[JOIN_BYTES_MAX];
+    if (write->fd < 0) return false;
+    if (total <= JOIN_BYTES_MAX) {
+        memcpy(joined, write->prefix, write->prefix_size);
+        memcpy(joined + write->prefix_size, write->body.at, size);
+        return pwrite(write->fd, joined, total, write->position) == total;
+    }
     struct iovec parts[] = {{(void *)write->prefix, write->prefix_size}, {(void *)write->body.at, size}};
-    return write->fd >= 0 && pwritev(write->fd, parts, 2, write->position) == write->prefix_size + size;
+    return pwritev(write->fd, parts, 2, write->position) == total;
 #else
     return (void)write, false;
 #endif

@@ -17,7 +17,7 @@ bool is_permitted(PyObject *permitted, PyObject *name) {
 }
 
 static bool is_equal(PyObject *one, PyObject *other) {
-    return one && other && PyObject_RichCompareBool(one, other, Py_EQ) == 1;
+    return one && other && (one == other || PyObject_RichCompareBool(one, other, Py_EQ) == 1);
 }
 
 PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, PyObject *index) {

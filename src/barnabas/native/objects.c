@@ -32,20 +32,27 @@ PyObject *unset_slot(const char *name) {
     return PyErr_Occurred() ? NULL : PyErr_Format(PyExc_AttributeError, "the fast path needs the slot %s", name);
 }
 
-PyObject *tuple_like(PyObject *model, Py_ssize_t count, const int64_t *values) {
-    if (PyErr_Occurred()) return NULL;
-    if (!PyTuple_Check(model)) return PyErr_Format(PyExc_TypeError, "%R is not a named tuple", model);
-    PyObject *plain = PyTuple_New(count);
-    for (Py_ssize_t i = 0; plain && i < count; i++) {
-        PyObject *value = PyLong_FromLongLong(values[i]);
-        if (!value || PyTuple_SetItem(plain, i, value) < 0) Py_CLEAR(plain);
+PyObject *named_tuple(PyObject *type, Py_ssize_t count, PyObject *const *fields) {
+    PyObject *plain = PyErr_Occurred() ? NULL : PyTuple_New(count);
+    for (Py_ssize_t i = 0; i < count; i++) {
+        if (plain) PyTuple_SetItem(plain, i, fields[i]);
+        else Py_XDECREF(fields[i]);
     }
-    PyObject *arguments = plain ? PyTuple_Pack(1, plain) : NULL;
+    if (plain && !(PyType_Check(type) && PyType_FastSubclass((PyTypeObject *)type, Py_TPFLAGS_TUPLE_SUBCLASS)))
+        PyErr_Format(PyExc_TypeError, "%R is not a named tuple", type);
+    PyObject *arguments = PyErr_Occurred() ? NULL : PyTuple_Pack(1, plain);
     newfunc make = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
-    PyObject *made = arguments ? make(Py_TYPE(model), arguments, NULL) : NULL;
+    PyObject *made = arguments ? make((PyTypeObject *)type, arguments, NULL) : NULL;
     Py_XDECREF(arguments);
     Py_XDECREF(plain);
     return made;
+}
+
+PyObject *tuple_like(PyObject *model, Py_ssize_t count, const int64_t *values) {
+    if (PyErr_Occurred()) return NULL;
+    PyObject *fields[count];
+    for (Py_ssize_t i = 0; i < count; i++) fields[i] = PyLong_FromLongLong(values[i]);
+    return named_tuple((PyObject *)Py_TYPE(model), count, fields);
 }
 
 void push(PyObject *sequence, PyObject *item) {

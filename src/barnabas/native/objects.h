@@ -13,20 +13,21 @@ typedef struct {
 } SlotCache;
 
 PyObject **find_slot(PyObject *object, const char *name, SlotCache *cache);
-PyObject *unset_slot(const char *name);
+__attribute__((cold)) PyObject *unset_slot(const char *name);
 
-static inline PyObject **slot_address(PyObject *object, const char *name, SlotCache *cache) {
-    if (object && Py_TYPE(object) == cache->owner) return (PyObject **)((char *)object + cache->offset);
+INLINE PyObject **slot_address(PyObject *object, const char *name, SlotCache *cache) {
+    if (__builtin_expect(object && Py_TYPE(object) == cache->owner, true))
+        return (PyObject **)((char *)object + cache->offset);
     return find_slot(object, name, cache);
 }
 
-static inline PyObject *slot_value(PyObject **address, const char *name) {
+INLINE PyObject *slot_value(PyObject **address, const char *name) {
     if (!address) return NULL;
     return *address ? *address : unset_slot(name);
 }
 
 /* Consumes `value`. */
-static inline void store(PyObject **address, PyObject *value) {
+INLINE void store(PyObject **address, PyObject *value) {
     PyObject *dropped = value;
     if (address && value) {
         dropped = *address;
@@ -35,7 +36,7 @@ static inline void store(PyObject **address, PyObject *value) {
     Py_XDECREF(dropped);
 }
 
-static inline int64_t as_int(PyObject *number) {
+INLINE int64_t as_int(PyObject *number) {
     if (!number) return -1;
     return sizeof(long) == 8 ? PyLong_AsLong(number) : PyLong_AsLongLong(number); /* the first is faster */
 }
@@ -91,6 +92,9 @@ typedef struct {
 static inline Position position_of(PyObject *metadata) {
     return (Position){field_of(metadata, 0), field_of(metadata, 1), field_of(metadata, 2)};
 }
+
+/* A new named tuple. Consumes the fields. */
+PyObject *named_tuple(PyObject *type, Py_ssize_t count, PyObject *const *fields);
 
 /* A new named tuple of integers, of the same class as `model`. */
 PyObject *tuple_like(PyObject *model, Py_ssize_t count, const int64_t *values);

@@ -10,11 +10,11 @@ typedef struct {
 } Record;
 
 /* A length and that many bytes; a negative length is null. */
-static inline bool skip_field(Cursor *in, int64_t *size) {
+INLINE bool skip_field(Cursor *in, int64_t *size) {
     return read_varint(in, 32, size) && (*size < 0 || skip(in, *size));
 }
 
-static inline bool read_record(Cursor *section, Record *record) {
+INLINE bool read_record(Cursor *section, Record *record) {
     int64_t size, headers;
     if (!read_varint(section, 32, &size) || !skip(section, size)) return false;
     Cursor in = {section->at - size, section->at};

@@ -5,6 +5,14 @@
 #include <Python.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
+
+/* For primitives that reduce to a few instructions where their size is a constant. */
+#define INLINE __attribute__((always_inline)) static inline
+
+INLINE uint64_t big_endian(uint64_t value) {
+    return __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__ ? __builtin_bswap64(value) : value;
+}
 
 /* Input is read only through the functions below. They return false instead of passing `end`. */
 typedef struct {
@@ -18,18 +26,19 @@ static inline bool skip(Cursor *in, int64_t count) {
 }
 
 /* A signed big-endian integer of 1 to 8 bytes. */
-static inline bool read_int(Cursor *in, int bytes, int64_t *out) {
+INLINE bool read_int(Cursor *in, int bytes, int64_t *out) {
     const uint8_t *first = in->at;
     if (!skip(in, bytes)) return false;
-    uint64_t value = *first & 0x80 ? UINT64_MAX : 0;
-    for (int i = 0; i < bytes; i++) value = value << 8 | first[i];
-    *out = (int64_t)value;
+    uint64_t value = 0;
+    memcpy(&value, first, bytes);
+    *out = (int64_t)big_endian(value) >> (64 - 8 * bytes);
     return true;
 }
 
 /* An unsigned varint of at most `bits` bits. */
-static inline bool read_uvarint(Cursor *in, int bits, uint64_t *out) {
+INLINE bool read_uvarint(Cursor *in, int bits, uint64_t *out) {
     uint64_t value = 0;
+    if (in->at < in->end && *in->at < 0x80) return *out = *in->at++, true;
     for (int shift = 0; shift < bits && in->at < in->end; shift += 7) {
         uint64_t byte = *in->at++;
         value |= (byte & 0x7F) << shift;
@@ -42,7 +51,7 @@ static inline bool read_uvarint(Cursor *in, int bits, uint64_t *out) {
 }
 
 /* A zigzag varint of at most `bits` bits. */
-static inline bool read_varint(Cursor *in, int bits, int64_t *out) {
+INLINE bool read_varint(Cursor *in, int bits, int64_t *out) {
     uint64_t raw;
     if (!read_uvarint(in, bits, &raw)) return false;
     *out = (int64_t)(raw >> 1) ^ -(int64_t)(raw & 1);
@@ -76,6 +85,8 @@ PyObject *encode_produce_response(PyObject *module, PyObject *args);
 PyObject *decode_message(PyObject *module, PyObject *args);
 PyObject *encode_offset_commit(PyObject *module, PyObject *args);
 PyObject *encode_records(PyObject *module, PyObject *pairs);
+PyObject *decode_header(PyObject *module, PyObject *const *args, Py_ssize_t count);
+PyObject *count_request(PyObject *module, PyObject *const *args, Py_ssize_t count);
 PyObject *produce(PyObject *module, PyObject *args);
 PyObject *append_fetched(PyObject *module, PyObject *args);
 PyObject *decode_fetch(PyObject *module, PyObject *args);

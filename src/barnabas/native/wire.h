@@ -3,8 +3,6 @@
 #pragma once
 #include "speedups.h"
 
-#include <string.h>
-
 typedef struct {
     Cursor in;
     bool compact, failed;
@@ -16,7 +14,7 @@ static inline Reader reader_of(const Py_buffer *frame, Py_ssize_t offset, bool c
     return r;
 }
 
-static inline int64_t get_int(Reader *r, int size) {
+INLINE int64_t get_int(Reader *r, int size) {
     int64_t value = 0;
     r->failed = r->failed || !read_int(&r->in, size, &value);
     return value;
@@ -45,7 +43,7 @@ static inline Cursor get_bytes(Reader *r, int64_t size) {
     return (Cursor){start, r->in.at};
 }
 
-static inline void get_no_tags(Reader *r) { r->failed |= r->compact && get_int(r, 1) != 0; }
+INLINE void get_no_tags(Reader *r) { r->failed |= r->compact && get_int(r, 1) != 0; }
 
 static inline bool is_finished(const Reader *r) { return !r->failed && r->in.at == r->in.end; }
 
@@ -65,19 +63,17 @@ typedef struct {
     bool compact, failed;
 } Writer;
 
+static inline void grow(Writer *w, Py_ssize_t size) {
+    Py_ssize_t capacity = 2 * (w->size + size) + 256;
+    char *grown = PyMem_Realloc(w->bytes, capacity);
+    if (grown) w->bytes = grown, w->capacity = capacity;
+    else w->failed = true, PyErr_NoMemory();
+}
+
 /* Returns room for `size` more bytes, or NULL. */
-static inline char *extend(Writer *w, Py_ssize_t size) {
+INLINE char *extend(Writer *w, Py_ssize_t size) {
+    if (size >= w->capacity - w->size && !w->failed) grow(w, size);
     if (w->failed) return NULL;
-    if (size > w->capacity - w->size || !w->bytes) {
-        Py_ssize_t capacity = 2 * (w->size + size) + 256;
-        char *grown = PyMem_Realloc(w->bytes, capacity);
-        if (!grown) {
-            w->failed = true;
-            return (char *)PyErr_NoMemory();
-        }
-        w->bytes = grown;
-        w->capacity = capacity;
-    }
     w->size += size;
     return w->bytes + w->size - size;
 }
@@ -87,11 +83,12 @@ static inline void put(Writer *w, const void *bytes, Py_ssize_t size) {
     if (room) memcpy(room, bytes, size);
 }
 
-static inline void write_int(void *room, int size, uint64_t value) {
-    for (int i = size; i--; value >>= 8) ((uint8_t *)room)[i] = (uint8_t)value;
+INLINE void write_int(void *room, int size, uint64_t value) {
+    value = big_endian(value << (64 - 8 * size));
+    memcpy(room, &value, size);
 }
 
-static inline void put_int(Writer *w, int size, uint64_t value) {
+INLINE void put_int(Writer *w, int size, uint64_t value) {
     char *room = extend(w, size);
     if (room) write_int(room, size, value);
 }
@@ -106,7 +103,7 @@ static inline void put_length(Writer *w, int size, int64_t length) {
     else put_int(w, size, length);
 }
 
-static inline void put_no_tags(Writer *w) {
+INLINE void put_no_tags(Writer *w) {
     if (w->compact) put_int(w, 1, 0);
 }
 

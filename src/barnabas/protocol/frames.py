@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from barnabas.base.errors import DecodeError
 from barnabas.base.limits import HEADER_TAGS_MAX
+from barnabas.native import accelerated
 from barnabas.protocol.api_keys import FLEXIBLE_FROM, ApiKey
 from barnabas.protocol.codec_runtime import FAULTS, Buffer, Fault, fault_reason, read_varint
 from barnabas.protocol.structures import Message
@@ -23,7 +24,7 @@ _read_fixed = _FIXED.unpack_from
 _CORRELATION_ID = struct.Struct(">i")
 _CORRELATION_ID_AND_NO_TAGS = struct.Struct(">ix")
 _NO_CLIENT_ID = -1
-_new_tuple = tuple.__new__
+_decode_usual_header = accelerated("decode_header", lambda *_: None)
 
 
 class RequestHeader(NamedTuple):
@@ -50,6 +51,10 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
     Raises:
         DecodeError: truncated, malformed, or an API key without a known header.
     """
+    return _decode_usual_header(FLEXIBLE_FROM, RequestHeader, frame) or _decode_any_header(frame)
+
+
+def _decode_any_header(frame: memoryview) -> RequestHeader:
     try:
         api_key, api_version, correlation_id, length = _read_fixed(frame, 0)
         position = _FIXED_BYTES
@@ -71,8 +76,7 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
         raise DecodeError(f"request header: unknown API key {api_key}") from None
     except FAULTS as fault:
         raise DecodeError(f"request header in {len(frame)} bytes: {fault_reason(fault)}") from None
-    # Each request passes here, and RequestHeader(...) would be one more Python call.
-    return _new_tuple(RequestHeader, (api_key, api_version, correlation_id, client_id, position))
+    return RequestHeader(api_key, api_version, correlation_id, client_id, position)
 
 
 def _skip_tags(frame: memoryview, position: int) -> int:

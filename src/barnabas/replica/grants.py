@@ -23,7 +23,7 @@ from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decompress_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.replica.fetch import FetchIsolation, FetchPartition
+from barnabas.replica.fetch import UNTOLD_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import INTERNAL_TOPICS
@@ -199,9 +199,10 @@ class Grants:
     """
 
     __slots__ = (
-        "_clock", "_decompressing", "appends_max", "batch_metadata", "cold_reads", "copy_bytes_max", "crc32c",
-        "fetch_partition", "image", "interrupted", "null_uuid", "partitions", "produce_bytes_max",
-        "read_committed", "reads_max", "recent_batches_max", "visit", "watchers",
+        "_clock", "_decompressing", "appends_max", "batch_metadata", "client_without_rack", "cold_reads",
+        "copy_bytes_max", "crc32c", "fetch_params", "fetch_partition", "image", "interrupted", "null_uuid",
+        "partitions", "produce_bytes_max", "read_committed", "read_to_end", "read_uncommitted", "reads_max",
+        "recent_batches_max", "visit", "watchers",
     )  # fmt: skip
 
     def __init__(
@@ -226,6 +227,10 @@ class Grants:
         self.crc32c = crc32c
         self.null_uuid = NULL_UUID
         self.read_committed = FetchIsolation.TXN_COMMITTED
+        self.read_uncommitted = FetchIsolation.HIGH_WATERMARK
+        self.read_to_end = FetchIsolation.LOG_END
+        self.client_without_rack = UNTOLD_CLIENT
+        self.fetch_params = FetchParams
         self.fetch_partition = FetchPartition
         self.batch_metadata = BatchMetadata(0, 0, 0, 0)
         self.interrupted = OSError(
