@@ -24,6 +24,7 @@ from contextlib import contextmanager
 from barnabas import native
 from barnabas.config.settings import load_settings
 from barnabas.controller.topic_changes import TopicCreation
+from barnabas.net.contracts import ClientConnection
 from barnabas.protocol import messages as m
 from barnabas.protocol.frames import decode_response_header
 from barnabas.server.broker import Broker
@@ -32,16 +33,12 @@ from benchmarks.traffic import HEADLINE, VERSIONS, BenchmarkError, Fetch, Produc
 from harness.wire import LENGTH_BYTES, frame_of
 
 
-class Sink:
+class Sink(ClientConnection):
     """A connection that keeps the last response and sends nothing."""
 
     listener_name = "PLAINTEXT"
     peer_host = "127.0.0.1"
-    principal = "User:ANONYMOUS"
     id = "127.0.0.1:9092-127.0.0.1:50000-1"
-    context = None
-    traffic = None
-    request_in_hand = False
     is_open = True
     responses = 0
 

@@ -182,14 +182,13 @@ class Link:
 class Served(MemoryConnection):
     """The accepting side: one request at a time, unless the handler asks for the next."""
 
-    sasl = pipeline = None
-    requests_ahead = 0
+    traffic = None
 
     def __init__(self, loop, responses):
         super().__init__("simulated", None)
         self.loop, self.responses, self.traffic = loop, responses, loop.traffic
         self.listener_name = "CONTROLLER" if loop.node_id == CONTROLLER else "PLAINTEXT"
-        self.request_in_hand, self.frames, self.api_key = False, deque(), None
+        self.requests_in_flight, self.frames, self.api_key = 0, deque(), None
 
     def receive(self, frame):
         if frame is None:
@@ -202,22 +201,22 @@ class Served(MemoryConnection):
         self.loop.call_soon(self._next)
 
     def deliver_ahead(self):
-        self.requests_ahead += 1
+        self.requests_in_flight += 1
         self.deliver(self.loop.handler, self.frames.popleft())
 
     def _next(self):
-        if self.frames and self.is_open and self.request_in_hand:
+        if self.frames and self.is_open and self.requests_in_flight:
             self.loop.handler.request_waiting(self, memoryview(self.frames[0]))
-        if self.frames and self.is_open and not self.request_in_hand:
-            self.request_in_hand, self.api_key = True, int.from_bytes(self.frames[0][:2])
+        if self.frames and self.is_open and not self.requests_in_flight:
+            self.requests_in_flight, self.api_key = 1, int.from_bytes(self.frames[0][:2])
             self.deliver(self.loop.handler, self.frames.popleft())
 
     def copied(self, *_):
         """Never: slices are read in `respond`."""
 
     def respond(self, parts, _when_sent=None):
-        assert self.request_in_hand, "a second response"
-        self.request_in_hand, self.requests_ahead = self.requests_ahead > 0, max(0, self.requests_ahead - 1)
+        assert self.requests_in_flight, "a second response"
+        self.requests_in_flight -= 1
         self.responses.send(b"".join(map(_content, parts)), self.api_key)
         self.loop.call_soon(self._next)
 

@@ -13,20 +13,15 @@ from barnabas.system.disk import OsDisk
 from barnabas.system.region import FileSlice
 from harness.wire import decode_response
 from tests.power_loss.machine import ROOT, Machine, SimulatedBroker, simulated_parts
+from tests.support.connections import SocketlessConnection
 
 
-class Client:
+class Client(SocketlessConnection):
     """One connection. `responses` holds the bytes of each, or how the request ended without one."""
-
-    listener_name = "PLAINTEXT"
-    peer_host = "10.0.0.1"
-    sasl = None
-    is_open = True
 
     def __init__(self, broker, name, principal="User:app"):
         self.id, self.principal = name, principal
         self.traffic = ListenerTraffic(ListenerConfig(name="PLAINTEXT", zero_copy_min_bytes=1500))
-        self.request_in_hand = False
         self.responses = []
         self._broker = broker
         self._muted = None
@@ -41,14 +36,14 @@ class Client:
         return decode_response(self.responses[-1], request.api_key, version)
 
     def deliver(self, frame):
-        self.request_in_hand = True
+        self.requests_in_flight = 1
         try:
             self._broker.dispatcher.request_received(self, memoryview(frame))
         except ProtocolError as error:
             self.close(str(error))
 
     def respond(self, parts, when_sent):
-        assert self.request_in_hand
+        assert self.requests_in_flight
         self._end(b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts))
         for part in parts:
             if isinstance(part, FileSlice):
@@ -62,16 +57,16 @@ class Client:
         self._end(f"closed: {reason}")
 
     def _end(self, response):
-        self.request_in_hand = False
+        self.requests_in_flight = 0
         self.responses.append(response)
 
     def copied(self, parts):
         """Share no response between connections."""
 
-    def mute(self, frame):
+    def pause(self, frame):
         self._muted = frame
 
-    def unmute(self):
+    def resume(self):
         frame, self._muted = self._muted, None
         if frame is not None:
             self.deliver(frame)

@@ -68,7 +68,7 @@ class Steady:
     def _ask(self, request, version):
         self.client.send(request, version)
         self.broker.settle()
-        if self.client.request_in_hand:
+        if self.client.requests_in_flight:
             self.broker.machine.clock.advance_ms(1000)
             self.broker.settle()
         return decode_response(self.client.responses[-1], request.api_key, version)

@@ -3,6 +3,7 @@
 import re
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 from barnabas import native
 from barnabas.protocol.compression import Codec
@@ -27,7 +28,7 @@ def test_a_waiting_produce_counts_as_its_frame_and_its_partitions():
         steady, held = Steady(broker, partitions=10), []
         for number in steady.numbers:
             broker.assign(broker.partition("t", number), 1, (1, 2), (1, 2), is_new_epoch=False)
-        steady.client.hold = held.append
+        steady.client.memory = SimpleNamespace(hold=held.append)
         steady.client.send(steady.produce_request(acks=-1, value=bytes(1500)), PRODUCE)
         assert broker.paths("Produce")[""] == 1
         assert 21_000 < sum(held) < 23_000

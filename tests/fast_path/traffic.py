@@ -113,7 +113,7 @@ class Script:
 
     def produce(self):
         rng, client = self.rng, self.rng.choice(self.producers)
-        if client.request_in_hand:
+        if client.requests_in_flight:
             return
         topics = {}
         led = [
@@ -187,7 +187,7 @@ class Script:
 
     def fetch(self):
         rng, reader = self.rng, self.rng.choice(self.readers)
-        if reader.client.request_in_hand:
+        if reader.client.requests_in_flight:
             return
         if reader.is_awaiting:
             self._take_response(reader)

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from barnabas import native
@@ -20,8 +21,9 @@ from barnabas.base.errors import DecodeError
 from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
 from barnabas.coordinator.groups.record_codec import encode_offset_commit_in_python
 from barnabas.fetch.response import NATIVE_VERSIONS
+from barnabas.handlers import request_times
 from barnabas.handlers.api import api_00_produce
-from barnabas.protocol import messages, schema
+from barnabas.protocol import frames, messages, schema
 from barnabas.protocol.native_decoder import MESSAGES
 from barnabas.protocol.record_batch_builder import encode_records_in_python
 from barnabas.protocol.record_places import locate_records_in_python
@@ -146,11 +148,28 @@ def commit_cases(rng):
     yield native.extension.encode_records, encode_records_in_python, (fields * rng.choice((0, 1, 2, 70)),)
 
 
+def header_cases(rng):
+    client_id = rng.choice((None, "", "client", "é" * 70))
+    header = frames.encode_request_header(rng.randrange(4), rng.randrange(20), rng.getrandbits(31), client_id)
+    yield frames.decode_request_header, frames._decode_any_header, (corrupted(header + b"body", rng),)
+
+
+def duration_cases(rng):
+    def counted(count, *moments):
+        times = request_times.RequestTimes(0, 0)
+        count(times, *moments)
+        return times.statistics()
+
+    moments = [rng.getrandbits(rng.randrange(1, 45)) for _ in range(4)]
+    moments[1] = rng.choice((moments[1], -1))
+    yield partial(counted, request_times.count), partial(counted, request_times.count_request), moments
+
+
 def compare(rounds, seed):
     """Return the share of inputs that both accepted; raise where the two differ."""
     rng, accepted = random.Random(seed), []
     for number in range(rounds):
-        kinds = record_cases, request_cases, response_cases, commit_cases
+        kinds = record_cases, request_cases, response_cases, commit_cases, header_cases, duration_cases
         for in_c, reference, arguments in (case for kind in kinds for case in kind(rng)):
             expected = outcome(reference, *arguments)
             assert outcome(in_c, *arguments) == expected, (seed, number, in_c)

@@ -11,8 +11,11 @@ from operator import attrgetter
 
 import pytest
 
+from barnabas.system.poller import EPOLLIN
+from barnabas.system.region import FileSlice
 from tests.golden.released_api import RECORDS
 from tests.support import replica_setup
+from tests.unit.net.doubles import Bench, framed, leased
 
 
 def check_calls(function, released):
@@ -83,3 +86,16 @@ def test_own_overrides_come_before_the_users() -> None:
     options = ServeOptions(data_dir="/d", listen="[::1]:9", overrides=("log.dirs=/e",))
     assert own_overrides(options, None) == ["log.dirs=/d", "listeners=PLAINTEXT://[::1]:9", "log.dirs=/e"]
     assert own_overrides(ServeOptions(ephemeral=True), "/scratch") == ["log.dirs=/scratch"]
+
+
+def test_the_released_connection_is_held_back_and_copies() -> None:
+    _, file = leased(b"records")
+    bench = Bench()
+    bench.connection.hold_back()
+    bench.arrive(framed(b"request"))
+    assert bench.handler.received == []
+    bench.connection.let_go()
+    bench.run()
+    bench.poll(bench.loop.interest & EPOLLIN)
+    assert (bench.connection.request_in_hand, bench.connection.requests_ahead) == (True, 0)
+    assert bench.connection.copied([b"head ", FileSlice(file, 0, 7)]) == b"head records"

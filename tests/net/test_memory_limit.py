@@ -16,7 +16,7 @@ LIMIT = 4_000_000
 
 def serve(connection, frame):
     if frame == b"park":
-        connection.hold(900_000)
+        connection.memory.hold(900_000)
     elif frame != b"small":
         connection.respond([bytes(1_500_000) if frame == b"large" else frame[:8]])
 

@@ -33,6 +33,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.system import worker
 from barnabas.system.region import FileSlice
+from tests.support.connections import SocketlessConnection
 from tests.support.seeded_entropy import SeededEntropy
 
 ROOT = "/data/log"
@@ -162,7 +163,7 @@ class SimulatedThreads:
                 self._queue.clear()
 
 
-class SimulatedConnection:
+class SimulatedConnection(SocketlessConnection):
     """A client's connection; an answer goes to whoever asked.
 
     Attributes:
@@ -171,12 +172,6 @@ class SimulatedConnection:
 
     def __init__(self, name: str) -> None:
         self.id = name
-        self.listener_name = "PLAINTEXT"
-        self.peer_host = "10.0.0.1"
-        self.principal = "User:ANONYMOUS"
-        self.request_in_hand = False
-        self.context: Any = None
-        self.traffic = None
         self.closed: str | None = None
         self._asked: tuple[int, int] = (-1, -1)
         self._answered: Callable[[Any], None] = lambda _: None
@@ -190,11 +185,11 @@ class SimulatedConnection:
         answered: Callable[[Any], None],
     ) -> None:
         """Send a request; `answered` gets the response, None for acks=0, at once or later."""
-        assert not self.request_in_hand
+        assert not self.requests_in_flight
         key = request.api_key
         self._asked, self._answered = (key, version), answered
         header = frames.encode_request_header(key, version, correlation_id, self.id)
-        self.request_in_hand = True
+        self.requests_in_flight = 1
         dispatcher.request_received(self, memoryview(bytearray(header + request.encode(version))))
 
     def copied(self, parts):
@@ -209,7 +204,7 @@ class SimulatedConnection:
                 part.release()
             else:
                 raw += bytes(part)
-        self.request_in_hand = False
+        self.requests_in_flight = 0
         key, version = self._asked
         _, body = frames.decode_response_header(memoryview(raw), key, version)
         self._answered(messages.BY_KEY[key].response.decode(raw, version, body))
@@ -217,14 +212,14 @@ class SimulatedConnection:
 
     def complete_without_response(self) -> None:
         """An acks=0 request is done."""
-        self.request_in_hand = False
+        self.requests_in_flight = 0
         self._answered(None)
 
     def close(self, reason: str) -> None:
         """Remember why; whoever waits for an answer gets none."""
         self.closed = reason
-        if self.request_in_hand:
-            self.request_in_hand = False
+        if self.requests_in_flight:
+            self.requests_in_flight = 0
             self._answered(None)
 
 

@@ -369,6 +369,6 @@ def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
         wire.send(fetch_request("a", 0), 12)
         wait_until(lambda: slices, "the encoding")
         (connection,) = secured.running.broker._listeners["SASL_PLAINTEXT"].traffic.connections
-        secured.running.broker._reactor.call_soon_threadsafe(lambda: connection.evict("test"))
+        secured.running.broker._reactor.call_soon_threadsafe(lambda: connection.memory.evict("test"))
         assert wire.hung_up()
         wait_until(lambda: slices[0].leased.holders == 1, "the lease")

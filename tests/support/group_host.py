@@ -30,6 +30,7 @@ from barnabas.metadata.image import Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import frames, messages
 from barnabas.sim.clock import ManualClock
+from tests.support.connections import SocketlessConnection
 
 NODE_ID = 1
 TIMER_RETRY_MS = 500
@@ -107,7 +108,7 @@ class HostTimers:
         return key, self._current.pop(key)[1]
 
 
-class HostConnection:
+class HostConnection(SocketlessConnection):
     """A client's connection; what it was answered lies in `answers`.
 
     Attributes:
@@ -117,11 +118,6 @@ class HostConnection:
 
     def __init__(self, name: str) -> None:
         self.id = name
-        self.listener_name = "PLAINTEXT"
-        self.peer_host = "10.0.0.1"
-        self.principal = "User:ANONYMOUS"
-        self.request_in_hand = False
-        self.context: Any = None
         self.answers: deque[tuple[str, Any]] = deque()
         self.closed: str | None = None
         self.asked: dict[int, tuple[int, int]] = {}

@@ -14,20 +14,17 @@ from barnabas.metadata.image import Endpoint, MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import frames, messages
 from barnabas.sim.clock import ManualClock
+from tests.support.connections import SocketlessConnection
 
 TOPIC_ID = bytes(range(16))
 
 
-class FakeConnection:
+class FakeConnection(SocketlessConnection):
     """Keeps what a handler sends."""
 
     def __init__(self) -> None:
         self.id = "127.0.0.1:9092-127.0.0.1:50000-1"
-        self.listener_name = "PLAINTEXT"
         self.peer_host = "127.0.0.1"
-        self.principal = "User:ANONYMOUS"
-        self.request_in_hand = False
-        self.context: Any = None
         self.sent: list[list[Any]] = []
         self.completed_without_response = 0
         self.closed: str | None = None

@@ -1,10 +1,7 @@
-"""Durations counted without keeping any: how many fell into each bucket of a quarter octave.
+"""Histograms of durations, with four buckets per power of two.
 
-A count is one look-up in a table and one addition, a quantile is off by an eighth at most, and an hour in
-microseconds needs 124 buckets. Buckets are never reset; whoever reads them twice knows what lies between.
-
-Rejected: a library's histogram (prometheus_client's takes 3 us and a lock a time) and keeping a sample of
-durations, as Kafka does, which costs an allocation and loses the slowest.
+A quantile is off by an eighth at most, and an hour in microseconds needs 124 buckets. Buckets are never reset.
+Unlike a sample of durations, they keep the slowest; unlike prometheus_client's, they need no lock.
 """
 
 from __future__ import annotations
@@ -14,8 +11,6 @@ from dataclasses import dataclass
 from typing import Final
 
 BUCKETS: Final = 128
-TABLE_SIZE: Final = 1024
-"""Durations whose bucket is looked up; filling a larger table would take a millisecond of every start."""
 
 _LAST: Final = BUCKETS - 1
 
@@ -34,13 +29,6 @@ def bucket_end_us(bucket: int) -> int:
         return bucket + 1
     exponent = bucket // 4 - 1
     return (bucket % 4 + 5) << exponent
-
-
-# The same as bucket_of for each of them would cost a start 3 ms.
-BUCKET_OF: Final = b"".join(
-    bytes((bucket,)) * (bucket_end_us(bucket) - bucket_end_us(bucket - 1))
-    for bucket in range(bucket_of(TABLE_SIZE - 1) + 1)
-)
 
 
 class DurationHistogram:

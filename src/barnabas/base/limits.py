@@ -8,10 +8,6 @@ READ_CHUNK_BYTES = 64 * 1024
 """What one turn reads from one connection into its shared buffer: large enough that a pipelining
 client costs one recv per turn, small enough that it cannot starve the others."""
 
-OUTPUT_QUEUE_BYTES_MAX = 1024 * 1024
-"""Heap bytes (file slices do not count) queued on one connection before its requests are left alone: what one
-turn sends. A peer that pipelines and does not read holds that much and one answer more."""
-
 CONNECTION_MEMORY_BYTES_MAX = 512 * 1024 * 1024
 """The default of connections.max.memory.bytes."""
 

@@ -155,6 +155,15 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "system.worker": {".compat.pacing": "Worker"},
     "controller.directory_changes": {".controller.node_records": "offline_records"},
+    "base.limits": {".compat.net": "OUTPUT_QUEUE_BYTES_MAX"},
+    "base.durations": {".compat.net": "BUCKET_OF TABLE_SIZE"},
+    "handlers.request_times": {".compat.net": "count_at_once"},
+    "net.connection": {
+        ".compat.net": "CORKED_PARTS_MAX",
+        ".net.connection": "STAGE_ANSWERS_MAX=GATHERED_RESPONSES_MAX",
+        ".net.connection_output": "SMALL_ANSWERS_MS=SMALL_RESPONSES_MS WARM_MS_MAX",
+    },
+    "net.reactor": {".compat.net": "LET_GO_PER_TURN"},
     "net.output": {".compat.adapters": "read_slice"},
     "system.page_cache": {".system.features": "NOT_SUPPORTED=REFUSED"},
     "storage.producer_state.replay": {".compat.storage": "replay_some"},
@@ -206,6 +215,16 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
     "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},
     "timing.purgatory": {"Purgatory": {".compat.fetch": "has_more_to_try"}},
+    "net.connection": {
+        "Connection": {
+            "": "let_go=resume mute=pause send_answer=flush unmute=resume",
+            ".compat.net": "copied hold_back request_in_hand requests_ahead",
+        }
+    },
+    "net.idle_connections": {"Idler": {"": "request_in_hand=is_busy"}},
+    "net.listener_traffic": {"ListenerTraffic": {".compat.net": "whole_bytes_max"}},
+    "net.reactor": {"Reactor": {".compat.net": "hold_back let_go"}},
+    "net.request_budget": {"Sender": {"": "let_go=resume"}, "RequestBudget": {".compat.net": "is_waiting"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
     "storage.log": {

@@ -10,8 +10,7 @@ if TYPE_CHECKING:
     from barnabas.fetch.service import FetchService, Respond
     from barnabas.fetch.session_cache import FetchSessionCache
     from barnabas.metadata.image import MetadataImage
-    from barnabas.net.connection import Connection
-    from barnabas.net.contracts import Part
+    from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol import messages
     from barnabas.security.authorizer import Authorizer
     from barnabas.security.resources import Operation, Resource
@@ -50,7 +49,7 @@ class FetchContext(Protocol):
 
     api_version: int
     client_id: str
-    connection: Connection
+    connection: ClientConnection
     correlation_id: int
     fetch_quota: FetchQuota | None
     received_us: int

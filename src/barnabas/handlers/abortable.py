@@ -14,18 +14,18 @@ from barnabas.system.worker import Done, Work
 from barnabas.timing.steps import StepRunner, Steps, Wait
 
 if TYPE_CHECKING:
-    from barnabas.net.connection import Connection
+    from barnabas.net.connection_memory import ConnectionMemory
 
 
 class Abortable(Generator[Wait | None, Any, None]):
     """Runs like the steps that it wraps. `abort` raises ProtocolError in them."""
 
-    def __init__(self, steps: Steps[None], connection: "Connection") -> None:
+    def __init__(self, steps: Steps[None], memory: "ConnectionMemory") -> None:
         self._steps = steps
-        self._connection = connection
+        self._memory = memory
         self._work: Work | None = None
         self._is_running = self._is_aborted = False
-        connection.add_task(self)
+        memory.add_task(self)
 
     def send(self, value: Any) -> Wait | None:
         return self._advance(self._steps.send, value)
@@ -38,7 +38,7 @@ class Abortable(Generator[Wait | None, Any, None]):
         try:
             wait = resume(value)
         except StopIteration:
-            self._connection.end_task(self)
+            self._memory.end_task(self)
             raise
         finally:
             self._is_running = False

@@ -89,7 +89,7 @@ class SaslGate:
     def connection_opened(self, connection: Connection) -> None:
         connection.sasl = SaslSession(self, connection)
         self.inner.connection_opened(connection)
-        connection.set_logging_in(True)
+        connection.memory.set_logging_in(True)
 
     def request_received(self, connection: Connection, frame: memoryview) -> None:
         session: SaslSession = connection.sasl
@@ -195,7 +195,7 @@ class SaslSession:
             raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
         if self.is_authenticated:
             self._await_login()
-            self._connection.set_logging_in(True)
+            self._connection.memory.set_logging_in(True)
         offered = [self._mechanism] if self._mechanism else list(self._gate.mechanisms)
         response = messages.SaslHandshakeResponse(mechanisms=offered)
         if mechanism not in offered:
@@ -251,7 +251,7 @@ class SaslSession:
         self.is_authenticated, self.is_permanent = True, not lifetime_ms
         connection.principal = f"User:{user}"
         connection.frame_bytes_max = connection.traffic.config.socket_request_max_bytes
-        connection.set_logging_in(False)
+        connection.memory.set_logging_in(False)
         return lifetime_ms
 
     def _close_after(self, respond: Callable[[], None]) -> None:

@@ -1,4 +1,4 @@
-"""The brokers as a client sees them: through the listener its request came in on."""
+"""The brokers' addresses on the listener that a request arrived on."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerEndpoint:
-    """A broker and where one listener of it is reached."""
+    """A broker and the address of one of its listeners."""
 
     node_id: int
     host: str
@@ -56,7 +56,7 @@ def known_brokers(context: RequestContext) -> Iterator[BrokerEndpoint]:
 
 
 class NamedLeaders:
-    """The leaders that the partitions of one error answer point to (KIP-951), each once."""
+    """The distinct leaders that the partition errors of one response name (KIP-951)."""
 
     __slots__ = ("_context", "_node_ids")
 

@@ -1,4 +1,4 @@
-"""What a client says of itself in ApiVersions (KIP-511), kept with its connection."""
+"""The software name and version that a client reports in ApiVersions (KIP-511)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ UNKNOWN: Final = "unknown"
 
 
 class ClientInformation(NamedTuple):
-    """Name and version of the client's software; a connection's `context` once it told them."""
+    """Stored as the connection's `context`."""
 
     name: str = UNKNOWN
     version: str = UNKNOWN

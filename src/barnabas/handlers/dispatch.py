@@ -1,9 +1,7 @@
-"""From a frame to the file that answers it, within the limits of its route.
+"""Decodes a request and calls its handler, within the limits of its route.
 
-A request passes header, version check, decode and route. ApiError becomes an error response,
-ProtocolError goes on to `net`, which closes the connection; anything else is a fault of ours: logged
-with the request, answered with UNKNOWN_SERVER_ERROR. A table of routes instead of a class with a method
-per API, so that each API is one file that can be read alone.
+Produce and Fetch are first offered to the fast path. An ApiError becomes an error response, and a
+ProtocolError closes the connection. Any other exception is logged and returned as UNKNOWN_SERVER_ERROR.
 """
 
 import logging
@@ -29,7 +27,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 if TYPE_CHECKING:
-    from barnabas.net.connection import Connection
+    from barnabas.net.contracts import ClientConnection
 
 _log = logging.getLogger(__name__)
 
@@ -47,11 +45,11 @@ _FAST_FETCH_BYTES_MAX = _ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 
 
 class Dispatcher:
-    """Receives the requests of every connection (`net.contracts.ConnectionHandler`).
+    """The `ConnectionHandler` of a broker's listeners.
 
     Attributes:
-        services: set once before the first request; listeners are bound earlier, since their ports are
-            part of what the broker registers.
+        services: set before the first request. The listeners are bound earlier, because the broker registers
+            their ports.
     """
 
     __slots__ = ("_complete_parked_fetches", "_make_context", "_routes", "_served", "_steps", "services")
@@ -65,10 +63,11 @@ class Dispatcher:
         steps: StepRunner | None = None,
         routes: Mapping[int, Route] = ROUTES,
     ) -> None:
-        """
+        """Create a dispatcher.
+
         Args:
-            complete_parked_fetches: `connections.parked.fetch=complete`: a request behind a parked fetch
-                completes it, and Produce requests overlap (F33). False always waits, as Apache Kafka does.
+            complete_parked_fetches: a request after a parked fetch completes it, and Produce requests overlap
+                (F33). With False, each request waits for the previous one, as in Apache Kafka.
             steps: spreads long requests over loop iterations; without it they run at once.
         """
         self._routes = routes
@@ -77,28 +76,29 @@ class Dispatcher:
         self._complete_parked_fetches = complete_parked_fetches
         self._served: dict[tuple[int, int], ServedVersion] = {}
 
-    def connection_opened(self, connection: "Connection") -> None:  # noqa: ARG002
-        """Nothing is kept here; what the client says of itself comes later (`client_information`)."""
+    def connection_opened(self, connection: "ClientConnection") -> None:  # noqa: ARG002
+        """Apply a changed level of the request logger."""
         self.services.request_log.refresh()
 
-    def connection_closed(self, connection: "Connection") -> None:
-        """Drop what is parked for a connection that is gone (F31)."""
+    def connection_closed(self, connection: "ClientConnection") -> None:
+        """Drop what is parked for a closed connection (F31)."""
         self.services.replicas.connection_gone(connection)
         if self.services.metering is not None:
             self.services.metering.connection_gone(connection)
         if self.services.made_shares is not None:
             self.services.made_shares.service.connection_gone(connection)
 
-    def request_received(self, connection: "Connection", frame: memoryview) -> None:
-        """Answer one request, at once or later.
+    def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
+        """Serve one request, now or later.
 
         Raises:
-            ProtocolError: bytes that are no request, or an API or version that is not served.
+            ProtocolError: the frame is malformed, or its API or version is not supported.
         """
         services = self.services
         received_us = services.clock.monotonic_us()
         header = frames.decode_request_header(frame)
-        served = self._served.get(header[:2]) or self._served_version(header.api_key, header.api_version)
+        api_key, api_version, _, _, body_offset = header
+        served = self._served.get((api_key, api_version)) or self._served_version(api_key, api_version)
         context = self._make_context(services, connection, served, header, received_us)
         if served.decode is None:
             context.api_version = 0
@@ -109,29 +109,29 @@ class Dispatcher:
                 return
             context = metered
         if (
-            header.api_key in fast_path.API_KEYS
+            api_key in fast_path.API_KEYS
             and services.fast_path is not None
             and len(frame) <= served.bytes_max
-            and services.fast_path.serve(context, header.api_key, frame, header.body_offset)
+            and services.fast_path.serve(context, api_key, frame, body_offset)
         ):
-            if connection.request_in_hand:
-                _note_waiting(context, header.api_key, len(frame))
+            if connection.requests_in_flight:
+                _note_waiting(context, api_key, len(frame))
             return
         try:
             if len(frame) > served.bytes_max:
                 raise TooManyEntriesError
-            request, _ = served.decode(frame, header.body_offset, served.inline_entries_max)
+            request, _ = served.decode(frame, body_offset, served.inline_entries_max)
         except TooManyEntriesError:
             request = None
         if request is None:
-            context.run(None, _serve_large(context, frame, header.body_offset))
+            context.run(None, _serve_large(context, frame, body_offset))
         elif served.chunking is None and not services.request_log.on:
             context.serve(request)
         else:
             _serve(context, request, len(frame))
-        if connection.request_in_hand:
-            # A producer with acks=0 may leave at once, with more requests behind this one.
-            connection.outlives_peer = header.api_key == _PRODUCE and (request is None or request.acks == 0)
+        if connection.requests_in_flight:
+            # A producer with acks=0 may disconnect at once, with more requests after this one.
+            connection.outlives_peer = api_key == _PRODUCE and (request is None or request.acks == 0)
             context.parked_us = services.clock.monotonic_us()
             if len(frame) > _UNCOUNTED_BYTES_MAX:
                 context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))
@@ -146,10 +146,10 @@ class Dispatcher:
         ]
 
     def _served_version(self, api_key: int, api_version: int) -> ServedVersion:
-        """Return what a request's API and version stand for.
+        """Return the `ServedVersion`, which is created on first use.
 
         Raises:
-            ProtocolError: neither is served, and the API is not ApiVersions.
+            ProtocolError: the API or the version is not supported, unless the API is ApiVersions.
         """
         route = self._routes.get(api_key)
         if route is None:
@@ -157,23 +157,22 @@ class Dispatcher:
         if api_version not in route.versions:
             if api_key != ApiKey.API_VERSIONS:
                 raise ProtocolError(f"{route.spec.name} v{api_version} is not served")
-            api_version = -1  # a client may ask for 65,536 of them: one for all
+            api_version = -1  # one entry for all 65,536 possible versions
         served = self._served.get((api_key, api_version))
         if served is None:
             served = self._served[api_key, api_version] = ServedVersion(route, api_version, self._steps)
         return served
 
-    def request_waiting(self, connection: "Connection", frame: memoryview) -> None:
-        """Another request arrived behind one in hand: answer a parked fetch, unless a fetch follows it.
+    def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:
+        """Complete a parked fetch, or start a Produce early (see `pipeline`), for the next request (F33).
 
-        A fetch that follows leaves the parked one alone, since a client that pipelines fetches would
-        spin otherwise; one that closes the session does not wait either (F33). A Produce request may start
-        behind others that wait (see `pipeline`).
+        Another fetch does not complete the parked one, unless it closes the session: a client that pipelines
+        fetches would spin.
         """
         if not self._complete_parked_fetches:
             return
         header = frames.decode_request_header(frame)
-        if header.api_key == _PRODUCE and (pipeline := getattr(connection, "pipeline", None)) is not None:
+        if header.api_key == _PRODUCE and (pipeline := connection.pipeline) is not None:
             if pipeline.admits(len(frame)):
                 connection.deliver_ahead()
             return

@@ -5,7 +5,7 @@ See docs/internals/fast-path.md.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from types import ModuleType
 from typing import Final
 
@@ -31,7 +31,7 @@ class FastPath:
     def __init__(self, services: Services, native: ModuleType | None) -> None:
         self._native = native
         self._grants = services.replicas.grants
-        self._produces: Counter[str | None] = Counter()
+        self._produces: defaultdict[str | None, int] = defaultdict(int)
         self._fetches = FastFetches(native, self._grants, services.replicas, services.fetches)  # type: ignore[arg-type]
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:

@@ -40,7 +40,7 @@ def serve(
         context.respond_parts((response,))
     else:
         context.respond_nothing()
-    if connection.request_in_hand:
+    if connection.requests_in_flight:
         connection.outlives_peer = not acks
     return None
 

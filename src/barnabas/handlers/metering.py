@@ -14,8 +14,7 @@ from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
 from barnabas.handlers.request import RequestContext
-from barnabas.net.connection import Connection
-from barnabas.net.contracts import Part, Timer
+from barnabas.net.contracts import ClientConnection, Part, Timer
 from barnabas.protocol import messages, schema
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.frames import RequestHeader
@@ -51,8 +50,8 @@ class Metering:
         self.throttled: Counter[str] = Counter()
         self.throttled_ms: Counter[str] = Counter()
         self._call_later = call_later
-        self._muted: dict[Connection, Timer] = {}
-        self._reserved: dict[Connection, _Reservation] = {}
+        self._muted: dict[ClientConnection, Timer] = {}
+        self._reserved: dict[ClientConnection, _Reservation] = {}
 
     def admit(
         self, context: RequestContext, header: RequestHeader, frame: memoryview
@@ -62,7 +61,7 @@ class Metering:
         if connection in self._muted:
             if connection.sasl is not None:
                 connection.sasl.is_redelivering = True
-            connection.mute(frame)
+            connection.pause(frame)
             return None
         buckets = self.quotas.of(connection.principal, header.client_id)
         if not buckets or (connection.sasl is not None and not connection.sasl.is_authenticated):
@@ -71,11 +70,11 @@ class Metering:
         metered.begin(self, buckets, len(frame))
         return metered
 
-    def is_muted(self, connection: Connection) -> bool:
+    def is_muted(self, connection: ClientConnection) -> bool:
         """Return whether the connection's next request will be held."""
         return connection in self._muted
 
-    def mute(self, connection: Connection, key: str, throttle_ms: int) -> None:
+    def mute(self, connection: ClientConnection, key: str, throttle_ms: int) -> None:
         """Serve no further request of the connection for a while."""
         self.throttled[key] += 1
         self.throttled_ms[key] += throttle_ms
@@ -84,9 +83,9 @@ class Metering:
                 min(throttle_ms, _MUTE_MS_MAX), lambda: self._unmute(connection)
             )
 
-    def _unmute(self, connection: Connection) -> None:
+    def _unmute(self, connection: ClientConnection) -> None:
         self._muted.pop(connection).cancel()
-        connection.unmute()
+        connection.resume()
 
     def unmute_all(self) -> None:
         """End every wait, because the quotas have changed or the broker is stopping."""
@@ -95,20 +94,20 @@ class Metering:
         for connection in list(self._muted):
             self._unmute(connection)
 
-    def connection_gone(self, connection: Connection) -> None:
+    def connection_gone(self, connection: ClientConnection) -> None:
         """Forget a closed connection."""
         self._refund(connection)
         if (timer := self._muted.pop(connection, None)) is not None:
             timer.cancel()
 
-    def fetch_bytes_max(self, connection: Connection, bucket: Bucket) -> int:
+    def fetch_bytes_max(self, connection: ClientConnection, bucket: Bucket) -> int:
         """Return how much a connection's fetch may read."""
         reserved = self._reserved.get(connection)
         if reserved is None or reserved.bucket is not bucket:
             return self.quotas.fetch_bytes_max(bucket)
         return reserved.size_bytes + max(0, int(bucket.credit(self.quotas.clock.monotonic_ms())))
 
-    def charge_fetch(self, connection: Connection, bucket: Bucket, size_bytes: int) -> int:
+    def charge_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> int:
         """Pay for records. Return 0 if they may be sent, or else the time for which they are reserved."""
         now_ms = self.quotas.clock.monotonic_ms()
         reserved = self._refund(connection)
@@ -126,14 +125,14 @@ class Metering:
                 self._refund(connection)
         return wait_ms
 
-    def pay_for_fetch(self, connection: Connection, bucket: Bucket, size_bytes: int) -> bool:
+    def pay_for_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> bool:
         """Pay for records if they may be sent now and no reservation is involved; else change nothing."""
         now_ms = self.quotas.clock.monotonic_ms()
         if connection in self._reserved or (size_bytes and bucket.wait_ms(now_ms, size_bytes)):
             return False
         return not self.charge_fetch(connection, bucket, size_bytes)
 
-    def _refund(self, connection: Connection) -> _Reservation | None:
+    def _refund(self, connection: ClientConnection) -> _Reservation | None:
         reserved = self._reserved.pop(connection, None)
         if reserved is not None:
             reserved.bucket.reservations -= 1

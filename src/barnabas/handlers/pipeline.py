@@ -15,7 +15,7 @@ from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 
 if TYPE_CHECKING:
     from barnabas.handlers.request import RequestContext
-    from barnabas.net.connection import Connection
+    from barnabas.net.contracts import ClientConnection
     from barnabas.replica.partition import Partition
     from barnabas.replica.produce import AppendPartition
 
@@ -44,7 +44,7 @@ class Pipeline:
 
     __slots__ = ("_connection", "_requests_max", "_responses")
 
-    def __init__(self, connection: "Connection") -> None:
+    def __init__(self, connection: "ClientConnection") -> None:
         self._connection = connection
         self._requests_max = REQUESTS_MAX
         self._responses: dict[Hashable, Callable[[], None] | None] = {}
@@ -58,9 +58,8 @@ class Pipeline:
     def admits(self, size_bytes: int) -> bool:
         """Return whether another Produce request may start."""
         count = len(self._responses)
-        return (
-            self._connection.requests_ahead < count < self._requests_max and count * size_bytes <= BYTES_MAX
-        )
+        all_wait = self._connection.requests_in_flight <= count
+        return all_wait and count < self._requests_max and count * size_bytes <= BYTES_MAX
 
     def complete(self, request: Hashable, respond: Callable[[], None]) -> None:
         """Call `respond` once all earlier requests are complete. One that was not added is the newest."""

@@ -1,8 +1,7 @@
-"""One request in hand: who asked, in which version, and the way its answer goes back.
+"""One request in flight, and the way to respond to it.
 
-A handler returns its response, or keeps the context and calls `respond` later. Either way the answer
-passes through here, so that encoding, the response header, the request's times and its line in the request
-log have one place.
+A handler returns its response, or keeps the context and calls `respond` later. Every response passes through
+here to be encoded, timed and logged.
 """
 
 import logging
@@ -12,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import INLINE_ENTRIES_MAX
+from barnabas.handlers import request_times
 from barnabas.handlers.abortable import Abortable, EvictedError
 from barnabas.handlers.brokers import broker_endpoint
 from barnabas.handlers.pipeline import Pipeline
-from barnabas.handlers.request_times import count_at_once, count_request
 from barnabas.protocol import frames, messages
 from barnabas.protocol.structures import Struct
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
@@ -27,15 +26,14 @@ if TYPE_CHECKING:
     from barnabas.handlers.request_log import RequestLogEntry
     from barnabas.handlers.served_version import ServedVersion
     from barnabas.handlers.services import Services
-    from barnabas.net.connection import Connection
-    from barnabas.net.contracts import Part
+    from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol.messages import ApiSpec, Message
 
 _log = logging.getLogger(__name__)
 
 
 def _release_slices(response: Struct) -> None:
-    """Give back the slices of a response that will not be sent, however deep they lie."""
+    """Release all slices in a response that will not be sent."""
     left: list[object] = [response]
     while left:
         found = left.pop()
@@ -48,17 +46,15 @@ def _release_slices(response: Struct) -> None:
 
 
 class RequestContext:
-    """What is known of a request besides its body.
+    """Everything about a request except its body. Times are monotonic.
 
     Attributes:
-        api_version: within the versions served.
-        client_id: empty when the client sent none.
-        received_us: monotonic time when the whole frame was there.
-        parked_us: monotonic time when its handler was done with it for now; -1 when it answered at once.
-        responded_us: monotonic time when its answer was there; not set before.
+        client_id: empty if the client sent none.
+        received_us: when the request was delivered.
+        parked_us: when it began to wait; -1 if it did not.
+        responded_us: when its response was ready; unset until then.
         served: its API and version.
-        log_entry: what the request log will say of it; None unless that is on. A handler that encodes its
-            answer itself leaves that be while it is not None, since the log shows messages.
+        log_entry: its future line in the request log; None while that is off.
     """
 
     __slots__ = (
@@ -81,7 +77,7 @@ class RequestContext:
     def __init__(
         self,
         services: "Services",
-        connection: "Connection",
+        connection: "ClientConnection",
         served: "ServedVersion",
         header: frames.RequestHeader,
         received_us: int,
@@ -132,7 +128,7 @@ class RequestContext:
 
     def wait_within_login(self, wait_ms: int) -> int:
         """Shorten a long poll so that it ends when the connection's SASL session expires."""
-        sasl = getattr(self.connection, "sasl", None)
+        sasl = self.connection.sasl
         return wait_ms if sasl is None or sasl.is_permanent else min(wait_ms, sasl.remaining_ms())
 
     def authorized_operations(self, supported: int, resource: Resource, name: str = CLUSTER_NAME) -> int:
@@ -146,7 +142,7 @@ class RequestContext:
         )
 
     def serve(self, request: "Message") -> None:
-        """Call the handler, and turn what it raises into an error response.
+        """Call the handler, and convert its exceptions to an error response.
 
         Raises:
             ProtocolError: from the handler.
@@ -171,14 +167,14 @@ class RequestContext:
         they raise becomes an error response to `request`, or closes the connection if there is none.
         """
         steps = self._guarded(request, steps)
-        if hasattr(self.connection, "add_task"):
-            steps = Abortable(steps, self.connection)
+        if (memory := self.connection.memory) is not None:
+            steps = Abortable(steps, memory)
         self.served.steps.run(steps)
 
     def hold(self, size_bytes: int) -> None:
         """Count memory that this request keeps until its response. The connection may be evicted for it."""
-        if hasattr(self.connection, "hold"):
-            self.connection.hold(size_bytes)
+        if (memory := self.connection.memory) is not None:
+            memory.hold(size_bytes)
 
     def _guarded(self, request: "Message | None", steps: Steps[None]) -> Steps[None]:
         try:
@@ -230,10 +226,10 @@ class RequestContext:
         self.respond_parts(parts)
 
     def respond(self, response: "Message") -> None:
-        """Encode and send; slices in the response belong to the connection from here on.
+        """Encode and send a response. The connection takes over its slices.
 
-        A response that cannot be encoded is our fault: it is logged and costs its own connection only,
-        since this is also called from within the wake-up of many waiting requests.
+        An encoding error closes this connection and is not raised, because the caller may be completing many
+        requests.
         """
         try:
             if self.log_entry is not None:
@@ -248,7 +244,7 @@ class RequestContext:
 
     def respond_parts(self, parts: "Sequence[Part]") -> None:
         """Send a whole response that the handler has encoded itself, header first."""
-        if (pipeline := getattr(self.connection, "pipeline", None)) is None:
+        if (pipeline := self.connection.pipeline) is None:
             self._send(parts)
         else:
             pipeline.complete(self, partial(self._send, parts))
@@ -258,14 +254,14 @@ class RequestContext:
         self.connection.respond(parts, self._is_sent)
 
     def respond_encoded(self, body: bytes | bytearray, *more: bytes | bytearray) -> None:
-        """Send a response whose body the handler has made itself, in this request's version."""
+        """Send a response whose body the handler has encoded in this request's version."""
         if self.log_entry is not None:
             self.log_entry.answered_encoded(self.spec.response, b"".join((body, *more)))
         self.respond_parts([self.served.pack_header(self.correlation_id), body, *more])
 
     def respond_nothing(self) -> None:
-        """End a request that gets no answer (acks=0)."""
-        if (pipeline := getattr(self.connection, "pipeline", None)) is None:
+        """Complete a request that has no response (acks=0)."""
+        if (pipeline := self.connection.pipeline) is None:
             self._send_nothing()
         else:
             pipeline.complete(self, self._send_nothing)
@@ -273,12 +269,12 @@ class RequestContext:
     def _send_nothing(self) -> None:
         self.responded_us = self.services.clock.monotonic_us()
         self.connection.complete_without_response()
-        self._ended(self.responded_us)
+        self._is_sent()
 
     def allow_pipelining(self, *, is_idempotent: bool = False) -> None:
         """Let the next Produce request start: this one has had all its effects and only waits."""
         connection = self.connection
-        if self.is_whole and hasattr(connection, "pipeline"):
+        if self.is_whole:
             if connection.pipeline is None:
                 connection.pipeline = Pipeline(connection)
             connection.pipeline.add(self, is_idempotent=is_idempotent)
@@ -294,13 +290,7 @@ class RequestContext:
 
     def _is_sent(self) -> None:
         sent_us = self.services.clock.monotonic_us()
-        if self.parked_us < 0 and self.log_entry is None:
-            count_at_once(self.served.times, self.received_us, self.responded_us, sent_us)
-        else:
-            self._ended(sent_us)
-
-    def _ended(self, sent_us: int) -> None:
-        count_request(self.served.times, self.received_us, self.parked_us, self.responded_us, sent_us)
+        request_times.count(self.served.times, self.received_us, self.parked_us, self.responded_us, sent_us)
         if self.log_entry is not None:
             self.log_entry.write(self, self.responded_us, sent_us)
 

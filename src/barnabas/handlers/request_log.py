@@ -1,12 +1,9 @@
-"""The request log: one line of JSON a request, in the words of Apache Kafka's `kafka.request.logger` (F46).
+"""The request log: one JSON line per request, with the fields of Apache Kafka's `kafka.request.logger` (F46).
 
-It is on while that logger lets DEBUG through: set in the configuration of Python's logging, or at run time
-like any broker logger, or by `request.log.file`, which also gives the lines a file of their own. Lines are
-gathered and written at the end of the loop's turn, in one call. What cannot be written, on a full disk say,
-is dropped and counted, and the first loss is logged: a log must not hold up what it tells of.
+It is on while that logger's level is DEBUG, or with `request.log.file`. Lines are written together at the end
+of a loop iteration. What cannot be written is dropped and counted, so that the log never stalls requests.
 
-The file is bounded by a size: it is then renamed to NAME.1, so that the newest one or two sizes are there.
-Rotation by time was left to logrotate and its like, for which the file is opened anew when it was moved away.
+A full file is renamed to NAME.1. A file that logrotate has moved is reopened.
 """
 
 from __future__ import annotations
@@ -33,14 +30,14 @@ PARTITIONS_MAX: Final = 500
 """Partitions of one fetch that a line shows."""
 
 PENDING_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Lines of one turn that are held; more are dropped, and counted."""
+"""Lines that are buffered in one loop iteration; more are dropped and counted."""
 
 _MODE: Final = 0o640
 _HIDDEN: Final = "[hidden]"
 _SECRET_FIELDS: Final = frozenset(("authBytes", "salt", "saltedPassword", "requestData"))
 _PROTOCOLS: Final = {0: "PLAINTEXT", 1: "SSL", 2: "SASL_PLAINTEXT", 3: "SASL_SSL"}
 _RECHECK_WRITES: Final = 16
-"""Writes after which it is looked whether the file was moved away."""
+"""Writes between checks for a moved file."""
 
 _log = logging.getLogger(__name__)
 _requests = logging.getLogger(LOGGER_NAME)
@@ -54,8 +51,8 @@ class RequestLog:
     """The log of one broker's requests.
 
     Attributes:
-        on: whether requests are logged; what every request asks.
-        lines, dropped: written, and lost.
+        on: whether requests are logged.
+        lines, dropped: lines written and lost.
     """
 
     __slots__ = (
@@ -81,11 +78,12 @@ class RequestLog:
         path: str | None = None,
         max_bytes: int = 2**63 - 1,
     ) -> None:
-        """
+        """Create the log.
+
         Args:
-            call_at_turn_end: runs a call when this turn's requests are handled.
-            path: where lines go; None or empty: to the handlers of the logger.
-            max_bytes: of the file.
+            call_at_turn_end: schedules a call for the end of this loop iteration.
+            path: the file; without one, lines go to the logger's handlers.
+            max_bytes: the size at which the file is rotated.
         """
         self._call_at_turn_end = call_at_turn_end
         self._path = path or None
@@ -96,7 +94,7 @@ class RequestLog:
         self._written_bytes = 0
         self._until_recheck = 0
         self._has_failed = False
-        self._is_torn = False  # the last line is there in part
+        self._is_torn = False  # the last line is incomplete
         self.lines = 0
         self.dropped = 0
         self.on = False
@@ -105,7 +103,7 @@ class RequestLog:
         self.refresh()
 
     def refresh(self) -> None:
-        """Look at the logger's level again, since it may have been changed."""
+        """Apply the logger's current level."""
         self.on = _requests.isEnabledFor(logging.DEBUG)
 
     def write(self, entry: dict[str, Any]) -> None:
@@ -179,14 +177,14 @@ class RequestLog:
             self._is_torn = False
 
     def _write_all(self, data: bytes) -> None:
-        """Write lines; when only a part of them gets through, the next ones begin with a fresh line."""
+        """Write lines. After a partial write, the next one starts on a new line."""
         written = os.write(self._fd, data)
         self._written_bytes += written
         self._is_torn = written < len(data)
         if self._is_torn:
             self._written_bytes += os.write(
                 self._fd, data[written:]
-            )  # tells why: the disk is full, the pipe is
+            )  # raises the cause, such as a full disk or pipe
             self._is_torn = False
 
     def _is_same_file(self) -> bool:
@@ -205,7 +203,7 @@ class RequestLog:
 
 
 class RequestLogEntry:
-    """What one line will say, gathered while the request is handled."""
+    """The fields of one line, collected while the request is handled."""
 
     __slots__ = ("_as_json", "_denied", "_fetch", "_log", "_request", "_response", "_throttle", "_version")
 
@@ -233,18 +231,18 @@ class RequestLogEntry:
             self._denied.append({"operation": operation, "resourceType": resource_type, "resourceName": name})
 
     def answered(self, response: Message) -> None:
-        """Take down the response, before its slices are sent and released."""
+        """Record the response, before its slices are released."""
         self._response = _hide_secrets(self._as_json(response, self._version), None)
 
     def answered_encoded(self, response: type[Message], body: bytes) -> None:
-        """Take down a response that is encoded already; of a large one only the size."""
+        """Record an encoded response; of a large one, only the size."""
         if len(body) > 4 * INLINE_RESPONSE_BYTES_MAX:
             self._response = {"sizeInBytes": len(body)}
             return
         self._response = self._as_json(response.decode(body, self._version), self._version)
 
     def fetched(self, outcome: FetchOutcome) -> None:
-        """Take down what was read, also of a session that a request does not repeat, and why it was told."""
+        """Record why a fetch completed and what it read, including session partitions that the request omits."""
         partitions = outcome.partitions
         shown = [
             {
@@ -265,7 +263,7 @@ class RequestLogEntry:
         }
 
     def telling(self, respond: Callable[[FetchOutcome], None]) -> Callable[[FetchOutcome], None]:
-        """Return `respond` with `fetched` before it."""
+        """Return a function that calls `fetched` and then `respond`."""
 
         def told(outcome: FetchOutcome) -> None:
             self.fetched(outcome)
@@ -275,7 +273,7 @@ class RequestLogEntry:
         return told
 
     def write(self, context: RequestContext, responded_us: int, sent_us: int) -> None:
-        """Write the line of an answered request; the moments are as in `request_times.count_request`."""
+        """Write the line of a completed request. The times are those of `request_times.count_request`."""
         connection = context.connection
         parked_us = responded_us if context.parked_us < 0 else context.parked_us
         client = connection.context

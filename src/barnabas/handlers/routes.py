@@ -1,7 +1,4 @@
-"""Which APIs are served, in which versions, within which limits, and by which file.
-
-This table is also what ApiVersions advertises: an API is here when it works, and only then.
-"""
+"""The supported APIs, with their versions, limits and modules. ApiVersions advertises exactly this table."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -84,20 +81,20 @@ _ALTER_CONFIGS = Bound(
 
 
 class Route:
-    """One served API.
+    """One supported API.
 
     Args:
         spec: the API in the catalogue.
-        versions: accepted; others close the connection.
-        advertised: what ApiVersions tells; wider than `versions` only for Produce.
-        file: the module in this folder that answers, imported with the first request: a client uses a dozen
-            of all APIs, and importing the others would double a start.
+        versions: those accepted; others close the connection.
+        advertised: what ApiVersions reports; wider than `versions` only for Produce.
+        file: the handler's module, relative to this package. It is imported with the first request, because
+            importing all would double the startup time.
         bound: the limits of one request.
 
     Attributes:
         request: the class that decodes the request.
-        handle: returns the response, or None when it has answered or will.
-        error_response: the answer to a request that failed as a whole; None closes the connection.
+        handle: returns the response, or None if it responds through the context.
+        error_response: returns the response to a request that failed as a whole; None closes the connection.
         check_whole: optional; raises ApiError for a request that must fail before its first chunk runs.
     """
 
@@ -127,10 +124,10 @@ class Route:
         self.advertised = advertised
         self._file = file
 
-    if not TYPE_CHECKING:  # the slots above say it all
+    if not TYPE_CHECKING:  # mypy uses the annotations above
 
         def __getattr__(self, name: str) -> Any:
-            """Fill the module's slots when one is first read; later reads do not come here."""
+            """Import the handler and fill its slots when one of them is first read."""
             if name not in ("request", "handle", "error_response", "check_whole"):
                 raise AttributeError(name)
             module = import_module(f"barnabas.handlers.{self._file}")

@@ -1,8 +1,4 @@
-"""One API in one version: all that a request finds by its header, in one look-up.
-
-Made with the first request of its kind and kept. Finding route, codec, response header and counters anew for
-each request cost as much as decoding a small one.
-"""
+"""The route, codec and counters of one API version, so that a request finds them with one lookup."""
 
 from typing import TYPE_CHECKING
 
@@ -17,18 +13,17 @@ if TYPE_CHECKING:
 
 
 class ServedVersion:
-    """What is known of a request by its API key and version.
+    """What a request's API key and version determine.
 
     Args:
-        api_version: -1 for all that are not served.
+        api_version: -1 for all unsupported versions.
         steps: runs its long requests.
 
     Attributes:
-        decode: see `Message.decoder`; None for a version that is not served, of which only ApiVersions
-            answers requests (KIP-511).
-        pack_header: makes the response's header of a correlation id.
-        times: where its requests are counted; those not served of one API are counted together.
-        followers: its twin that counts the fetches of followers, once there is one.
+        decode: see `Message.decoder`. None for an unsupported version, which only ApiVersions responds to
+            (KIP-511).
+        pack_header: returns the response header for a correlation id.
+        followers: a copy that counts the fetches of followers separately, once there are any.
     """
 
     __slots__ = (
@@ -58,7 +53,7 @@ class ServedVersion:
         self.followers: ServedVersion | None = None
 
     def for_followers(self) -> "ServedVersion":
-        """Return `followers`, which is made on first use. The twin returns itself."""
+        """Return `followers`, which is created on first use. The copy returns itself."""
         if self.followers is None:
             self.followers = ServedVersion(self.route, self.times.api_version, self.steps)
             self.followers.followers = self.followers

@@ -1,7 +1,4 @@
-"""What handlers may use: the parts of a broker that answer requests, handed to each of them.
-
-One slotted object instead of globals, so that several brokers live in one process.
-"""
+"""The components of one broker that handlers use. They are not globals, so brokers can share a process."""
 
 from __future__ import annotations
 
@@ -50,26 +47,23 @@ class HandlerSettings:
 
 @dataclass(slots=True, kw_only=True)
 class Services:
-    """The parts of one broker.
+    """The components of one broker.
 
     Attributes:
         controller: in a cluster a `RemoteController`, which lacks what only forwarded routes call.
         peers, replication: None on a standalone broker.
-        rack: `broker.rack`, None when unset.
-        advertised: where clients are told to connect, by the name of the listener they came in on.
-        advertised_apis: api key -> versions that ApiVersions tells.
-        fetches: when omitted, `replicas` must serve fetches itself.
-        request_log: off unless it is asked for.
+        rack: `broker.rack`; None if unset.
+        advertised: the address to report to clients, by listener name.
+        advertised_apis: the versions that ApiVersions reports, by API key.
+        fetches: if omitted, `replicas` must serve fetches itself.
         authorizer: None allows everything.
         quotas, metering: None until a client quota is set. A controller does no metering.
         fast_path: is offered Produce and Fetch requests first; None on a controller.
         guarded_handle: runs in place of every handler when there are ACLs or quotas to check first.
         create_later: under compatibility.strict, creates topics after the response to Metadata.
-        make_groups: makes the group coordinator when it is first needed.
-        made_groups: it, once it is made; whoever needs it asks for `groups`.
-        make_transactions: makes the transaction coordinator when it is first needed.
-        made_transactions: it, once it is made; whoever needs it asks for `transactions`.
-        make_shares, made_shares: the same for `shares`.
+        make_groups, make_transactions, make_shares: create `groups`, `transactions` and `shares` on first
+            use.
+        made_groups, made_transactions, made_shares: their results; None until then.
     """
 
     cluster_id: str
@@ -108,7 +102,7 @@ class Services:
 
     @property
     def groups(self) -> GroupCoordinator:
-        """The coordinator of groups; its code is imported when this is first read."""
+        """The group coordinator, which is imported on first use."""
         if self.made_groups is None:
             assert self.make_groups is not None, "this broker was made without groups"
             self.made_groups = self.make_groups()
@@ -116,7 +110,7 @@ class Services:
 
     @property
     def transactions(self) -> TransactionCoordinator:
-        """The coordinator of transactions; its code is imported when this is first read."""
+        """The transaction coordinator, which is imported on first use."""
         if self.made_transactions is None:
             assert self.make_transactions is not None, "this broker was made without transactions"
             self.made_transactions = self.make_transactions()
@@ -124,7 +118,7 @@ class Services:
 
     @property
     def shares(self) -> ShareGroups:
-        """Share sessions and the share coordinator; their code is imported when this is first read."""
+        """Share sessions and the share coordinator, which are imported on first use."""
         if self.made_shares is None:
             assert self.make_shares is not None, "this broker was made without share groups"
             self.made_shares = self.make_shares()

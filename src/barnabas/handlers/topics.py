@@ -1,6 +1,6 @@
-"""What several APIs need to know of topics: which are internal, and what may be done with them.
+"""Which topics are internal, and the authorized operations that responses report.
 
-Without an authorizer every operation is allowed; clients that ask get the bits Apache Kafka sends then.
+Without an authorizer, these are the operations that Apache Kafka reports.
 """
 
 from typing import Final
@@ -10,7 +10,7 @@ from barnabas.replica.produce import INTERNAL_TOPICS
 from barnabas.security.resources import Operation, Resource
 
 OPERATIONS_NOT_ASKED: Final = -(2**31)
-"""Stands for "not asked for" in authorized-operations fields."""
+"""The value of an authorized-operations field that was not requested."""
 
 
 def _bits(*operations: int) -> int:

@@ -1,70 +1,150 @@
-"""What net calls upward and what it wants to be given.
-
-Protocols instead of base classes: dispatch, the timer wheel and test doubles need no import from here.
-"""
+"""The interfaces between `net` and its callers. They are protocols, so that doubles need no socket."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from barnabas.system.region import FileSlice
 
 if TYPE_CHECKING:
     from barnabas.net.connection import Connection
+    from barnabas.net.connection_memory import ConnectionMemory
     from barnabas.net.frame_memory import FrameMemory
+    from barnabas.net.listener_traffic import ListenerTraffic
     from barnabas.net.log_throttle import LogThrottle
     from barnabas.net.memory_limit import MemoryLimit
     from barnabas.system.cold_reads import ColdReads
 
 Part = bytes | bytearray | memoryview | FileSlice
-"""A piece of an answer."""
+"""A piece of a response."""
+
+
+class ClientConnection(Protocol):
+    """What request handlers use of a connection. The defaults suit one without a socket.
+
+    Attributes:
+        principal: who the peer has authenticated as.
+        requests_in_flight: delivered and not yet completed; more than one only after `deliver_ahead`.
+        outlives_peer: set by the handler if the request in flight needs no response. The requests after it
+            are then served even if the peer disconnects.
+        context, sasl, pipeline: the handler's own: client information, SASL session and waiting requests.
+        memory, traffic: None if the connection is not counted.
+    """
+
+    id: str
+    principal: str = "User:ANONYMOUS"
+    requests_in_flight: int = 0
+    outlives_peer: bool = False
+    context: Any = None
+    sasl: Any = None
+    pipeline: Any = None
+
+    def __hash__(self) -> int:
+        return id(self)
+
+    @property
+    def listener_name(self) -> str: ...
+
+    @property
+    def peer_host(self) -> str: ...
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a response can still be sent."""
+
+    @property
+    def memory(self) -> "ConnectionMemory | None":
+        return None
+
+    @property
+    def traffic(self) -> "ListenerTraffic | None":
+        return None
+
+    def respond(self, parts: Sequence[Part], when_sent: Callable[[], None] | None = None) -> None:
+        """Complete the oldest request in flight with a response. The connection may close during the call.
+
+        Args:
+            parts: the response without its length, at most 2 GiB. Its slices are always released.
+            when_sent: called once the socket has accepted all of it or is found closed, but not if the
+                connection closes while the response is queued.
+
+        Raises:
+            RuntimeError: the connection is open and has no request in flight.
+        """
+
+    def complete_without_response(self) -> None:
+        """As `respond`, but send nothing (acks=0)."""
+
+    def close(self, reason: str, /) -> None:
+        """Close now and drop queued output. The first call invokes `connection_closed` before it returns."""
+
+    def flush(self) -> None:
+        """Send waiting responses now, instead of with those of other connections."""
+        return
+
+    def deliver_ahead(self) -> None:
+        """From `request_waiting`: deliver that request now. The handler must respond in request order."""
+        raise RuntimeError(f"{self.id}: no request is waiting")
+
+    def show_waiting(self) -> None:
+        """Call `request_waiting` again if a request waits."""
+        return
+
+    def pause(self, frame: memoryview | None = None) -> None:  # noqa: ARG002
+        """Neither read nor deliver requests until `resume`.
+
+        Args:
+            frame: the request just delivered, which is then delivered again.
+        """
+        raise RuntimeError(f"{self.id} cannot be paused")
+
+    def resume(self) -> None:
+        """End a pause, if there is one."""
+        return
 
 
 class ConnectionHandler(Protocol):
-    """Who answers the requests of a listener's connections. All calls come on the loop's thread.
+    """Serves the requests of a listener's connections, on the loop's thread.
 
-    A ProtocolError raised by a callback closes the connection and is logged as the peer's fault; any
-    other exception is logged with its traceback and closes that connection only.
+    An exception from a callback closes that connection. A ProtocolError is logged as the peer's error, and
+    any other as an internal error.
     """
 
     def connection_opened(self, connection: "Connection") -> None:
-        """A connection was accepted. It may be closed or given a `context` here."""
+        """A connection was accepted. It may be closed here."""
 
     def request_received(self, connection: "Connection", frame: memoryview) -> None:
-        """One request, without its length. It is in hand until it is answered.
+        """Serve a request, now or later.
 
         Args:
-            frame: this request's own writable memory, valid for as long as it is referenced.
+            frame: the request without its length, in writable memory that is valid while it is referenced.
         """
 
     def request_waiting(self, connection: "Connection", frame: memoryview) -> None:
-        """Another whole request arrived behind the one in hand (F33).
+        """A whole request has arrived after one in flight (F33).
 
-        Called once per waiting request, and again after `show_waiting`. The handler may complete the one in
-        flight or call `deliver_ahead`; the waiting one is then delivered by `request_received`.
+        Called once per waiting request, and again after `show_waiting`. The handler may complete the request
+        in flight or call `deliver_ahead`.
         """
 
     def connection_closed(self, connection: "Connection") -> None:
-        """The connection is gone, by whoever's doing: drop what is parked for it (F31).
-
-        Called exactly once for each opened connection, from within `close` when we closed it.
-        """
+        """Drop what is parked for a connection (F31). Called exactly once for each opened connection."""
 
 
 class Timer(Protocol):
-    """A deadline that was set."""
+    """A scheduled call."""
 
     def cancel(self) -> object:
-        """Forget it; harmless when it has fired."""
+        """Cancel the call; harmless after it has run."""
 
 
 class Timers(Protocol):
-    """Deadlines of the loop; `barnabas.timing.timer_wheel.TimerWheel` is one."""
+    """The loop's deadlines, such as a `barnabas.timing.timer_wheel.TimerWheel`."""
 
     def add(self, deadline_ms: int, callback: Callable[[], None]) -> Timer:
         """Call `callback` in the first `advance` at or after `deadline_ms`."""
 
     def next_deadline_ms(self) -> int | None:
-        """When to advance next; None when nothing waits."""
+        """Return when to advance next; None without timers."""
 
     def advance(self, now_ms: int, fires_max: int | None = None) -> int:
         """Fire at most `fires_max` due timers and return how many."""
@@ -78,93 +158,97 @@ class Task(Protocol):
 
 
 class Transport(Protocol):
-    """How bytes reach a peer, in plain or by TLS.
+    """A plaintext or TLS socket.
 
-    No call blocks: when nothing can move now, BlockingIOError. A dead peer is another OSError. What a send
-    did not take must be the beginning of what the next one brings; that may take more than it was brought,
-    up to what had been brought before.
+    No call blocks: it raises BlockingIOError instead, or another OSError if the peer is gone. After a partial
+    send, the next one must begin with the bytes that were left, and may accept all that was offered before.
     """
 
     @property
     def zero_copy(self) -> bool:
-        """Whether send_file works on this transport."""
+        """Whether `send_file` works."""
 
     @property
     def has_unread(self) -> bool:
-        """Whether bytes were received that polling the descriptor does not tell of."""
+        """Whether received bytes are buffered where the poller does not see them."""
 
     @property
     def wants_room(self) -> bool:
-        """Whether receiving goes on only when the descriptor can be written."""
+        """Whether receiving can continue only once the socket is writable."""
 
     @property
     def peer_distinguished_name(self) -> str | None:
-        """Of the peer's certificate (RFC 2253), None without one."""
+        """The subject of the peer's certificate (RFC 2253); None without one."""
 
     def fileno(self) -> int:
-        """The descriptor to poll."""
+        """Return the descriptor to poll."""
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
-        """Return how many bytes came; 0 when the peer has finished."""
+        """Return the bytes received; 0 at the end of the stream."""
 
     def send(self, data: bytes | bytearray | memoryview, /) -> int:
-        """Return how many bytes were taken."""
+        """Return the bytes accepted."""
 
     def send_parts(self, parts: Sequence[bytes | bytearray | memoryview], more: bool) -> int:
-        """Gather and send; with `more`, bytes follow at once and may share the packet."""
+        """Send several buffers. With `more`, further bytes follow at once and may share the packet."""
 
     def send_file(self, fd: int, position: int, length: int) -> int:
-        """Send a file's bytes from the page cache; 0 when the file ends before `position`."""
+        """Send a file range from the page cache. Return 0 if the file ends before `position`."""
 
     def cork(self, on: bool) -> None:
-        """Hold back partial packets, or send what was held back; never blocks."""
+        """Delay partial packets, or send the delayed one."""
 
     def finish_sending(self) -> None:
-        """Tell the peer that nothing more comes. The only error is BlockingIOError: repeat when writable."""
+        """Close the sending half. The only error is BlockingIOError: retry when the socket is writable."""
 
     def close(self) -> None:
-        """Give the descriptor back; closing twice is harmless."""
+        """Close the descriptor; harmless when repeated."""
 
 
 class ConnectionLoop(Protocol):
-    """What a connection asks of its loop."""
+    """What a connection uses of its event loop.
+
+    Attributes:
+        small_answer_ms: when any connection last sent a small response.
+        receive_buffer, staging: shared buffers for requests and for copied slices.
+        receive_view: the part of `receive_buffer` that an ordinary read fills.
+        login_memory: a separate limit for connections that have not logged in, so they cannot evict others.
+        cold_reads: reads slices into the page cache (F44); with None, the loop waits for the disk.
+        received: requests of the current batch that are yet to be delivered.
+        is_gathering: whether small responses wait for `send_gathered`.
+        gathered: the connections that have such responses.
+    """
 
     now_ms: int
     small_answer_ms: int
-    """When a small answer last went out on any connection."""
     receive_buffer: bytearray
     receive_view: memoryview
+    staging: memoryview
     frame_memory: "FrameMemory"
     memory: "MemoryLimit"
     login_memory: "MemoryLimit"
-    """A separate limit for connections that have not logged in, so that they cannot evict the others."""
     monotonic_ms: Callable[[], int]
-    staging: memoryview
     throttle: "LogThrottle"
     is_stopping: bool
     cold_reads: "ColdReads | None"
-    """Who brings cold slices into memory (F44); None: they are waited for."""
     received: list[tuple["Connection", memoryview]]
-    """Requests that the loop is still to deliver, in the order they came."""
     is_gathering: bool
-    """Whether small answers are left for the loop to send, together with those of other connections."""
     gathered: list["Connection"]
-    """Whose answers these are."""
 
     def handle_received(self) -> None:
-        """Deliver what was received and send the answers."""
+        """Deliver the received requests and send their responses."""
 
     def send_gathered(self) -> None:
-        """Send the small answers that were made so far."""
+        """Flush the gathered connections."""
 
     def watch(self, connection: "Connection", interest: int) -> None:
         """Poll for these events from now on."""
 
     def advance_soon(self, connection: "Connection") -> None:
-        """Call `advance` in the next turn."""
+        """Call `advance` before the loop next waits."""
 
     def forget(self, connection: "Connection") -> None:
-        """The connection is closed."""
+        """Unregister a closed connection."""
 
     def slice_failed(self, failed: FileSlice, cause: OSError) -> None:
-        """A slice's file could not be read (F43)."""
+        """Report that a slice's file could not be read (F43)."""

@@ -1,22 +1,19 @@
-"""Memory for large frames, used again once nobody looks at the last frame in it.
+"""A pool of buffers for large frames.
 
-Fresh memory costs more than receiving into it: the kernel hands out zeroed pages one fault at a time, 0.9 ms
-for 1 MiB where four connections produce at once (measured under a hypervisor), against 0.2 ms for the
-bytes themselves. The handler may keep a frame for as long as it likes, so it gives nothing back: a
-bytearray refuses to change its size while a view of it exists (documented), which is asked before each use.
-
-Counting references would tell the same less reliably; an mmap per frame has the faults this avoids.
+Page faults make fresh memory cost about four times as much as receiving into it. A handler may keep a frame
+indefinitely and never returns it, so a buffer is reused once no view of it exists. A bytearray reveals that
+by allowing a resize.
 """
 
 POOLED_FRAME_BYTES_MAX = 1024 * 1024 + 64 * 1024
 """Frames up to this size can use pooled memory: a batch of the default max.message.bytes and its request."""
 
 POOL_BUFFERS_MAX = 16
-"""17 MiB in all, and only once that many large frames were in hand at a time."""
+"""17 MiB in all, reached only if that many large requests are in flight at once."""
 
 
 class FrameMemory:
-    """A loop's pool. Buffers are made when first needed and kept."""
+    """One loop's pool. Buffers are allocated on demand and kept."""
 
     __slots__ = ("_buffers", "_lent")
 
@@ -25,11 +22,7 @@ class FrameMemory:
         self._lent: set[int] = set()  # indexes of buffers whose frame is still being received
 
     def take(self, length: int) -> int | None:
-        """Lend a buffer that holds `length` bytes; None when it is too long or all are in use.
-
-        Returns:
-            A number for `buffer` and `give_back`.
-        """
+        """Lend a buffer for `length` bytes and return its number; None if none is free or large enough."""
         if length > POOLED_FRAME_BYTES_MAX:
             return None
         for number, buffer in enumerate(self._buffers):
@@ -47,7 +40,7 @@ class FrameMemory:
         return self._buffers[number]
 
     def give_back(self, number: int) -> None:
-        """The frame is whole, or its connection gone; views of it keep the buffer from being lent again."""
+        """End a loan. The buffer is not lent again while views of it exist."""
         self._lent.discard(number)
 
     @property

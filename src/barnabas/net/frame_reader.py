@@ -1,12 +1,10 @@
-"""Whole frames out of a byte stream cut anywhere.
+"""Splits a byte stream into frames: a 4-byte big-endian length and that many bytes.
 
-A frame is a 4-byte big-endian length and that many bytes. A reader exists only while a connection has a
-frame begun; an idle connection has none. Small frames gather by appending what the loop's shared
-buffer received; a large one gets memory that the socket then fills directly.
+A reader exists only while a connection has an incomplete frame. A small frame is copied from the loop's
+shared buffer; a large one gets memory that the socket fills directly.
 
-The peer's length is a claim: memory grows with the bytes that came, to at most GROWTH times them and
-never beyond the frame, save for the loop's bounded pool. Allocating the claimed length at once would let
-10,000 connections of five bytes each ask for a terabyte.
+The length is not trusted. Apart from the loop's bounded pool, memory grows to at most GROWTH times the bytes
+received. Otherwise 10,000 connections could allocate a terabyte by sending five bytes each.
 """
 
 from struct import Struct
@@ -18,19 +16,19 @@ from barnabas.net.frame_memory import FrameMemory
 LENGTH_BYTES = 4
 
 DIRECT_MIN_BYTES = 32 * 1024
-"""Received bytes of one frame from which on it has its own memory, if it exceeds the shared buffer."""
+"""A frame longer than one read gets its own memory once this much of it has arrived."""
 
 RECEIVE_BYTES_MAX = 1024 * 1024
-"""What one receive may bring of a large frame, so that a fast sender leaves the others their turn."""
+"""The most that one read adds to a large frame, so that a fast sender does not stall the others."""
 
 GROWTH = 4
-"""Each step moves what came before; at 2, a frame of 64 MiB is moved once more in all."""
+"""Each growth copies the bytes so far. With a factor of 2, that doubles the copying of a frame."""
 
 _unpack_length = Struct(">i").unpack_from
 
 
 def length_failure(length: int, frame_bytes_max: int) -> ProtocolError | None:
-    """Return what is wrong with a frame's length; None when nothing is."""
+    """Return the error for an invalid frame length, or None."""
     if length <= 0:
         return ProtocolError(f"frame length {length} is not positive")
     if length > frame_bytes_max:
@@ -44,9 +42,9 @@ def length_failure(length: int, frame_bytes_max: int) -> ProtocolError | None:
 def split_frames(
     data: memoryview, position: int, count: int, frame_bytes_max: int
 ) -> tuple[list[memoryview], int]:
-    """Copy the whole frames out of data[position:count] and return them and where the rest starts.
+    """Copy the whole frames out of data[position:count]. Return them and the position of the rest.
 
-    It stops before a frame that is not whole or whose length is not allowed.
+    Stops before a frame that is incomplete or has an invalid length.
     """
     frames = []
     while count - position > LENGTH_BYTES:
@@ -60,11 +58,10 @@ def split_frames(
 
 
 class FrameReader:
-    """Gathers the frame that is begun, and those behind it.
+    """Assembles an incomplete frame and those after it.
 
     Attributes:
-        failure: set by a length that is not positive or too large; the stream is then lost. Frames that
-            were whole before it are returned all the same.
+        failure: set by an invalid length, which ends the stream. Earlier frames are still returned.
     """
 
     __slots__ = ("_buffer", "_filled", "_frame_bytes_max", "_length", "_memory", "_number", "failure")
@@ -74,18 +71,18 @@ class FrameReader:
         self._frame_bytes_max = frame_bytes_max
         self._memory = memory
         self._number: int | None = None  # of the pooled buffer in use
-        self._buffer = bytearray()  # the length while that is incomplete, then the frame without it
+        self._buffer = bytearray()  # the incomplete length, and then the frame without it
         self._filled = 0  # bytes of the frame received; the buffer is longer when it is filled directly
         self._length = 0  # the frame's length; 0 while unknown
 
     @property
     def is_empty(self) -> bool:
-        """Whether no frame is begun."""
+        """Whether there is no incomplete frame."""
         return self._length == 0 and not self._buffer and self.failure is None
 
     @property
     def buffered_bytes(self) -> int:
-        """Memory held for the frame begun."""
+        """The memory of the incomplete frame."""
         return len(self._buffer)
 
     @property
@@ -94,9 +91,9 @@ class FrameReader:
         return self._length if self._filled >= DIRECT_MIN_BYTES and self._length > READ_CHUNK_BYTES else 0
 
     def feed(self, data: memoryview, position: int, count: int) -> list[memoryview]:
-        """Take data[position:count] and return the frames that it completes.
+        """Consume data[position:count] and return the frames that it completes, each in its own memory.
 
-        Each frame is a writable view of memory of its own. Call it when `direct_buffer` is None.
+        Call this only when `direct_buffer` returns None.
         """
         frames: list[memoryview] = []
         while position < count and self.failure is None:
@@ -119,9 +116,9 @@ class FrameReader:
         return frames
 
     def direct_buffer(self) -> memoryview | None:
-        """Return memory for the frame's next bytes when it is large enough to be received in place.
+        """Return memory for the next bytes of a large frame; None if they are to be passed to `feed`.
 
-        Release the view before the next call. None: receive elsewhere and feed.
+        Release the view before the next call.
         """
         filled = self._filled
         if filled < DIRECT_MIN_BYTES:
@@ -137,12 +134,12 @@ class FrameReader:
         return memoryview(self._buffer)[filled:end]
 
     def direct_filled(self, count: int) -> memoryview | None:
-        """Note that `count` bytes came into `direct_buffer`; return the frame when it is whole."""
+        """Note that `count` bytes were received into `direct_buffer`. Return the frame once it is whole."""
         self._filled += count
         return self._take_frame() if self._filled == self._length else None
 
     def discard(self) -> None:
-        """Drop the frame begun; its connection is gone."""
+        """Drop the incomplete frame."""
         self._give_back()
         self._buffer = bytearray()
         self._filled = self._length = 0
@@ -158,7 +155,7 @@ class FrameReader:
         return end
 
     def _take_pooled(self) -> bool:
-        """Use pooled memory for a frame that is longer than one read; False when there is none."""
+        """Use pooled memory for a frame that is longer than one read. Return False if there is none."""
         if self._number is not None or self._length <= READ_CHUNK_BYTES:
             return False
         self._number = self._memory.take(self._length)

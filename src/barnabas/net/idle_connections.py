@@ -16,8 +16,8 @@ class Idler(Protocol):
     idle_bucket: int
 
     @property
-    def request_in_hand(self) -> bool:
-        """A connection with a request in flight is not idle."""
+    def is_busy(self) -> bool:
+        """A connection that waits for the broker is not idle."""
 
 
 IdlerT = TypeVar("IdlerT", bound=Idler)
@@ -56,7 +56,7 @@ class IdleConnections(Generic[IdlerT]):
         idle = []
         for number in due:
             for connection in self._buckets.pop(number):
-                if connection.request_in_hand:
+                if connection.is_busy:
                     self._place(connection, now_ms)
                 elif connection.active_ms + self._max_idle_ms <= now_ms:
                     idle.append(connection)

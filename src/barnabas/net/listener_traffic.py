@@ -5,7 +5,6 @@ Per-request counters live in each connection and are added here when it closes, 
 
 from typing import TYPE_CHECKING
 
-from barnabas.net.frame_reader import LENGTH_BYTES
 from barnabas.net.listener_config import STAGING_BYTES, FetchMode, ListenerConfig
 from barnabas.net.output import COPY_ALL, OutputCounters
 from barnabas.system.worker import RunBlocking
@@ -33,13 +32,11 @@ class ListenerTraffic:
         "run_sender",
         "staging_bytes",
         "tls",
-        "whole_bytes_max",
         "zero_copy_min_bytes",
     )
 
     def __init__(self, config: ListenerConfig) -> None:
         self.config = config
-        self.whole_bytes_max = config.socket_request_max_bytes + LENGTH_BYTES
         self.connections: set[Connection] = set()
         self.zero_copy_min_bytes = {
             FetchMode.AUTO: config.zero_copy_min_bytes,

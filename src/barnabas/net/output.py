@@ -1,16 +1,13 @@
-"""Answers on their way out: what the socket did not take at once.
+"""The queue of a large or blocked response.
 
-A queue exists only while something waits, so an idle connection has none. Heap parts in a row go out
-by one sendmsg; a slice goes by sendfile behind a header sent with MSG_MORE, or through a staging buffer
-of the loop: what the socket did not take of the staging buffer is read again later, which is cheaper
-than a buffer per connection. Small slices are joined with their neighbors, one staging buffer at a time.
-A response with enough in large slices goes to a sender thread (see `bulk_send`).
+Consecutive heap parts are sent with one sendmsg. A large slice is sent with sendfile, after a header with
+MSG_MORE; enough of them go to a sender thread (`bulk_send`). A small slice is copied through the loop's
+staging buffer. What the socket does not accept of it is read again later, which is cheaper than a buffer per
+connection.
 
-A slice that is not in memory is not sent: the queue has it brought in by `ColdReads`, lets the loop go on,
-and asks for a turn when it is there (F44). What was found there, or brought there, is sent without asking
-again.
+A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44).
 
-Every slice that enters is released once: when its last byte is out, or by `discard`.
+Every slice is released exactly once: after its last byte, or by `discard`.
 """
 
 import errno
@@ -29,11 +26,12 @@ from barnabas.system.worker import RunBlocking
 Buffer = bytes | bytearray | memoryview
 
 SHARED_TURN_BYTES = 256 * 1024
-"""What one connection may send before the others have their turn, 0.1 to 0.2 ms, while small answers go out.
-With 1 MiB the p99 of a small fetch beside a bulk reader was twice that alone, with this it is the same."""
+"""What one connection may send per loop iteration while there are small responses too: 0.1 to 0.2 ms. With 1
+MiB, a bulk reader doubled the p99 of a small fetch.
+"""
 
 BULK_TURN_BYTES = 1024 * 1024
-"""The same while nobody waits for small answers: a sendfile costs less the longer it is, a fifth here."""
+"""The same without small responses. The longer sendfile costs a fifth less per byte."""
 
 THREAD_BYTES_MIN = 512 * 1024
 """Below this much, waking a sender thread costs about as much as sending."""
@@ -45,7 +43,7 @@ JOIN_BYTES_MAX = 64 * 1024
 """Up to this size parts are joined and sent by one call; joining 128 KiB costs four times a sendmsg."""
 
 COLD_PIECE_BYTES = 1024 * 1024
-"""What is brought in at once of a cold slice: one wait for the disk for several turns' worth of sending."""
+"""How much of a cold slice is read at once: one disk wait for several iterations of sending."""
 
 COPY_ALL = 2**62
 """A zero-copy threshold that no slice reaches."""
@@ -70,7 +68,7 @@ _SOCKET_ERRNOS = frozenset(
 
 
 class SliceError(Exception):
-    """A slice's file could not be read: the file's fault, not the peer's (F43)."""
+    """A slice's file could not be read. This is a storage error, not a network error (F43)."""
 
     def __init__(self, failed: FileSlice, cause: OSError) -> None:
         super().__init__(f"cannot read {failed.path}: {cause}")
@@ -79,34 +77,33 @@ class SliceError(Exception):
 
 
 class SliceCutError(Exception):
-    """A slice's file ends before the slice does: truncated after the answer was made."""
+    """A slice's file was truncated after the response was built."""
 
 
 class Progress(Enum):
     """How a flush ended."""
 
     DONE = auto()
-    """Everything is out."""
+    """Everything was sent."""
     BLOCKED = auto()
-    """The socket takes no more; go on when it is writable."""
+    """The socket is full; continue when it is writable."""
     YIELDED = auto()
-    """The turn's share is used up; go on in the next turn."""
+    """This iteration's share is used up."""
     READING = auto()
-    """The next bytes come from the disk first; a turn is asked for when they are in memory (F44)."""
+    """The next bytes are being read from disk; `resume` follows (F44)."""
     SENDING = auto()
-    """A sender thread has the socket; a turn is asked for when it is done."""
+    """A sender thread has the socket; `resume` follows."""
 
 
 @dataclass(slots=True, kw_only=True)
 class OutputCounters:
-    """What the connections of one listener sent.
+    """What the connections of one listener have sent.
 
     Attributes:
         sends: calls that sent heap bytes.
-        partial_sends: calls, sendfile included, after which something was left.
-        send_files: sendfile calls.
-        zero_copy_bytes: bytes that went by sendfile.
-        staged_bytes: bytes of slices that were read and copied.
+        partial_sends: calls, including sendfile, that left something unsent.
+        send_files, zero_copy_bytes: sendfile calls and their bytes.
+        staged_bytes: bytes of slices that were copied.
     """
 
     sends: int = 0
@@ -117,10 +114,10 @@ class OutputCounters:
 
 
 class OutputQueue:
-    """The parts that wait on one connection, in order.
+    """The unsent parts of one connection, in order.
 
     Attributes:
-        heap_bytes: of parts in memory, of one that is out in part all.
+        heap_bytes: the size of the parts in memory; a partly sent one counts in full.
         is_sending: whether a sender thread has the socket.
     """
 
@@ -154,14 +151,14 @@ class OutputQueue:
         resume: Callable[[], None] | None = None,
         run_sender: RunBlocking | None = None,
     ) -> None:
-        """Make an empty queue.
+        """Create an empty queue.
 
         Args:
             staging: the loop's buffer for slices that are copied.
-            zero_copy_min_bytes: slices of this size and more go by sendfile; COPY_ALL: none.
-            cold_reads: None sends whatever is asked for, and waits for the disk within.
-            resume: called when a flush that ended with READING or SENDING can go on.
-            run_sender: runs work on a sender thread; None sends everything from the caller's.
+            zero_copy_min_bytes: the smallest slice that uses sendfile; COPY_ALL for none.
+            cold_reads: with None, sending waits for the disk.
+            resume: called when a flush that ended with READING or SENDING can continue.
+            run_sender: runs work on a sender thread; with None, the caller's thread sends everything.
         """
         self._transport = transport
         self._staging = staging
@@ -169,33 +166,33 @@ class OutputQueue:
         self._counters = counters
         self._parts: deque[Part] = deque()
         self.heap_bytes = 0
-        self._offset = 0  # bytes of the first part that are out
-        self._corked = False  # the socket holds back its last partial packet
+        self._offset = 0  # bytes of the first part that were sent
+        self._corked = False  # the socket delays its last partial packet
         self._cold_reads = cold_reads
         self._resume = resume
         self._run_sender = run_sender
-        self._bulk: BulkSend | None = None  # handed to a sender thread, and not accounted for yet
+        self._bulk: BulkSend | None = None  # given to a sender thread, and not yet counted
         self.is_sending = False
-        self._reading: FileSlice | None = None  # being brought in
+        self._reading: FileSlice | None = None  # being read from disk
         self._read_error: OSError | None = None
-        self._warm_end = 0  # bytes of the first part, a slice, up to which it is in memory
+        self._warm_end = 0  # the first part, a slice, is known to be in the page cache up to here
 
     def __len__(self) -> int:
-        """How many parts wait."""
+        """Return the number of unsent parts."""
         return len(self._parts)
 
     @property
     def is_reading(self) -> bool:
-        """Whether the disk is waited for, and nothing can be sent."""
+        """Whether sending waits for the disk."""
         return self._reading is not None
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes that wait, slices included."""
+        """Unsent bytes, including slices."""
         return sum(map(len, self._parts)) - self._offset
 
     def extend(self, parts: Sequence[Part]) -> None:
-        """Queue parts behind the others; empty ones are left out."""
+        """Append the parts that are not empty."""
         for part in parts:
             if part.__class__ is FileSlice:
                 if part.length:
@@ -207,7 +204,7 @@ class OutputQueue:
                 self.heap_bytes += len(part)
 
     def discard(self) -> None:
-        """Drop what waits and release its slices."""
+        """Drop all parts and release the slices."""
         self.end_bulk()
         parts = self._parts
         while parts:
@@ -218,19 +215,16 @@ class OutputQueue:
         self._reading = self._resume = None
 
     def doubt(self) -> None:
-        """Ask again what is in memory: what was found there a while ago may be gone."""
+        """Forget what was in the page cache, because it may have been evicted."""
         self._warm_end = 0
 
     def flush(self, share_bytes: int) -> tuple[Progress, int]:
-        """Send until done, blocked, cold, or the turn's share is used up; return that and the bytes sent.
-
-        Args:
-            share_bytes: of this turn; at least so much is sent if the socket takes it, and not much more.
+        """Send until done, blocked, cold or past `share_bytes`. Return which, and the bytes sent.
 
         Raises:
             OSError: the peer is gone.
-            SliceError, SliceCutError: a slice could not be read. What was sent cannot be taken back:
-                the connection must close.
+            SliceError, SliceCutError: a slice could not be read. The connection must close, because part of
+                the response was sent.
         """
         if self._reading is not None:
             return Progress.READING, 0
@@ -283,7 +277,7 @@ class OutputQueue:
         return Progress.DONE, sent_bytes
 
     def _start_bulk(self, is_shared: bool) -> bool:
-        """Hand the head of the queue to a sender thread if it has enough in large slices."""
+        """Give the head of the queue to a sender thread if it has enough in large slices."""
         if self._run_sender is None or not self._transport.zero_copy:
             return False
         if self._read_error is not None or self._warm_end > self._offset:
@@ -304,7 +298,7 @@ class OutputQueue:
             self._resume()
 
     def end_bulk(self) -> int:
-        """Take the socket back from the sender thread, if any; count what it sent and return the bytes."""
+        """Take the socket back from the sender thread, if any. Count what it sent and return the bytes."""
         bulk, self._bulk = self._bulk, None
         if bulk is None:
             return 0
@@ -342,7 +336,7 @@ class OutputQueue:
                 part.release()
 
     def _send_heap(self, share_bytes: int) -> tuple[int, int]:
-        """Send the heap parts at the head; return the bytes offered and the bytes taken."""
+        """Send the heap parts at the head. Return the bytes offered and accepted."""
         gathered: list[Buffer] = []
         wanted = 0
         more = False
@@ -361,7 +355,7 @@ class OutputQueue:
         return wanted, self._transport.send_parts(gathered, more)
 
     def _send_file(self, part: FileSlice, share_bytes: int) -> tuple[int, int]:
-        """Send from the page cache; return the bytes wanted, 0 when they are not there, and those taken."""
+        """Send from the page cache. Return the bytes offered (0 if they are cold) and accepted."""
         offset = self._offset
         wanted = min(part.length - offset, share_bytes)
         if self._cold_reads is not None:
@@ -388,11 +382,11 @@ class OutputQueue:
         return wanted, sent
 
     def _send_staged(self, part: FileSlice) -> tuple[int, int]:
-        """Copy and send; return the bytes wanted, 0 when they are not in memory, and the bytes taken."""
+        """Copy and send. Return the bytes offered (0 if they are cold) and accepted."""
         staging = self._staging
         wanted = min(part.length - self._offset, len(staging))
         if part.guard is not None:
-            # Whole pieces are compared: what reaches into the next one would be read twice.
+            # A guard verifies whole pieces, so a read across a boundary would read one twice.
             wanted = min(wanted, GUARD_PIECE_BYTES - self._offset % GUARD_PIECE_BYTES)
         try:
             if self._cold_reads is None or self._warm_end >= self._offset + wanted:
@@ -417,7 +411,7 @@ class OutputQueue:
         return wanted, sent
 
     def _is_cold(self, part: FileSlice, offset: int, wanted: int) -> bool:
-        """Tell whether a piece must be brought in, and have that done; else note that it is in memory."""
+        """Return whether a range is missing from the page cache, and if so start reading it."""
         cold_reads = self._cold_reads
         assert cold_reads is not None
         try:
@@ -438,7 +432,7 @@ class OutputQueue:
         self._cold_reads.read(part.leased, part.position + offset, length, self._is_read)
 
     def _is_read(self, error: OSError | None) -> None:
-        """The helper is back: go on, unless the queue was discarded meanwhile."""
+        """Continue after a cold read, unless the queue was discarded meanwhile."""
         if self._reading is None:
             return
         self._reading = None
@@ -449,13 +443,13 @@ class OutputQueue:
             self._resume()
 
     def _raise_read_error(self) -> None:
-        """Let the disk's error of a helper be the error of the piece it was sent for."""
+        """Raise the error of the cold read for this range, if it failed."""
         error, self._read_error = self._read_error, None
         if error is not None:
             raise error
 
     def _advance(self, sent: int) -> None:
-        """Take `sent` bytes off the head."""
+        """Remove `sent` bytes from the head."""
         parts = self._parts
         offset = self._offset + sent
         while parts:
@@ -478,7 +472,7 @@ def copy_head(
 ) -> tuple[list[Buffer], list[FileSlice], int]:
     """Read the slices among the leading parts into `staging`, so that one call can send them all.
 
-    Stops before a part that does not fit, a slice that goes by sendfile, and one that is not in memory.
+    Stops before a part that does not fit, a slice for sendfile, or a cold slice.
 
     Returns:
         The bytes of each leading part, the slices among them (not released), and the size of those slices.

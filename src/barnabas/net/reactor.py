@@ -1,22 +1,17 @@
-"""The event loop: one thread, one poller, every connection of the broker.
+"""The event loop: one thread and one poller for all connections of the broker.
 
-A turn: wait; let each readable connection handle what came; accept; run what was asked for with
-`call_soon` and from other threads; fire timers; let connections that had used up their share go on; run
-the end-of-turn calls; wait again. Each of these is capped per turn, and whatever is left makes the next
-wait return at once, so neither one busy connection nor 10,000 wake-ups hold up the others.
+An iteration polls, serves the readable connections, accepts, and then runs scheduled calls, timers, scheduled
+connections and end-of-iteration calls. Each step is capped, and leftover work makes the next poll return at
+once, so neither a busy connection nor 10,000 wakeups stall the others. Polling is level-triggered, so a
+bounded read needs no record of what is left.
 
-Small requests pass in stages: up to sixteen are received, then these are handled, then their answers are
-sent. One after the other, the kernel's code between two of them would take the interpreter's place in the
-processor's caches and back: an empty fetch of 16 connections took a fifth more CPU (ADR 0013).
-
-asyncio and uvloop were measured and rejected: they take 10 us of CPU for an empty fetch against 8.5 here,
-and cannot sendfile behind a header without a second packet or tell a half-closed peer while not reading.
-Level-triggered, because a bounded read per turn then needs no bookkeeping of what is left.
+Small requests are served in batches: up to 16 are read, then handled, then their responses are sent.
+Alternating between the kernel and the interpreter for each request costs a third more CPU (ADR 0013).
 """
 
 import logging
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from threading import RLock
 
 from barnabas.base.clock import Clock, SystemClock
@@ -45,27 +40,24 @@ CALLS_PER_TURN_MAX = 256
 TIMERS_PER_TURN_MAX = 256
 
 STAGE_REQUESTS_MAX = 16
-"""Requests that are received before the first of them is handled: the more, the longer that one waits."""
+"""Requests that are read before the first of them is handled. More would delay that one."""
 
-LET_GO_PER_TURN = 32
-"""Of those that were held back: each has a request waiting, mostly, of some 40 us."""
+RECEIVE_BUFFER_BYTES = 4 * READ_CHUNK_BYTES
+"""Larger requests are received into memory of their own."""
 
 SENDER_THREADS = 2
 """Started on demand. They never wait for a peer or a disk, and each moves several GB/s."""
 
 STOP_DEADLINE_MS = 1000
-"""How long requests in hand and unread answers may hold up a stop."""
+"""How long requests in flight and unsent responses may delay a shutdown."""
 
 
 class Reactor:
-    """The loop. Everything is for the loop's thread, save `call_soon_threadsafe` and `stop`.
+    """The event loop, a `ConnectionLoop`. Only `call_soon_threadsafe` and `stop` are thread-safe.
 
     Attributes:
-        now_ms: the monotonic clock at the start of this turn, for whoever needs no better.
-        small_answer_ms: `now_ms` when a small answer last went out; large ones then take smaller turns.
-        cold_reads: who brings cold slices into memory (F44), set before the loop runs; None: nobody.
+        now_ms: the monotonic clock at the start of this iteration.
         resolvers: threads that look up the host names of outbound connections.
-        memory, login_memory, received, is_gathering, gathered: see `contracts.ConnectionLoop`.
     """
 
     def __init__(
@@ -76,11 +68,11 @@ class Reactor:
         limits: ConnectionLimits | None = None,
         on_slice_error: Callable[[FileSlice, OSError], None] | None = None,
     ) -> None:
-        """Make a loop that nothing listens on yet.
+        """Create a loop without listeners.
 
         Args:
-            timers: deadlines, on the clock's monotonic milliseconds.
-            on_slice_error: told when a slice's file cannot be read (F43).
+            timers: deadlines on the clock's monotonic milliseconds.
+            on_slice_error: called when a slice's file cannot be read (F43).
         """
         self._clock = clock or SystemClock()
         self._timers = timers
@@ -88,8 +80,8 @@ class Reactor:
         self.now_ms = self._clock.monotonic_ms()
         self.small_answer_ms = self.now_ms
         self.throttle = LogThrottle(self._clock.monotonic_ms)
-        self.receive_buffer = bytearray(READ_CHUNK_BYTES)
-        self.receive_view = memoryview(self.receive_buffer)
+        self.receive_buffer = bytearray(RECEIVE_BUFFER_BYTES)
+        self.receive_view = memoryview(self.receive_buffer)[:READ_CHUNK_BYTES]
         self.frame_memory = FrameMemory()
         self.staging = memoryview(bytearray(STAGING_BYTES))
         limits = limits or ConnectionLimits()
@@ -108,7 +100,7 @@ class Reactor:
         )
         self._idle_timer: Timer | None = None
         self._state = ReactorState.RUNNING
-        self.is_stopping = False  # what connections ask for each answer
+        self.is_stopping = False
         self.cold_reads: ColdReads | None = None
         self.received: list[tuple[Connection, memoryview]] = []
         self.is_gathering = False
@@ -133,8 +125,6 @@ class Reactor:
             opened=self._open,
         )
         self._advancing: list[Connection] = []
-        self._held_back: list[Connection] = []
-        self._letting_go: deque[Connection] = deque()
         self._calls: deque[Callable[[], object]] = deque()
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
@@ -147,7 +137,7 @@ class Reactor:
     # Listeners
 
     def listen(self, config: ListenerConfig, handler: ConnectionHandler) -> Listener:
-        """Bind a listener; its connections are taken as soon as the loop runs.
+        """Bind a listener. Its connections are accepted once the loop runs.
 
         Raises:
             ListenError: it cannot be bound.
@@ -155,7 +145,7 @@ class Reactor:
         return self.add_listener(Listener(config, handler))
 
     def add_listener(self, listener: Listener) -> Listener:
-        """Take connections of a listener that is bound."""
+        """Accept the connections of a bound listener."""
         if send_spans is not None:
             listener.traffic.run_sender = self._senders.run
         self._acceptor.add(listener)
@@ -163,17 +153,17 @@ class Reactor:
 
     @property
     def listeners(self) -> tuple[Listener, ...]:
-        """All that were bound, closed ones too."""
+        """All listeners, including closed ones."""
         return tuple(self._acceptor.listeners)
 
     def limit_connections(self, limits: ConnectionLimits) -> None:
-        """Take over other limits for connections to come; those there stay. The idle time stays as it was."""
+        """Apply new limits to future connections. The idle timeout does not change."""
         self._acceptor.limit(limits)
 
     def limit_listener(
         self, listener: Listener, max_connections: int, creation_rate: int = UNLIMITED
     ) -> None:
-        """Take over other limits for the connections of one listener."""
+        """Apply new limits to one listener."""
         self._acceptor.limit_listener(listener, max_connections, creation_rate)
 
     def admit_connections(self, admits: bool) -> None:
@@ -195,7 +185,7 @@ class Reactor:
     # Calls
 
     def call_soon(self, callback: Callable[[], object]) -> None:
-        """Call in this turn if there is room, else in a later one; in the order asked for."""
+        """Call in this iteration or, if it is full, a later one. Calls keep their order."""
         self._calls.append(callback)
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
@@ -203,58 +193,33 @@ class Reactor:
         return self._timers.add(self._clock.monotonic_ms() + delay_ms, callback)
 
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
-        """Call once when this turn's requests are handled: one flush or wake-up for many appends."""
+        """Call after this iteration's requests, so that many appends share one flush or wakeup."""
         self._turn_end_calls.append(callback)
 
-    def hold_back(self, connections: Iterable[Connection]) -> None:
-        """Leave the next requests of these unread until `let_go`.
-
-        For those that were answered out of a crowd that waits for the same: each asks again at once, which
-        would take half of the time while the rest still waits. All others are read from as ever.
-        """
-        for connection in connections:
-            connection.hold_back()
-            self._held_back.append(connection)
-
-    def let_go(self) -> None:
-        """Read from all that were held back again, from some each turn: so others come between."""
-        if self._held_back:
-            if not self._letting_go:
-                self.call_at_turn_end(self._let_some_go)
-            self._letting_go += self._held_back
-            self._held_back = []
-
-    def _let_some_go(self) -> None:
-        letting_go = self._letting_go
-        for _ in range(min(LET_GO_PER_TURN, len(letting_go))):
-            letting_go.popleft().let_go()
-        if letting_go:
-            self.call_at_turn_end(self._let_some_go)
-
     def call_soon_threadsafe(self, callback: Callable[[], object]) -> None:
-        """As `call_soon`, from any thread or signal handler. After the loop has stopped nothing happens."""
+        """As `call_soon`, from any thread or signal handler. Does nothing once the loop has stopped."""
         self._calls_from_threads.append(callback)
         if not self._is_woken:
             self._is_woken = True
             self._wake()
 
     def add_stopping_hook(self, callback: Callable[[], object]) -> None:
-        """Call when a stop begins, listeners closed: complete or drop what is parked."""
+        """Call at shutdown, after the listeners have closed, to complete or drop parked requests."""
         self._stopping_hooks.append(callback)
 
-    # Life
+    # Lifecycle
 
     @property
     def state(self) -> ReactorState:
         return self._state
 
     def stop(self, deadline_ms: int = STOP_DEADLINE_MS) -> None:
-        """Stop accepting, let requests in hand be answered, flush, close, and let `run` return.
+        """Stop accepting, finish the requests in flight, close the connections, and let `run` return.
 
-        From any thread; returns at once. Of several stops the earliest deadline holds.
+        Returns at once, on any thread. If it is called again, the earliest deadline applies.
 
         Args:
-            deadline_ms: connections that are not done after this are cut.
+            deadline_ms: connections that are still busy after this are closed.
         """
         self.call_soon_threadsafe(lambda: self._begin_stopping(deadline_ms))
 
@@ -267,12 +232,12 @@ class Reactor:
             self._close_all()
 
     def close(self) -> None:
-        """Close a loop that will not run; after `run` there is nothing left to close."""
+        """Close a loop that will not run. Does nothing after `run`."""
         if self._wakeup.fd >= 0:
             self._close_all()
 
     def run_turn(self) -> None:
-        """Run one turn. `run` does nothing else; tests step through it."""
+        """Run one iteration."""
         connections = self._connections
         events = self._poller.poll(self._wait_s(), EVENTS_PER_TURN_MAX)
         self.now_ms = self._clock.monotonic_ms()
@@ -283,8 +248,8 @@ class Reactor:
         for fd, mask in events:
             connection = connections.get(fd)
             if connection is None:
-                # After the connections: an accepted one could otherwise get the descriptor of one
-                # that was closed in this turn, and that one's events.
+                # Handled last: an accepted connection could otherwise reuse the descriptor of one that closed
+                # in this iteration, and get its events.
                 others = [fd] if others is None else [*others, fd]
             else:
                 try:
@@ -303,7 +268,7 @@ class Reactor:
         self._run_due()
 
     def handle_received(self) -> None:
-        """Deliver what was received and send the answers; for connections, between turns there is nothing."""
+        """Deliver the received requests and send their responses."""
         received = self.received
         self.is_gathering = True
         for connection, frame in received:
@@ -316,16 +281,16 @@ class Reactor:
         self.send_gathered()
 
     def send_gathered(self) -> None:
-        """Send the small answers that were made so far."""
+        """Send the small responses that wait."""
         gathered, self.gathered = self.gathered, []
         for connection in gathered:
             try:
-                connection.send_answer()
+                connection.flush()
             except Exception:
                 self._connection_failed(connection)
 
     def statistics(self) -> ReactorStatistics:
-        """Return what the loop did and holds."""
+        """Return the loop's counters."""
         return ReactorStatistics(
             state=self._state,
             turns=self._turns,
@@ -343,18 +308,18 @@ class Reactor:
         """Return the statistics of every open connection."""
         return [connection.statistics() for connection in self._connections.values()]
 
-    # What connections call
+    # Called by connections
 
     def watch(self, connection: Connection, interest: int) -> None:
         """Poll a connection for other events."""
         self._poller.modify(connection.fd, interest)
 
     def advance_soon(self, connection: Connection) -> None:
-        """Let a connection go on in the next turn."""
+        """Call a connection's `advance` before the loop next waits."""
         self._advancing.append(connection)
 
     def forget(self, connection: Connection) -> None:
-        """Take a closed connection out of everything, before its descriptor is closed."""
+        """Unregister a closed connection, before its descriptor is closed."""
         del self._connections[connection.fd]
         self._poller.unregister(connection.fd)
         if self._idle is not None:
@@ -363,15 +328,15 @@ class Reactor:
         self._acceptor.closed(connection.peer_host)
 
     def slice_failed(self, failed: FileSlice, cause: OSError) -> None:
-        """Tell the owner of the files (F43)."""
+        """Notify the owner of the file (F43)."""
         if self._on_slice_error is not None:
             hook = self._on_slice_error
             self._run_call(lambda: hook(failed, cause))
 
-    # The turn's parts
+    # The steps of an iteration
 
     def _wait_s(self) -> float:
-        """How long epoll may wait."""
+        """Return the poll timeout; -1 for none."""
         if self._calls or self._advancing or self._turn_end_calls or self._calls_from_threads:
             return 0
         deadline_ms = self._timers.next_deadline_ms()
@@ -383,9 +348,9 @@ class Reactor:
     def _handle_others(self, fds: list[int]) -> None:
         for fd in fds:
             if fd == self._wakeup.fd:
-                # Read, then cleared, then the calls are taken: a thread that still finds the flag set has
-                # appended its call before. Cleared here even if no call is left (an earlier turn took it
-                # before its thread had come to wake us), or nobody could wake us again.
+                # Clear the descriptor, then the flag, and only then take the calls: a thread that sees the
+                # flag set has already appended its call. The flag must be cleared even if an earlier
+                # iteration took the call, or no thread would wake the loop again.
                 self._wakeup.clear()
                 self._is_woken = False
             elif fd in self._sockets:
@@ -394,7 +359,7 @@ class Reactor:
                 self._acceptor.handle(fd, self._turns)
 
     def _run_due(self) -> None:
-        """Run calls, timers, connections that go on, and the end-of-turn calls."""
+        """Run calls, timers, scheduled connections and end-of-iteration calls."""
         if self._calls_from_threads:
             self._take_calls_from_threads()
         self.is_gathering = True
@@ -436,7 +401,7 @@ class Reactor:
             self._calls.append(calls.popleft())
 
     def _connection_failed(self, connection: Connection) -> None:
-        """A fault of ours outside any handler: the others shall not suffer from it."""
+        """Close the one connection that an internal error outside its handler affects."""
         self.throttle.exception(log, "Closing connection %s: unexpected error", connection.id)
         connection.close("unexpected error")
 
@@ -447,7 +412,7 @@ class Reactor:
             self.throttle.exception(log, "A call of the event loop failed: %r", callback)
 
     def _wake(self) -> None:
-        # Locked against the end of `run`: a closed descriptor may be somebody else's file by now.
+        # The lock keeps `run` from closing the descriptor, which another file could then reuse.
         with self._wake_lock:
             self._wakeup.set()
 
@@ -509,7 +474,7 @@ class Reactor:
 
     def _begin_stopping(self, deadline_ms: int) -> None:
         if self._state is ReactorState.STOPPING:
-            self.call_later(deadline_ms, self._cut_connections)  # the earlier deadline comes first
+            self.call_later(deadline_ms, self._cut_connections)  # the earlier deadline fires first
         if self._state is not ReactorState.RUNNING:
             return
         self._become(ReactorState.STOPPING)
@@ -529,7 +494,7 @@ class Reactor:
             connection.close("the broker stops and its deadline has come")
 
     def _close_all(self) -> None:
-        """Give everything back, also after an exception that ends the thread."""
+        """Release everything, also after an exception that ends the thread."""
         for connection in list(self._connections.values()):
             connection.close("the event loop has ended")
         self._acceptor.close()

@@ -1,4 +1,4 @@
-"""The life of the loop, and what it tells of itself."""
+"""The lifecycle and counters of the event loop."""
 
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -7,11 +7,11 @@ from barnabas.net.listener import ListenerStatistics
 
 
 class ReactorState(Enum):
-    """Where a loop is in its life."""
+    """The lifecycle of a loop."""
 
     RUNNING = auto()
     STOPPING = auto()
-    """Listeners are closed; connections close as their last answers go out."""
+    """Listeners are closed, and each connection closes after its last response."""
     STOPPED = auto()
 
 
@@ -24,16 +24,16 @@ TRANSITIONS = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReactorStatistics:
-    """What the loop did.
+    """The counters of a loop.
 
     Attributes:
-        turns: returns of epoll.
-        events: readiness events handled.
-        calls_waiting: calls for coming turns.
-        frame_memory_bytes: kept for large requests.
-        refused_per_ip: connections closed at once for max.connections.per.ip.
+        turns: loop iterations.
+        events: poll events handled.
+        calls_waiting: scheduled calls.
+        frame_memory_bytes: pooled for large requests.
+        refused_per_ip: connections refused for max.connections.per.ip.
         closed_idle: connections closed for connections.max.idle.ms.
-        accept_failures: accepts that failed for want of a descriptor or memory.
+        accept_failures: accepts that failed for lack of a descriptor or memory.
     """
 
     state: ReactorState

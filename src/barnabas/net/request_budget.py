@@ -23,7 +23,7 @@ class Sender(Protocol):
     id: str
     bytes_received: int
 
-    def let_go(self) -> None: ...
+    def resume(self) -> None: ...
 
     def close(self, reason: str) -> None: ...
 
@@ -40,7 +40,7 @@ class RequestBudget:
         self._is_checking = False
 
     def reserve(self, sender: Sender, length: int) -> bool:
-        """Return whether a request may be read on. If not, `let_go` is called once it may."""
+        """Return whether the rest of a request may be read. If not, `resume` is called once it may."""
         if sender in self._granted:
             return True
         if self._free_bytes > 0:
@@ -52,10 +52,6 @@ class RequestBudget:
             self._check()
         return False
 
-    def is_waiting(self, sender: Sender) -> bool:
-        """Return whether a sender's request waits for memory."""
-        return sender in self._waiting
-
     def release(self, sender: Sender) -> None:
         """End a sender's reservation or wait, if it has one."""
         self._waiting.pop(sender, None)
@@ -64,7 +60,7 @@ class RequestBudget:
         while self._waiting and self._free_bytes > 0:
             first = next(iter(self._waiting))
             self.reserve(first, self._waiting.pop(first))
-            first.let_go()
+            first.resume()
 
     def _check(self) -> None:
         for sender, due_bytes in list(self._due_bytes.items()):

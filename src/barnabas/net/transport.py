@@ -1,9 +1,4 @@
-"""Plaintext: the socket's own calls, bound once, and sendfile.
-
-The hot calls are slots that hold the socket's bound methods, so receiving and sending cost one
-C call each and no Python frame. A TLS transport implements the same contract (`contracts.Transport`)
-and says zero_copy = False; connection and output need no change.
-"""
+"""The plaintext `contracts.Transport`. Its slots hold the socket's bound methods, to save a Python call."""
 
 import os
 import socket
@@ -18,9 +13,8 @@ Buffer = bytes | bytearray | memoryview
 class PlaintextTransport:
     """A connected, non-blocking stream socket."""
 
-    __slots__ = ("_fd", "_socket", "receive_into", "send", "zero_copy")
+    __slots__ = ("_fd", "_socket", "has_unread", "receive_into", "send", "zero_copy")
 
-    has_unread = False
     wants_room = False
     peer_distinguished_name = None
 
@@ -29,6 +23,7 @@ class PlaintextTransport:
         self._fd = connected.fileno()
         self.receive_into = connected.recv_into
         self.send = connected.send
+        self.has_unread = False
         self.zero_copy = HAS_SENDFILE
 
     def fileno(self) -> int:

@@ -29,8 +29,7 @@ from barnabas.testing.traffic import RecentTraffic, structs, topics_in
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.net.connection import Connection
-    from barnabas.net.contracts import Part
+    from barnabas.net.contracts import ClientConnection, Part
     from barnabas.net.reactor import Reactor
 
 _INSPECTED_BYTES_MAX: Final = 16 * 1024
@@ -118,9 +117,8 @@ class _FaultContext(RequestContext):
 
     def respond_parts(self, parts: Sequence[Part]) -> None:
         if self._action or sum(map(len, parts)) <= _INSPECTED_BYTES_MAX:
-            self.connection.traffic.output.staged_bytes += sum(
-                len(one) for one in parts if isinstance(one, FileSlice)
-            )
+            if (traffic := self.connection.traffic) is not None:
+                traffic.output.staged_bytes += sum(len(one) for one in parts if isinstance(one, FileSlice))
             try:
                 parts = [self._inspect(_take_bytes(parts))]
             except OSError as error:
@@ -177,7 +175,7 @@ class FaultDispatcher(Dispatcher):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.recent = RecentTraffic()
-        self.muted_until: dict[Connection, int] = {}
+        self.muted_until: dict[ClientConnection, int] = {}
         self._rules: dict[int, FaultRule] = {}
         self._last_id = 0
         self._requests: Counter[int] = Counter()
@@ -228,11 +226,11 @@ class FaultDispatcher(Dispatcher):
             "fetches": list(self.recent.fetches.values()),
         }
 
-    def connection_closed(self, connection: Connection) -> None:
+    def connection_closed(self, connection: ClientConnection) -> None:
         self.muted_until.pop(connection, None)
         super().connection_closed(connection)
 
-    def request_received(self, connection: Connection, frame: memoryview) -> None:
+    def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         metering = self.services.metering
         # A request that a quota holds back is delivered again, and matched then.
         if connection.listener_name == INTERNAL_LISTENER or (metering and metering.is_muted(connection)):
@@ -260,7 +258,7 @@ class FaultDispatcher(Dispatcher):
         if self.services.metering is not None:
             self.services.metering.make_context = partial(_MeteredFaultContext, self, rule, failed)
 
-    def _unmute(self, connection: Connection, frame: memoryview) -> None:
+    def _unmute(self, connection: ClientConnection, frame: memoryview) -> None:
         try:
             if connection.is_open:
                 self.request_received(connection, frame)
@@ -302,7 +300,7 @@ class FaultDispatcher(Dispatcher):
         return found
 
     def _fail(
-        self, connection: Connection, header: frames.RequestHeader, request: Any, rule: FaultRule
+        self, connection: ClientConnection, header: frames.RequestHeader, request: Any, rule: FaultRule
     ) -> None:
         key, version = header[:2]
         services, served = self.services, self._served_version(key, version)

@@ -169,7 +169,7 @@ def test_a_request_that_its_handler_left_unanswered_waits_from_then_on():
     waiting = Waiting()
     peer = Peer(services_with(waiting))
     clock = peer.services.clock
-    peer.connection.request_in_hand = True
+    peer.connection.requests_in_flight = 1
     assert peer.send(fetch_request(), 11) is None
     clock.advance_ms(500)
     waiting.respond(outcome())

@@ -11,6 +11,7 @@ from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.net.memory_limit import MemoryLimit
+from barnabas.net.reactor import RECEIVE_BUFFER_BYTES
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.poller import EPOLLIN
 from barnabas.system.region import FileSlice, LeasedFile
@@ -115,8 +116,8 @@ class ScriptedLoop:
     def __init__(self) -> None:
         self.now_ms = 10_000
         self.small_answer_ms = 0
-        self.receive_buffer = bytearray(READ_CHUNK_BYTES)
-        self.receive_view = memoryview(self.receive_buffer)
+        self.receive_buffer = bytearray(RECEIVE_BUFFER_BYTES)
+        self.receive_view = memoryview(self.receive_buffer)[:READ_CHUNK_BYTES]
         self.frame_memory = FrameMemory()
         self.staging = memoryview(bytearray(128 * 1024))
         self.throttle = LogThrottle(lambda: self.now_ms)
@@ -145,7 +146,7 @@ class ScriptedLoop:
     def send_gathered(self) -> None:
         gathered, self.gathered = self.gathered, []
         for connection in gathered:
-            connection.send_answer()
+            connection.flush()
 
     def watch(self, connection: Connection, interest: int) -> None:
         assert interest != self.interest, "a system call for nothing"

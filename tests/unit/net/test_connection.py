@@ -7,16 +7,17 @@ import random
 import pytest
 
 from barnabas.base.errors import ProtocolError
-from barnabas.base.limits import OUTPUT_QUEUE_BYTES_MAX
 from barnabas.net.connection import (
     READ_INTEREST,
     REQUESTS_PER_TURN_MAX,
-    SMALL_ANSWERS_MS,
     Connection,
     ConnectionState,
+    InputState,
 )
+from barnabas.net.connection_output import SMALL_RESPONSES_MS
 from barnabas.net.listener_config import FetchMode, ListenerConfig
 from barnabas.net.output import BULK_TURN_BYTES, SHARED_TURN_BYTES
+from barnabas.net.reactor import RECEIVE_BUFFER_BYTES
 from barnabas.system.poller import EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP
 from barnabas.system.region import FileSlice
 from tests.unit.net.doubles import RESET, Bench, echo, framed, leased
@@ -28,7 +29,7 @@ def test_a_request_costs_one_receive_and_one_send() -> None:
     assert bench.answers == [b"hello"]
     assert bench.transport.calls == ["send"]
     assert bench.traffic.reads == 1
-    assert not bench.connection.request_in_hand
+    assert not bench.connection.requests_in_flight
 
 
 def test_every_split_of_pipelined_requests_is_answered_in_order() -> None:
@@ -46,7 +47,7 @@ def test_pipelined_answers_share_a_send() -> None:
     bench = Bench(echo)
     bench.arrive(framed(*[b"x"] * 10))
     assert len(bench.answers) == 10
-    assert bench.transport.calls == ["send_parts"]
+    assert bench.transport.calls == ["send"]
 
 
 def test_a_pipelining_client_leaves_the_others_their_turn() -> None:
@@ -200,9 +201,9 @@ def test_f41_small_slices_go_out_with_one_send() -> None:
 
 
 @pytest.mark.parametrize("mode", list(FetchMode))
-@pytest.mark.parametrize("small_answer_age_ms", [0, SMALL_ANSWERS_MS, SMALL_ANSWERS_MS + 1])
+@pytest.mark.parametrize("small_answer_age_ms", [0, SMALL_RESPONSES_MS, SMALL_RESPONSES_MS + 1])
 def test_a_long_answer_leaves_the_others_their_turn(mode: FetchMode, small_answer_age_ms: int) -> None:
-    turn_bytes = SHARED_TURN_BYTES if small_answer_age_ms <= SMALL_ANSWERS_MS else BULK_TURN_BYTES
+    turn_bytes = SHARED_TURN_BYTES if small_answer_age_ms <= SMALL_RESPONSES_MS else BULK_TURN_BYTES
     memory, file = leased(bytes(5 * turn_bytes))
     bench = Bench(config=ListenerConfig(fetch_mode=mode))
     bench.loop.small_answer_ms = bench.loop.now_ms - small_answer_age_ms
@@ -471,9 +472,50 @@ def test_a_peer_that_pipelines_and_does_not_read_is_bounded() -> None:
         bench.loop.turn()
         bench.poll(bench.loop.interest)
     waiting_bytes = bench.connection.statistics().output_bytes_waiting
-    assert waiting_bytes < OUTPUT_QUEUE_BYTES_MAX + 2 * len(answer)
+    assert waiting_bytes < 2 * len(answer)
     bench.transport.rooms.clear()
     for _ in range(200):
         bench.poll(bench.loop.interest)
         bench.loop.turn()
     assert len(bench.transport.outgoing) == 200 * (4 + len(answer))
+
+
+def test_a_paused_request_is_delivered_again_before_those_after_it() -> None:
+    bench = Bench(lambda connection, frame: connection.pause(memoryview(frame)))
+    bench.arrive(framed(b"1", b"2"))
+    bench.run()
+    assert (bench.connection.input_state, bench.loop.interest) == (InputState.PAUSED, 0)
+    assert bench.connection.is_busy
+    assert bench.handler.waiting == []
+    bench.handler.answer = echo
+    bench.connection.resume()
+    bench.run()
+    assert bench.handler.received == [b"1", b"1", b"2"]
+    assert bench.answers == [b"1", b"2"]
+    assert bench.connection.requests_received == 2
+    assert (bench.connection.input_state, bench.loop.interest) == (InputState.READING, READ_INTEREST)
+
+
+@pytest.mark.parametrize("size", [65_533, 100_000, RECEIVE_BUFFER_BYTES - 4, RECEIVE_BUFFER_BYTES - 3])
+@pytest.mark.parametrize("arrived", [20_000, 40_000, 65_536, 70_000, None])
+def test_a_large_request_is_whole_however_much_of_it_had_arrived(size: int, arrived: int | None) -> None:
+    body = random.Random(size).randbytes(size)
+    stream = framed(body, b"next")
+    bench = Bench(echo)
+    bench.arrive(stream[:arrived])
+    if arrived is None and size <= RECEIVE_BUFFER_BYTES - 4:
+        assert bench.handler.received == [body], "in one loop iteration"
+    if rest := stream[arrived or len(stream) :]:
+        bench.transport.incoming.append(rest)
+    while bench.transport.incoming:
+        bench.poll(EPOLLIN)
+        bench.run()
+    assert bench.answers == [body, b"next"]
+
+
+@pytest.mark.parametrize("end", [b"", RESET])
+def test_a_peer_that_leaves_within_a_large_request_is_closed(end: bytes | OSError) -> None:
+    bench = Bench(echo)
+    bench.transport.incoming.extend([framed(bytes(100_000))[:65_536], end])
+    bench.poll(EPOLLIN)
+    assert (bench.handler.received, bench.handler.closed, bench.loop.memory.held_bytes) == ([], 1, 0)

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import pytest
 
 from barnabas.net import connection as connection_module
-from barnabas.net import output
+from barnabas.net import connection_output, output
 from barnabas.net.connection import Connection, ConnectionState
 from barnabas.net.contracts import Part
 from barnabas.net.listener_config import FetchMode, ListenerConfig
@@ -230,7 +230,7 @@ class Model:
         if statistics.output_bytes_waiting:
             assert asked or self.loop.interest & EPOLLOUT, "what waits to go out is forgotten"
         elif statistics.waiting_requests:
-            assert asked or connection.request_in_hand, "waiting requests are forgotten"
+            assert asked or connection.requests_in_flight, "waiting requests are forgotten"
         else:
             assert asked or self.loop.interest & EPOLLIN, "the peer is listened to no more"
 
@@ -246,7 +246,7 @@ class Model:
             self.check()
             if (
                 len(self.handler.received) == self.requests
-                and not self.connection.request_in_hand
+                and not self.connection.requests_in_flight
                 and not self.connection.statistics().output_bytes_waiting
             ):
                 break
@@ -268,12 +268,11 @@ class Model:
 @pytest.fixture
 def _small_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that every bound is met often."""
-    monkeypatch.setattr(connection_module, "SHARED_TURN_BYTES", TURN_BYTES)
-    monkeypatch.setattr(connection_module, "BULK_TURN_BYTES", 3 * TURN_BYTES)
-    monkeypatch.setattr(connection_module, "JOIN_BYTES_MAX", 2_000)
+    monkeypatch.setattr(connection_output, "SHARED_TURN_BYTES", TURN_BYTES)
+    monkeypatch.setattr(connection_output, "BULK_TURN_BYTES", 3 * TURN_BYTES)
+    monkeypatch.setattr(connection_output, "JOIN_BYTES_MAX", 2_000)
     monkeypatch.setattr(output, "JOIN_BYTES_MAX", 2_000)
     monkeypatch.setattr(connection_module, "REQUESTS_PER_TURN_MAX", 4)
-    monkeypatch.setattr(connection_module, "CORKED_PARTS_MAX", 12)
 
 
 @pytest.mark.usefixtures("_small_turns")

@@ -15,7 +15,7 @@ class Idler:
     def __init__(self, active_ms: int) -> None:
         self.active_ms = active_ms
         self.idle_bucket = 0
-        self.request_in_hand = False
+        self.is_busy = False
 
 
 def test_limits_per_ip_with_overrides() -> None:
@@ -49,7 +49,7 @@ def test_idle_connections_are_taken_once_and_not_before_their_time() -> None:
         idle.discard(connection)
         idle.discard(connection)
     for connection in parked:
-        connection.request_in_hand = True
+        connection.is_busy = True
     taken: list[Idler] = []
     for now_ms in range(500, 4000, 7):
         for connection in busy:

@@ -195,7 +195,7 @@ def _respond(
     else:
         context.respond(response)
         if results and context.parked_us >= 0:
-            context.connection.send_answer()  # before the other waiting members are tried
+            context.connection.flush()  # before the other waiting members are tried
 
 
 def error_response(

@@ -10,7 +10,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 
 if TYPE_CHECKING:
-    from barnabas.net.connection import Connection
+    from barnabas.net.contracts import ClientConnection
 
 _ADMIN: Final = (
     ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.ALTER_CONFIGS,
@@ -52,5 +52,5 @@ class ControllerDispatcher(Dispatcher):
 
     services: ControllerServices
 
-    def connection_closed(self, connection: "Connection") -> None:
+    def connection_closed(self, connection: "ClientConnection") -> None:
         self.services.feed.cancel(connection)

@@ -1,16 +1,13 @@
 """Carries one request to a dispatcher without a socket: the content of an Envelope, or a simulated one."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, cast
 
 from barnabas.handlers.dispatch import Dispatcher
-
-if TYPE_CHECKING:
-    from barnabas.net.connection import Connection
+from barnabas.net.contracts import ClientConnection, Part
 
 
-class MemoryConnection:
-    """The part of a connection that handlers use.
+class MemoryConnection(ClientConnection):
+    """A connection with one request in flight.
 
     Args:
         on_response: receives the response frame without its length, or None if the connection is closed.
@@ -18,24 +15,26 @@ class MemoryConnection:
 
     listener_name = "CONTROLLER"
     peer_host = "127.0.0.1"
-    principal = "User:ANONYMOUS"
+    is_open = True
 
     def __init__(self, name: str, on_response: Callable[[bytes | None], None]) -> None:
         self.id = name
-        self.context: object = None
-        self.is_open = self.request_in_hand = True
+        self.requests_in_flight = 1
         self._on_response = on_response
 
     def deliver(self, dispatcher: Dispatcher, frame: bytes) -> None:
         """Serve a request frame, given without its length; raises ProtocolError for a malformed one."""
-        dispatcher.request_received(cast("Connection", self), memoryview(bytearray(frame)))
+        dispatcher.request_received(self, memoryview(bytearray(frame)))
 
-    def respond(self, parts: Sequence[bytes], when_sent: Callable[[], None] | None = None) -> None:
-        self.request_in_hand = False
-        self._on_response(b"".join(parts))
+    def respond(self, parts: Sequence[Part], when_sent: Callable[[], None] | None = None) -> None:
+        self.requests_in_flight = 0
+        self._on_response(b"".join(parts))  # type: ignore[arg-type]  # a controller sends no slices
         if when_sent is not None:
             when_sent()
 
+    def complete_without_response(self) -> None:
+        self.close("no response")
+
     def close(self, _reason: str) -> None:
-        self.is_open = self.request_in_hand = False
+        self.is_open, self.requests_in_flight = False, 0
         self._on_response(None)
