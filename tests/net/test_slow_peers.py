@@ -19,7 +19,7 @@ from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import BarnabasBroker
 from harness.certificates import Certificates
 from harness.waiting import wait_until
-from harness.wire import Wire
+from harness.wire import Wire, fetch_request
 from tests.net.slow_peers import (
     DOOMED,
     FOR_EVER_MS,
@@ -211,3 +211,26 @@ def deleted_files(pid: int) -> list[str]:
             if target.endswith(".log (deleted)"):
                 found.append(target)
     return found
+
+
+@pytest.mark.parametrize("fetches", [1, 2])
+def test_f44_a_client_that_half_closes_gets_the_fetch_that_waited_for_the_disk(
+    tmp_path: Path, fetches: int
+) -> None:
+    with BarnabasBroker(tmp_path) as broker:
+        with Wire(broker.port) as wire:
+            wire.make_topic(TOPIC, **CONFIGS)
+            for _ in range(6):
+                append(wire, TOPIC, 0, bytes(900_000))
+        broker.restart()
+        for path in tmp_path.rglob(f"{TOPIC}-0/0*"):
+            with path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        with Wire(broker.port) as wire:
+            wire.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the FIN arrives with the requests
+            for _ in range(fetches):
+                wire.send(fetch_request(TOPIC, 1, max_bytes=1), 11)
+            wire.sock.shutdown(socket.SHUT_WR)
+            for _ in range(fetches):
+                assert len(wire.receive().responses[0].partitions[0].records) > 900_000
+            assert wire.hung_up()

@@ -93,7 +93,10 @@ def serve_fetch(
         respond = counting(respond)
     if context.log_entry is not None:
         respond = context.log_entry.telling(respond)
-    fetches.fetch(params, fetch.readable, respond, context.connection)
+    connection = context.connection
+    fetches.fetch(params, fetch.readable, respond, connection, when_parked=connection.end_with_peer)
+    if params.cold_tries:  # no long poll yet, and a client that has closed its sending half still reads
+        connection.outlives_peer = True
 
 
 def fetch_params(

@@ -123,6 +123,8 @@ class Dispatcher:
             request, _ = served.decode(frame, body_offset, served.inline_entries_max)
         except TooManyEntriesError:
             request = None
+        # A producer with acks=0 may disconnect at once, with more requests after this one.
+        connection.outlives_peer = api_key == _PRODUCE and (request is None or request.acks == 0)
         if request is None:
             context.run(None, _serve_large(context, frame, body_offset))
         elif served.chunking is None and not services.request_log.on:
@@ -130,8 +132,6 @@ class Dispatcher:
         else:
             _serve(context, request, len(frame))
         if connection.requests_in_flight:
-            # A producer with acks=0 may disconnect at once, with more requests after this one.
-            connection.outlives_peer = api_key == _PRODUCE and (request is None or request.acks == 0)
             context.parked_us = services.clock.monotonic_us()
             if len(frame) > _UNCOUNTED_BYTES_MAX:
                 context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))

@@ -242,7 +242,7 @@ class RequestLogEntry:
         self._response = self._as_json(response.decode(body, self._version), self._version)
 
     def fetched(self, outcome: FetchOutcome) -> None:
-        """Record why a fetch completed and what it read, including session partitions that the request omits."""
+        """Record why a fetch completed and what it read, also of partitions that only its session names."""
         partitions = outcome.partitions
         shown = [
             {

@@ -1,7 +1,7 @@
 """Histograms of request durations, one `RequestTimes` per API and version.
 
-The local time is spent in the handler, the remote time waiting for something else, and the send time until the
-socket has accepted the response.
+The local time is spent in the handler, the remote time waiting for something else, and the send time until
+the socket has accepted the response.
 """
 
 from __future__ import annotations

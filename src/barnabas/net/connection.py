@@ -254,10 +254,17 @@ class Connection:
                 raise RuntimeError(f"{self.id}: no request is in flight")
             return
         self.requests_in_flight -= 1
-        if self._frames is not None or self._loop.is_stopping:
+        if self._frames is not None:
             self.show_waiting()
+        if self._loop.is_stopping or not self._peer_events:
+            self._schedule()  # to close
         if self.memory.counted_bytes:
             self.memory.request_done(self.requests_in_flight + 1)
+
+    def end_with_peer(self) -> None:
+        if self.outlives_peer:
+            self.outlives_peer = False
+            self._schedule()
 
     def deliver_ahead(self) -> None:
         if self._frames is not None and not self._loop.is_stopping:
@@ -266,7 +273,7 @@ class Connection:
     def show_waiting(self) -> None:
         # Not delivered here: the caller may be completing the requests of many connections.
         self._is_announced = False
-        if not self._is_processing and (self._frames is not None or self._loop.is_stopping):
+        if not self._is_processing and self.input_state is InputState.READY:
             self._schedule()
 
     def pause(self, frame: memoryview | None = None) -> None:
@@ -411,6 +418,9 @@ class Connection:
             self.traffic.reads += 1
             if transport.has_unread:
                 self._schedule()
+        elif self.requests_in_flight and self.outlives_peer and self._interest & EPOLLIN:
+            self._peer_events = 0
+            self._watch(0)
         else:
             where = "" if self._reader is None else " in the middle of a request"
             self.close(f"the peer closed the connection{where}")

@@ -24,8 +24,8 @@ class ClientConnection(Protocol):
     Attributes:
         principal: who the peer has authenticated as.
         requests_in_flight: delivered and not yet completed; more than one only after `deliver_ahead`.
-        outlives_peer: set by the handler if the request in flight needs no response. The requests after it
-            are then served even if the peer disconnects.
+        outlives_peer: set by the handler if the request in flight, and those after it, are to be served even
+            after the peer's FIN.
         context, sasl, pipeline: the handler's own: client information, SASL session and waiting requests.
         memory, traffic: None if the connection is not counted.
     """
@@ -80,6 +80,10 @@ class ClientConnection(Protocol):
     def flush(self) -> None:
         """Send waiting responses now, instead of with those of other connections."""
         return
+
+    def end_with_peer(self) -> None:
+        """Reset `outlives_peer`, and close soon if the peer's FIN has arrived meanwhile."""
+        self.outlives_peer = False
 
     def deliver_ahead(self) -> None:
         """From `request_waiting`: deliver that request now. The handler must respond in request order."""

@@ -519,3 +519,40 @@ def test_a_peer_that_leaves_within_a_large_request_is_closed(end: bytes | OSErro
     bench.transport.incoming.extend([framed(bytes(100_000))[:65_536], end])
     bench.poll(EPOLLIN)
     assert (bench.handler.received, bench.handler.closed, bench.loop.memory.held_bytes) == ([], 1, 0)
+
+
+@pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
+def test_a_request_that_outlives_the_peers_fin_gets_its_response(requests: list[bytes]) -> None:
+    bench = Bench()
+    bench.connection.outlives_peer = True
+    bench.arrive(framed(*requests), b"")
+    assert (bench.connection.is_open, bench.loop.interest) == (True, 0)
+    bench.handler.answer = echo
+    bench.connection.respond([b"1"])
+    bench.run()
+    assert bench.answers == requests
+    assert bench.loop.interest == READ_INTEREST
+    bench.arrive(b"")
+    assert bench.handler.closed == 1
+
+
+def test_a_hangup_after_the_peers_fin_closes() -> None:
+    bench = Bench()
+    bench.connection.outlives_peer = True
+    bench.arrive(framed(b"1"), b"")
+    bench.transport.incoming.append(b"")
+    bench.poll(EPOLLHUP)
+    assert bench.handler.closed == 1
+
+
+@pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
+def test_f31_an_earlier_fin_is_noticed_when_the_request_parks(requests: list[bytes]) -> None:
+    bench = Bench()
+    bench.connection.outlives_peer = True
+    bench.arrive(framed(*requests), b"")
+    bench.connection.end_with_peer()
+    bench.run()
+    assert bench.loop.interest & EPOLLRDHUP
+    bench.transport.incoming.append(b"")
+    bench.poll(bench.loop.interest)
+    assert bench.handler.closed == 1
