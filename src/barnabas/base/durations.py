@@ -1,7 +1,7 @@
 """Histograms of durations, with four buckets per power of two.
 
-A quantile is off by an eighth at most, and an hour in microseconds needs 124 buckets. Buckets are never reset.
-Unlike a sample of durations, they keep the slowest; unlike prometheus_client's, they need no lock.
+A quantile is off by an eighth at most, and an hour in microseconds needs 124 buckets. Buckets are never
+reset. Unlike a sample of durations, they keep the slowest; unlike prometheus_client's, they need no lock.
 """
 
 from __future__ import annotations

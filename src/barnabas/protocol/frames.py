@@ -24,7 +24,7 @@ _read_fixed = _FIXED.unpack_from
 _CORRELATION_ID = struct.Struct(">i")
 _CORRELATION_ID_AND_NO_TAGS = struct.Struct(">ix")
 _NO_CLIENT_ID = -1
-_decode_usual_header = accelerated("decode_header", lambda *_: None)
+_decode_usual_header: Callable[..., "RequestHeader | None"] = accelerated("decode_header", lambda *_: None)
 
 
 class RequestHeader(NamedTuple):
