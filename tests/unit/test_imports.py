@@ -11,6 +11,11 @@ from barnabas.compat.aliases import MODULES, NAMES
 ROOT = Path(__file__).resolve().parents[2]
 SUBJECTS = {
     "tests/golden/test_released_api.py": "barnabas",
+    "tests/fuzz/native_cases.py": "barnabas.compat.fetch",
+    "tests/unit/protocol/test_hot_codecs.py": "barnabas.compat.fetch",
+    "tests/unit/compat/test_creation_rate.py": "barnabas.net.creation_rate",
+    "tests/unit/compat/test_move_quota.py": "barnabas.storage.log_moves.quota",
+    "tests/unit/compat/test_throttle.py": "barnabas.storage.compaction.throttle",
     "tests/net/test_load_generator.py": "benchmarks",
     "tests/unit/benchmarks/test_comparison.py": "benchmarks",
     "tests/server/test_experiments.py": "tools.demo",

@@ -19,7 +19,6 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_moves.future_logs import FutureLogs
-from barnabas.storage.log_moves.quota import DELAY_MS_MAX, MoveQuota
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.topic_partition import TopicPartition
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch, marker
@@ -457,21 +456,3 @@ def test_a_log_is_made_where_it_was_asked_for() -> None:
     ]
     assert {log.directory.path for log in made} == {"/b"}
     assert machine.manager.registry.get_or_create("p", 3, TOPIC_ID, machine.config).directory.path == "/a"
-
-
-def test_the_quota_is_paid_off_by_time_and_may_be_changed_meanwhile() -> None:
-    clock = ManualClock(FIRST_TIMESTAMP)
-    quota = MoveQuota(clock)
-    quota.spend(1 << 30)
-    assert quota.delay_ms() == 0
-    quota.bytes_per_second = 1000
-    assert quota.step_bytes(1 << 20) == 64 * 1024
-    quota.spend(2000)
-    assert quota.delay_ms() == DELAY_MS_MAX
-    clock.advance_ms(1900)
-    assert 90 <= quota.delay_ms() <= 100
-    clock.advance_ms(100)
-    assert quota.delay_ms() == 0
-    quota.spend(1_000_000)
-    quota.bytes_per_second = None
-    assert quota.delay_ms() == 0
