@@ -32,7 +32,7 @@ class Transaction:
 
 
 class Refusal(NamedTuple):
-    """An OUT_OF_ORDER_SEQUENCE_NUMBER that made a librdkafka producer bump its epoch."""
+    """An OUT_OF_ORDER_SEQUENCE_NUMBER that a librdkafka producer received."""
 
     partition: int
     producer_id: int
@@ -47,6 +47,8 @@ class History:
     Attributes:
         read, read_committed: what consumers received in each isolation level.
         groups: those whose one offset commit was acknowledged or read back.
+        refusals: those that made a producer bump its epoch.
+        forgotten: retries of timed-out batches that a restarted Apache Kafka broker refused.
         excused: after `check`, the duplicates that Apache Kafka would have stored too.
         syncs_appends: the topic had `flush.messages=1`.
     """
@@ -58,6 +60,7 @@ class History:
     transactions: list = field(default_factory=list)
     groups: set = field(default_factory=set)
     refusals: set = field(default_factory=set)
+    forgotten: set = field(default_factory=set)
     excused: set = field(default_factory=set)
 
     def check(self, replicas, has_offset):
@@ -80,6 +83,7 @@ class History:
         _none("read but never replicated", self.read - stored)
         _none("read but not committed", self.read_committed - committed)
         self.excused = self._check_duplicates(batch_of)
+        self._check_forgotten(batch_of)
         numbers = defaultdict(list)
         for partition, _, value in sorted(committed - self.excused):
             writer, number = value.split(b":")
@@ -94,6 +98,16 @@ class History:
             }
             _none("transaction is not atomic or has the wrong outcome", [one] * ({True, False} <= outcomes))
         return committed
+
+    def _check_forgotten(self, batch_of):
+        """Kafka's snapshot keeps a producer's last batch, so only an earlier stored one can be forgotten."""
+        stored = defaultdict(set)
+        for record, batch in batch_of.items():
+            stored[record[0], batch.producer_id, batch.producer_epoch].add(batch.base_sequence)
+        _none(
+            "a retry was refused without cause",
+            (one for one in self.forgotten if one[3] not in sorted(stored[one[:3]])[:-1]),
+        )
 
     def _check_duplicates(self, batch_of):
         """Return the later copies of records that librdkafka had to send again in a new epoch.

@@ -101,6 +101,7 @@ def run_faults(directory, brokers, kinds):
     print("acknowledged records:", {name: len(records) for name, records in workload.written.items()})
     print(f"{len(history.transactions)} transactions, {len(history.groups)} offset commits")
     print(f"{len(history.refusals)} refused sequences, {len(history.excused)} excused duplicates")
+    print(f"{len(history.forgotten)} producers stopped by a restarted Apache Kafka broker")
     print(f"client errors: {Counter(map(str, workload.errors))}")
 
 

@@ -1,12 +1,16 @@
 """The checker excuses only those duplicates that Apache Kafka would have stored too."""
 
+import logging
+from types import SimpleNamespace
+
 import pytest
 from confluent_kafka import Producer
 
 from barnabas import testing
 from harness.batches import build_batch
+from harness.cluster import BARNABAS, KAFKA
 from tests.cluster.history import CHECKED, TOPIC, History, Refusal, ViolationError, equally_compacted
-from tests.cluster.workload import RefusalLog
+from tests.cluster.librdkafka_logs import RefusalLog
 
 PRODUCER = 7
 RESENT = [(PRODUCER, 0, 0, [0, 1]), (PRODUCER, 0, 2, [2, 3]), (PRODUCER, 1, 0, [2, 3, 4])]
@@ -25,10 +29,10 @@ def log_of(batches):
     return log
 
 
-def check(batches, refusals, partition=0):
+def check(batches, refusals, partition=0, forgotten=()):
     logs = {name: [b""] for name in CHECKED}
     logs |= {CHECKED[partition]: [log_of(batches)], CHECKED[1]: [log_of(OTHER)]}
-    history = History(refusals=set(refusals))
+    history = History(refusals=set(refusals), forgotten=set(forgotten))
     history.check(logs, lambda _: True)
     return history
 
@@ -68,6 +72,38 @@ def test_other_refusals_excuse_nothing(refusals, partition):
 def test_a_gap_excuses_nothing_else(last, violation):
     with pytest.raises(ViolationError, match=violation):
         check([*RESENT[:2], last], [Refusal(1, PRODUCER, 0, 9)])
+
+
+@pytest.mark.parametrize("sequence", [1, 2, 4], ids=["inside a batch", "the last batch", "not stored"])
+def test_kafka_may_forget_only_a_stored_batch_that_has_a_successor(sequence):
+    check(RESENT[:2], [], forgotten=[Refusal(0, PRODUCER, 0, 0)])
+    with pytest.raises(ViolationError, match="refused without cause"):
+        check(RESENT[:2], [], forgotten=[Refusal(0, PRODUCER, 0, sequence)])
+
+
+@pytest.mark.parametrize(
+    ("kind", "timed_out", "process", "forgotten"),
+    [
+        (KAFKA, 5, "new", Refusal(1, PRODUCER, 0, 5)),
+        (BARNABAS, 5, "new", None),
+        (KAFKA, 6, "new", None),
+        (KAFKA, 5, "old", None),
+    ],
+)
+def test_a_fatal_error_is_excused_only_after_a_timeout_and_a_restart_of_kafka(
+    kind, timed_out, process, forgotten
+):
+    node = SimpleNamespace(kind=kind, process="old")
+    log = RefusalLog(set(), {3: node})
+    for message in (
+        f"{TOPIC} [1]: MessageSet with 1 message(s) (MsgId 6, BaseSeq {timed_out}) encountered error: "
+        "Broker: Request timed out",
+        f"ProduceRequest for {TOPIC} [1] with 1 message(s) failed due to sequence desynchronization with "
+        "broker 3 (PID{Id:7,Epoch:0}, base seq 5, ",
+    ):
+        log.handle(logging.makeLogRecord({"msg": message}))
+        node.process = process
+    assert log.forgotten == forgotten
 
 
 def test_a_gap_is_read_from_the_log_of_librdkafka():

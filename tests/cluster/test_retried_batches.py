@@ -5,6 +5,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
+from confluent_kafka import KafkaException, Producer
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
@@ -15,6 +16,8 @@ from harness.console import reserved_port
 from harness.wire import ClosedError, Wire, produce_request
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History
 from tests.cluster.java_clients import JavaClients
+from tests.cluster.librdkafka_logs import RefusalLog
+from tests.cluster.workload import IMPATIENT_PRODUCER
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -102,6 +105,57 @@ def test_unanswered_batches_are_recognised_by_a_restarted_kafka_broker(tmp_path)
         kafka.stop()
         kafka.start()
         assert_retries_succeed(cluster, kafka, answered)
+
+
+@pytest.mark.interop
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "others"),
+    [(KAFKA, KAFKA), (BARNABAS, KAFKA), (BARNABAS, BARNABAS)],
+    ids=["kafka", "mixed", "ours"],
+)
+def test_only_a_restarted_kafka_broker_forgets_a_batch_that_timed_out(tmp_path, first, others):
+    """After a timeout any leader appends the connection's next batch, so two are unacknowledged."""
+    patient = {"broker.session.timeout.ms": "15000", "replica.lag.time.max.ms": "30000"}
+    with (
+        Cluster(tmp_path, [first, others, others], [KAFKA], overrides=patient) as cluster,
+        (tmp_path / "librdkafka.log").open("w", buffering=1) as file,
+    ):
+        leader, follower, slow = cluster.brokers.values()
+        cluster.create_topic(TOPIC)
+        log, errors = RefusalLog(set(), cluster.brokers, file), []
+        config = {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "debug": "eos,msg"}
+        config |= {"logger": log, "on_delivery": lambda error, _: errors.append(error and error.name())}
+        producer = Producer(config | IMPATIENT_PRODUCER)
+
+        def poll_until(is_done, what):
+            def poll():
+                with suppress(KafkaException):
+                    producer.poll(0)
+                return is_done()
+
+            eventually(poll, what)
+
+        producer.produce(TOPIC, b"acknowledged")
+        poll_until(lambda: errors, "the first delivery")
+        slow.pause()
+        for count in (2, 3):
+            producer.produce(TOPIC, b"unacknowledged")
+            poll_until(lambda n=count: len(stored(follower)) == n, "replication")
+        poll_until(lambda: "Request timed out" in Path(file.name).read_text(), "the timeout")
+        leader.kill()
+        slow.kill()
+        cluster.wait_in_sync()  # so that the follower is the last leader
+        follower.kill()
+        follower.start()
+        poll_until(lambda: len(errors) > 1, "the retry")
+        assert stored(follower) == [0, 1, 2]
+        if others == KAFKA:
+            assert errors[1] == "OUT_OF_ORDER_SEQUENCE_NUMBER"
+            poll_until(lambda: log.forgotten, "the fatal error")
+            assert log.forgotten.base_sequence == 1
+        else:
+            assert (errors[1], log.forgotten) == (None, None)
 
 
 @pytest.mark.interop

@@ -16,8 +16,8 @@ from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, start_together
 from tests.cluster import requests
 from tests.cluster.faults import TOPIC_RESOURCE, copy_running
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History, ViolationError, equally_compacted
+from tests.cluster.librdkafka_logs import RefusalLog
 from tests.cluster.stage import values_of
-from tests.cluster.workload import RefusalLog
 from tests.support.globbing import files
 
 pytestmark = [

@@ -4,8 +4,6 @@ One producer and one consumer of each library have default settings. The other c
 so that they retry more often and show sooner that the cluster has recovered.
 """
 
-import logging
-import re
 import threading
 import time
 from concurrent.futures import Future, wait
@@ -18,7 +16,7 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from barnabas.client.errors import ClientError
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
-from harness.cluster import TIMEOUT_S, eventually
+from harness.cluster import KAFKA, TIMEOUT_S, eventually
 from harness.tiered import PROMPT
 from tests.cluster import requests
 from tests.cluster.history import (
@@ -28,11 +26,11 @@ from tests.cluster.history import (
     TIERED_TOPIC,
     TOPIC,
     History,
-    Refusal,
     Transaction,
     equally_compacted,
 )
 from tests.cluster.java_clients import JavaClients
+from tests.cluster.librdkafka_logs import FileLog, RefusalLog
 from tests.support.globbing import files
 
 PROTOCOLS = ("classic", "consumer")
@@ -70,24 +68,6 @@ def submit(function, *arguments):
     return future
 
 
-class RefusalLog(logging.Logger):
-    """Adds the refused sequences in librdkafka's `debug=eos` log to a set."""
-
-    _REFUSED = re.compile(
-        r"ProduceRequest for (\S+) \[(\d+)\] .* skipped sequence numbers "
-        r"\(PID\{Id:(\d+),Epoch:(\d+)\}, base seq (\d+)"
-    )
-
-    def __init__(self, refusals):
-        super().__init__("librdkafka")
-        self._refusals = refusals
-
-    def handle(self, record):
-        if found := self._REFUSED.search(record.getMessage()):
-            partition, *numbers = map(int, found.groups()[1:])
-            self._refusals.add(Refusal(CHECKED.index((found[1], partition)), *numbers))
-
-
 class Workload:
     """A context manager; leaving it without an error runs the checker.
 
@@ -123,6 +103,7 @@ class Workload:
         self._readers = [submit(self._consume, "default", {})]
         for protocol in PROTOCOLS * 2:
             config = IMPATIENT | {"group.protocol": protocol, "auto.commit.interval.ms": 500}
+            config["debug"] = "consumer,broker"  # their frequent requests would flood a fuller log
             self._readers.append(submit(self._consume, protocol, config))
         return self
 
@@ -173,7 +154,7 @@ class Workload:
         try:
             eventually(has_progressed, "progress")
         except AssertionError as error:
-            error.add_note(f"no progress in {stalled}")
+            error.add_note(f"no progress in {stalled}; see {self.cluster.directory}/librdkafka-*.log")
             raise
 
     def wait_until_tiered(self):
@@ -255,13 +236,31 @@ class Workload:
         required = {"bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True}
         return Producer(required | {"on_delivery": delivered} | config)
 
+    def _debug_file(self, name):
+        return (self.cluster.directory / f"librdkafka-{name}.log").open("a", buffering=1)
+
     def _produce(self, name, config):
-        producer = self._producer(
-            name, config | {"debug": "eos", "logger": RefusalLog(self.history.refusals)}
-        )
+        """Replace the producer only after the one fatal error that an all-Kafka cluster causes too."""
+        has_kafka = any(node.kind == KAFKA for node in self.cluster.brokers.values())
+        config = config | {"debug": "eos,msg" if has_kafka else "eos"}
+        with self._debug_file(f"producer-{name}") as file:
+            for instance in count():
+                log = RefusalLog(self.history.refusals, self.cluster.brokers, file)
+                producer = self._producer(name, config | {"logger": log})
+                try:
+                    self._write(producer, f"{name}-{instance}".encode())
+                    return
+                except KafkaException:
+                    with suppress(KafkaException):
+                        producer.poll(0)  # delivers the rest of the log
+                    if log.forgotten is None:
+                        raise
+                    self.history.forgotten.add(log.forgotten)
+
+    def _write(self, producer, writer):
         for number in self._rounds(0.09 / len(self._partitions)):
             topic, partition = self._partitions[number % len(self._partitions)]
-            producer.produce(topic, b"%b:%d" % (name.encode(), number), partition=partition)
+            producer.produce(topic, b"%b:%d" % (writer, number), partition=partition)
             producer.poll(0)
         self._flush(producer)
 
@@ -314,8 +313,12 @@ class Workload:
                     self.history.groups.add(group)
 
     def _consume(self, group, config):
-        required = {"bootstrap.servers": self.cluster.bootstrap, "group.id": group, "log_level": 0}
-        with closing(Consumer(required | {"auto.offset.reset": "earliest"} | config)) as consumer:
+        required = {"bootstrap.servers": self.cluster.bootstrap, "group.id": group}
+        required |= {"auto.offset.reset": "earliest", "debug": "cgrp,broker,metadata"}
+        with (
+            self._debug_file(f"consumer-{group}") as file,
+            closing(Consumer(required | config, logger=FileLog(file))) as consumer,
+        ):
             consumer.subscribe(list(self.topic_ids))
             while not self._stop_reading.is_set():
                 for message in consumer.consume(500, 0.2):
