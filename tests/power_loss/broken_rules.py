@@ -57,7 +57,7 @@ def sealed_segments_are_not_synced_with_the_rest() -> Patches:
 
 
 def appends_are_answered_before_their_sync() -> Patches:
-    yield Log, "_hold_from", nothing
+    yield Log, "_withhold_from", nothing
 
 
 def recovery_points_run_ahead_of_syncs() -> Patches:
@@ -145,7 +145,7 @@ def batches_are_not_checked_after_a_crash() -> Patches:
 
 
 def holes_are_served() -> Patches:
-    yield recovery.OpeningLog, "_hole_behind", lambda *_: False
+    yield recovery.OpeningLog, "_has_gap_after", lambda *_: False
 
 
 def producers_are_not_told_of_batches_after_a_crash() -> Patches:

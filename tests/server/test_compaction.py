@@ -347,7 +347,7 @@ def test_a_cleaning_process_that_is_killed_is_followed_by_another_and_told_once(
             (pid,) = children(broker)
             os.kill(pid, signal.SIGKILL)
             wait_until(lambda gone=pid: set(children(broker)) - {gone}, "another process")
-        assert broker.log_tail().count("could not be cleaned and is tried again") == 1
+        assert broker.log_tail().count("could not be cleaned and will be retried") == 1
         alter(broker, ConfigResource.Type.BROKER, "1", log_cleaner_io_max_bytes_per_second="100000000.0")
         wait_until(lambda: cleaned_to(broker.data_dir, "slow") > 4_000, "cleaned")
         assert read(broker, "slow").last == {b"k%d" % key: 4_900 + key for key in range(100)}

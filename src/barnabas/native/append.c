@@ -1,4 +1,4 @@
-/* What leaders and followers do alike for an appended batch. The reference is Log._note_batch in storage/log.py. */
+/* What leaders and followers do alike for an appended batch. The reference is Log._index_batch in storage/log.py. */
 #include "fast_path.h"
 
 enum { MAGIC = 2, LOG_OVERHEAD_BYTES = 12, CRC_END = 21 };

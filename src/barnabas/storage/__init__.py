@@ -3,12 +3,12 @@
 `log_manager.py` starts and stops the log directories, `log_registry.py` holds their logs, `log.py` is one log
 and `segment.py` one of its segments. Subpackages:
 
-    checkpoints       text files in the root of a log directory
-    compaction        cleaning a log; runs in a process of its own
-    flush             what brings logs to the disk, and how far they are there
-    indexes           from offsets and times to places in a segment
-    loading           opening logs at a start, also after a crash
-    log_cleaner       when which log is cleaned
-    log_moves         where new logs go, and moves between log directories
-    producer_state    what a log knows of its producers
+    checkpoints       the checkpoint files of a log directory
+    compaction        compacts one log, in a child process
+    flush             syncs logs and tracks their recovery points
+    indexes           the offset, time and transaction indexes
+    loading           opens logs at startup and recovers them after a crash
+    log_cleaner       schedules compaction
+    log_moves         places new logs and moves logs between directories
+    producer_state    sequence numbers and open transactions of producers
 """

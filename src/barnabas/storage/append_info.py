@@ -11,15 +11,12 @@ NO_TIMESTAMP = -1
 
 @dataclass(slots=True, eq=False)
 class AppendInfo:
-    """The outcome of an append.
+    """The result of an append.
 
     Attributes:
-        first_offset, last_offset: of the records; of the first append when this one repeats it.
-        log_append_time_ms: what the answer tells; -1 on a CreateTime topic, except for a duplicate, where
-            Kafka tells the batch's timestamp.
-        log_start_offset: of the log.
-        duplicate: nothing was appended, the batch is there already (P4).
-        bytes_appended: 0 for a duplicate.
+        first_offset, last_offset: for a duplicate, those of the original append.
+        log_append_time_ms: -1 on a CreateTime topic. A duplicate has the batch's timestamp, as in Kafka.
+        duplicate: the log already had the batch, and nothing was appended (P4).
     """
 
     first_offset: int
@@ -32,13 +29,13 @@ class AppendInfo:
 
 @dataclass(slots=True, eq=False)
 class FetchDataInfo:
-    """The outcome of a read: a place and, unless empty, a leased slice that someone must release (F22).
+    """The result of a read. The caller must release `records` (F22).
 
     Attributes:
-        offset_metadata: the start offset and where its batch lies.
-        records: None when there is nothing to send.
-        first_entry_incomplete: max_bytes was smaller than the first batch, so the slice holds a part of it.
-        aborted_transactions: None unless asked for (F17).
+        offset_metadata: the start offset and the position of its batch.
+        records: None if there is nothing to send.
+        first_entry_incomplete: max_bytes cut the first batch short.
+        aborted_transactions: None unless requested (F17).
     """
 
     offset_metadata: LogOffsetMetadata

@@ -1,9 +1,7 @@
-"""Walking the headers of record batches in a file, and nothing but the headers.
+"""Walks the batch headers of a file without reading the records.
 
-A segment's index is sparse, so a read lands up to `index.interval.bytes` before the batch it wants and
-walks the last stretch from header to header. The walk reads small windows: only headers when batches
-are large, one page when they are small enough for a page to hold several. mmap was rejected: a file that
-is cut while it is mapped kills the process, and the simulated disk has nothing to map.
+The offset index is sparse, so a lookup lands up to `index.interval.bytes` before its batch and walks from
+there. The walk reads single headers while batches are large, and a page at a time while they are small.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,7 +20,7 @@ from barnabas.protocol.record_batch import (
 from barnabas.system.disk import Buffer, DiskFile
 
 RELATIVE_OFFSET_MAX = 2**31 - 1
-"""How far above a segment's base offset its batches may reach."""
+"""The largest distance of an offset from its segment's base offset."""
 
 _SMALL_BATCH_BYTES = 2048
 _WINDOW_BYTES = 4096
@@ -32,7 +30,7 @@ _FOR_TIMESTAMP = Struct(">qi4xb6xi8xq")
 
 
 class BatchPlace(NamedTuple):
-    """Where a batch lies in its segment."""
+    """The offsets and byte range of a batch."""
 
     base_offset: int
     last_offset: int
@@ -41,7 +39,7 @@ class BatchPlace(NamedTuple):
 
 
 class BatchHead(NamedTuple):
-    """A batch's header and place."""
+    """A batch's header and byte range."""
 
     position: int
     size: int
@@ -73,7 +71,7 @@ class BatchHead(NamedTuple):
 
 
 def corrupt(file: DiskFile, position: int, what: str) -> ApiError:
-    """Return the error for bytes that are no batch."""
+    """Return the error for an invalid batch."""
     return ApiError(ErrorCode.CORRUPT_MESSAGE, f"{file.path} at byte {position}: {what}")
 
 
@@ -87,12 +85,12 @@ def find_offset(
     """Return the first batch at or after `start` whose last offset is at least `offset`.
 
     Args:
-        start: position of a batch.
-        end: bytes of the file that hold batches.
-        read_at: reads the file in place of its own.
+        start: the position of a batch.
+        end: the position where the batches end.
+        read_at: replaces `file.read_at`.
 
     Raises:
-        ApiError: CORRUPT_MESSAGE when a header cannot be one.
+        ApiError: CORRUPT_MESSAGE for an invalid header.
     """
     unpack_from = _FOR_OFFSET.unpack_from
     need = _FOR_OFFSET.size
@@ -118,7 +116,7 @@ def find_offset(
     return None
 
 
-def find_timestamp(  # noqa: PLR0917 - where, and what
+def find_timestamp(  # noqa: PLR0917 - those of find_offset, and the timestamp
     file: DiskFile,
     start: int,
     end: int,
@@ -126,13 +124,7 @@ def find_timestamp(  # noqa: PLR0917 - where, and what
     from_offset: int,
     read_at: Callable[[int, int], Buffer] | None = None,
 ) -> Iterator[BatchPlace]:
-    """Yield the batches at or after `start` that may hold a record as late as `timestamp`.
-
-    Only batches that reach `from_offset` and whose header says a timestamp >= `timestamp` come.
-
-    Args:
-        read_at: reads the file in place of its own.
-    """
+    """Yield the batches that reach both `timestamp` and `from_offset`. Otherwise as `find_offset`."""
     unpack_from = _FOR_TIMESTAMP.unpack_from
     position = start
     read_at = read_at or file.read_at
@@ -173,14 +165,7 @@ def read_heads(
 
 
 def read_heads_in_order(file: DiskFile, end: int, base_offset: int) -> Iterator[BatchHead]:
-    """Yield the headers of a segment's batches; offsets that an index could not hold are damage.
-
-    Args:
-        base_offset: of the segment.
-
-    Raises:
-        ApiError: CORRUPT_MESSAGE.
-    """
+    """Yield a segment's headers. Raise CORRUPT_MESSAGE for offsets that its index could not hold."""
     due = base_offset
     for head in read_heads(file, 0, end):
         if head.base_offset < due or head.last_offset - base_offset > RELATIVE_OFFSET_MAX:
@@ -191,11 +176,7 @@ def read_heads_in_order(file: DiskFile, end: int, base_offset: int) -> Iterator[
 
 
 def parse_head(buffer: bytes | bytearray | memoryview, at: int, position: int) -> BatchHead | None:
-    """Return the header at `at` of `buffer`, or None when the 61 bytes cannot be one.
-
-    Args:
-        position: where the batch lies in its file, for the result.
-    """
+    """Return the header at `buffer[at:]`, or None if it is invalid. `position` is its file position."""
     (
         base_offset, length, leader_epoch, magic, _, attributes, last_delta,
         base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count,

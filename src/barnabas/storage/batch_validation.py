@@ -1,26 +1,24 @@
-"""What a leader checks of the records a client produces, and what it changes in them (P2, P3).
+"""Validates and stamps produced records on the leader (P2, P3).
 
-The order of checks and the error codes are those of Apache Kafka 4.4, asked on the wire. The usual batch
-passes through untouched: only its first 16 bytes (base offset, length, leader epoch) are written anew by
-the log, and what follows goes to disk as the view of the request frame it came in. A batch whose
-timestamp fields change gets a new 61-byte header before the same records. Only another
-`compression.type` or wrong offset deltas make new record bytes.
+The order of checks and the error codes are those of Apache Kafka 4.4. A typical batch goes to disk as a view
+of the request frame. If its timestamp fields change, it gets a new header before the same records. Only a
+different `compression.type` or wrong offset deltas rewrite the records.
 
-Records are looked at by `walk_records`, which makes no objects; records that break a rule are
-looked for one by one only after the summary says that there are some.
+`walk_records` summarizes the records without creating objects. They are visited one by one only if the
+summary shows that some break a rule.
 
-On purpose different from Apache Kafka 4.4:
-- Malformed records or a malformed compressed stream: INVALID_RECORD. There some of these are
-  UNKNOWN_SERVER_ERROR, and bytes left behind a compressed stream are let through.
-- An attribute that names no codec: UNSUPPORTED_COMPRESSION_TYPE, there UNKNOWN_SERVER_ERROR.
-- Offset deltas that are not 0, 1, 2, ...: the records are renumbered, as Kafka does when it recompresses.
-  Otherwise Kafka stores an uncompressed batch as it came, so that consumers see offsets that belong to
-  other batches, and answers UNKNOWN_SERVER_ERROR to a compressed one.
-- The LogAppendTime bit is cleared on a CreateTime topic, as in Kafka, but the records' own timestamps are
-  then checked and indexed. Kafka takes the header's max timestamp for every record's.
-- At most RECORD_ERRORS_MAX record errors are named.
-- A few compressed kilobytes can hold millions of records, so the work per record is limited by the size of
-  the batch as it was sent (`_may_go_one_by_one`).
+Deliberate differences from Kafka:
+- Malformed records or compressed streams are INVALID_RECORD. Kafka returns UNKNOWN_SERVER_ERROR for some, and
+  accepts bytes after a compressed stream.
+- An unknown codec is UNSUPPORTED_COMPRESSION_TYPE, not UNKNOWN_SERVER_ERROR.
+- Records whose offset deltas are not 0, 1, 2, ... are renumbered. Unless it recompresses, Kafka stores an
+  uncompressed batch as sent, so that consumers see offsets of other batches, and fails a compressed one with
+  UNKNOWN_SERVER_ERROR.
+- After the LogAppendTime bit is cleared on a CreateTime topic, the records' own timestamps are checked and
+  indexed. Kafka uses the header's max timestamp for every record.
+- A response names at most RECORD_ERRORS_MAX records.
+- A few compressed kilobytes can hold millions of records, so per-record work is bounded by the size of the
+  batch as sent (`_may_visit_records`).
 """
 
 from dataclasses import dataclass
@@ -53,10 +51,10 @@ from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.system.disk import Buffer
 
 RECORD_ERRORS_MAX = 1000
-"""Record errors one partition's answer names: a batch may hold millions of records, all of them wrong."""
+"""Per partition in a response. A batch can have millions of invalid records."""
 
 QUICK_BYTES_MAX = limits.INLINE_BATCH_RECORDS_MAX * RECORD_BYTES_MIN
-"""Uncompressed records of this size are quick to check, whatever they hold."""
+"""An uncompressed batch up to this size is always cheap to validate."""
 
 _MAGIC_POSITION = 16
 _LENGTH_MIN = 14  # of any magic
@@ -72,10 +70,10 @@ _NO_HEADER = (0,) * len(BatchHeader._fields)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ValidationRules:
-    """What a topic's configuration asks of produced records; the defaults are Kafka's."""
+    """The topic configs that apply to produced records, with Kafka's defaults."""
 
     max_message_bytes: int = 1048588
-    """max.message.bytes: the largest batch, header and all, as it came and as it is stored."""
+    """max.message.bytes: the largest batch including its header, both as sent and as stored."""
     max_decompressed_message_bytes: int = limits.RECORD_BYTES_MAX
     """max.decompressed.message.bytes: the largest record in a batch that arrives compressed."""
     is_compacted: bool = False
@@ -87,21 +85,21 @@ class ValidationRules:
     timestamp_after_max_ms: int = 3600000
     """message.timestamp.after.max.ms."""
     codec: Codec | None = None
-    """compression.type; None is `producer`: whatever the batch has."""
+    """compression.type; None is `producer`."""
     compression_level: int | None = None
     """compression.<codec>.level; None is the codec's default."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordError:
-    """One refused record of a batch (KIP-467)."""
+    """One rejected record of a batch (KIP-467)."""
 
     batch_index: int
     message: str
 
 
 class RecordsRejectedError(ApiError):
-    """A batch refused for some of its records: all of them are refused with it (KIP-467)."""
+    """A whole batch is rejected because of some of its records (KIP-467)."""
 
     def __init__(self, code: ErrorCode, message: str, record_errors: list[RecordError]) -> None:
         super().__init__(code, message)
@@ -109,7 +107,7 @@ class RecordsRejectedError(ApiError):
 
 
 class SlowValidationError(Exception):
-    """Validating this batch would hold up the event loop."""
+    """Validating this batch would block the event loop."""
 
 
 ValidBatch = tuple[HeaderFields, tuple[memoryview, ...]]
@@ -137,19 +135,17 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
     decompressed_bytes_max: int = limits.DECOMPRESSED_BATCH_BYTES_MAX,
     quickly: bool = False,
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Check the records field of one partition of a Produce request (P2) and stamp it (P3).
+    """Validate the records of one partition of a Produce request (P2) and stamp them (P3).
 
     Args:
-        records: as decoded from the frame, which stays referenced by the result.
         api_version: of the request; zstd needs 7 (KIP-110).
-        now_ms: wall time, for bounds and LogAppendTime.
+        now_ms: wall time, for the timestamp bounds and LogAppendTime.
         origin: coordinators may write control batches.
         quickly: raise SlowValidationError instead of doing long work.
 
     Returns:
-        A batch fit to be appended but for its base offset and leader epoch: the fields of its header, and
-        its bytes, one part behind the other, of which the first holds the header. They are views of the
-        frame where nothing changed.
+        The header, and the batch's bytes in parts, the first of which has the header. Unchanged parts are
+        views of `records`. The log assigns the base offset and leader epoch.
 
     Raises:
         ApiError: CORRUPT_MESSAGE, MESSAGE_TOO_LARGE, INVALID_RECORD, UNSUPPORTED_COMPRESSION_TYPE.
@@ -207,8 +203,8 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
         )
         largest = max(highest, NO_TIMESTAMP)
     if is_mistimed or (rules.is_compacted and keyless_index >= 0):
-        if _may_go_one_by_one(count, stored, quickly):
-            _refuse_wrong_records(fields, section, (delta_min, delta_max), rules, now_ms)
+        if _may_visit_records(count, stored, quickly):
+            _reject_invalid_records(fields, section, (delta_min, delta_max), rules, now_ms)
         elif is_mistimed and not highest == base_timestamp + delta_min == NO_TIMESTAMP:
             raise ApiError(ErrorCode.INVALID_TIMESTAMP, f"some of {count} timestamps are out of range")
         elif rules.is_compacted and keyless_index >= 0:
@@ -221,7 +217,7 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
         if quickly and _is_slow_to_rewrite(len(section), rules):
             raise SlowValidationError
         if misplaced_index >= 0:
-            if not _may_go_one_by_one(count, stored, quickly):
+            if not _may_visit_records(count, stored, quickly):
                 raise ApiError(
                     ErrorCode.INVALID_RECORD, f"record {misplaced_index} of {count} has a wrong offset delta"
                 )
@@ -232,7 +228,7 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
     return fields, (frame,)
 
 
-def _may_go_one_by_one(count: int, stored: memoryview, quickly: bool) -> bool:
+def _may_visit_records(count: int, stored: memoryview, quickly: bool) -> bool:
     """Return whether the records may be visited in Python, or raise SlowValidationError."""
     if count > max(limits.ONE_BY_ONE_RECORDS_MAX, len(stored) // RECORD_BYTES_MIN):
         return False
@@ -248,7 +244,7 @@ def _is_slow_to_rewrite(size_bytes: int, rules: ValidationRules) -> bool:
 
 
 def _only_batch(frame: memoryview, api_version: int) -> BatchHeader:
-    """Return the header of the one batch in `frame`; a cut batch behind it is no batch, as in Kafka."""
+    """Return the header of the only batch in `frame`. A trailing partial batch is ignored, as in Kafka."""
     length = _whole_batch_length(frame, 0)
     if length is None:
         raise ApiError(ErrorCode.INVALID_RECORD, "the records hold no whole batch")
@@ -275,7 +271,7 @@ def _only_batch(frame: memoryview, api_version: int) -> BatchHeader:
 
 
 def _whole_batch_length(frame: memoryview, position: int) -> int | None:
-    """Return the length field of the batch at `position`; None when no whole batch is there."""
+    """Return the length field of the batch at `position`, or None if the batch is incomplete."""
     left = len(frame) - position
     if left <= _MAGIC_POSITION:
         return None
@@ -291,7 +287,7 @@ def _whole_batch_length(frame: memoryview, position: int) -> int | None:
 def _check_header(
     header: BatchHeader, frame: memoryview, rules: ValidationRules, origin: AppendOrigin
 ) -> None:
-    """Check all that the header says, in Kafka's order."""
+    """Validate the header's fields, in Kafka's order."""
     invalid = ErrorCode.INVALID_RECORD
     size_bytes = header.batch_length + LOG_OVERHEAD_BYTES
     if header.base_offset != 0:
@@ -310,17 +306,17 @@ def _check_header(
     if header.records_count != header.last_offset_delta + 1:
         raise ApiError(invalid, f"{header.records_count} records in offsets 0 to {header.last_offset_delta}")
     if header.attributes & CONTROL_BIT and origin is AppendOrigin.CLIENT:
-        raise ApiError(invalid, "control batches are not for clients to write")
+        raise ApiError(invalid, "clients may not write control batches")
     if header.producer_id >= 0 and header.base_sequence < 0 and origin is AppendOrigin.CLIENT:
         raise ApiError(invalid, f"producer id {header.producer_id} with base sequence {header.base_sequence}")
     if header.attributes & TIMESTAMP_TYPE_BIT and rules.timestamp_type is TimestampType.LOG_APPEND_TIME:
-        raise ApiError(ErrorCode.INVALID_TIMESTAMP, "the timestamp type LogAppendTime is the broker's to set")
+        raise ApiError(ErrorCode.INVALID_TIMESTAMP, "only the broker may set LogAppendTime")
 
 
-def _refuse_wrong_records(
+def _reject_invalid_records(
     fields: HeaderFields, section: Buffer, delta_range: tuple[int, int], rules: ValidationRules, now_ms: int
 ) -> None:
-    """Raise RecordsRejectedError for those that break a rule; maybe none does, since -1 is no time."""
+    """Raise RecordsRejectedError if any record breaks a rule. Timestamp -1 is always allowed."""
     header = BatchHeader._make(fields)
     highest = now_ms + rules.timestamp_after_max_ms
     lowest = now_ms - rules.timestamp_before_max_ms
@@ -350,7 +346,7 @@ def _refuse_wrong_records(
 def _rewritten(
     fields: HeaderFields, section: Buffer, max_timestamp: int, codec: Codec, rules: ValidationRules
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Return the batch with other record bytes: another codec, or offset deltas put right."""
+    """Return the batch with `section` as its records, compressed with `codec`."""
     level = rules.compression_level if codec is rules.codec else None
     stored: Buffer = section if codec is Codec.NONE else compress(codec, section, level)
     size_bytes = HEADER_BYTES + len(stored)
@@ -369,6 +365,6 @@ def _rewritten(
 def _restamped(
     header: BatchHeader, stored: memoryview, timestamp_type: TimestampType, max_timestamp: int
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Return the batch with another header before its records as they are stored."""
+    """Return the batch with a new header before the same records."""
     header = restamped_header(header, stored, timestamp_type, max_timestamp)
     return header, (memoryview(HEADER.pack(*header)), stored)

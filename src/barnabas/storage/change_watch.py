@@ -1,10 +1,7 @@
-"""Who is told, once, that something has changed on which the reading of a log depends.
+"""One-shot listeners, called when a log's offsets, bounds or leader change.
 
-A session of a thousand partitions is not to look at each of them for every fetch (KIP-227): it leaves word
-here, once per partition, and is told of those that changed. Telling ends the watch, so that a log with many
-appends between two fetches tells once, and one that nobody watches pays for a look at an empty slot.
-
-Rejected: counting the changes of each log. Whoever compares counters has to look at all of them.
+A fetch session listens on each partition, so that a fetch visits only those that changed (KIP-227). A
+listener is removed when it is called, so many appends between two fetches cost one call.
 """
 
 from __future__ import annotations
@@ -14,10 +11,10 @@ from typing import Protocol
 
 
 class Watcher(Protocol):
-    """Who watches."""
+    """A listener."""
 
     def changed(self) -> None:
-        """Called during the change, maybe in the middle of it: take note, and look later."""
+        """Called in the middle of a change: record the fact, and read the log later."""
 
 
 class ChangeWatch:
@@ -31,29 +28,29 @@ class ChangeWatch:
 
     def __init__(self) -> None:
         self.grant: object = None
-        self._watchers: dict[Watcher, None] | None = None  # most of many logs are never watched
+        self._watchers: dict[Watcher, None] | None = None  # most logs are never watched
 
     def __iter__(self) -> Iterator[Watcher]:
         return iter(self._watchers or ())
 
     def add(self, watcher: Watcher) -> None:
-        """Have it told of the next change."""
+        """Call the watcher on the next change."""
         if self._watchers is None:
             self._watchers = {}
         self._watchers[watcher] = None
 
     def discard(self, watcher: Watcher) -> None:
-        """Tell it nothing any more."""
+        """Remove the watcher, if present."""
         if self._watchers is not None:
             self._watchers.pop(watcher, None)
 
     def tell(self) -> None:
-        """Something that a read depends on changes, or may: an end, a start, a bound, an epoch, a state."""
+        """Revoke the grant and notify the watchers: an offset, bound, epoch or state may change."""
         self.grant = None
         self.advanced()
 
     def advanced(self) -> None:
-        """Only the log end offset or the high watermark changes. A grant does not depend on these."""
+        """Notify the watchers that only the log end offset or high watermark changes. The grant stays."""
         watchers = self._watchers
         if watchers:
             self._watchers = None

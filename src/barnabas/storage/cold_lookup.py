@@ -1,11 +1,10 @@
-"""Look-ups that will not wait for the disk (F44): what they need and is not in memory, they tell instead.
+"""Lookups that raise ColdReadError instead of waiting for the disk (F44).
 
-Between an offset and its slice lie reads that a page may be missing for: a sealed segment's index files when
-their entries are not held, and the batch headers between an index entry and the batch. Each is tried first.
-A miss is a ColdReadError, whose ranges a helper brings in before the whole look-up is made anew: that is
-cheap, and keeps no half-done state that a truncation or a deletion could make wrong meanwhile.
+Finding an offset may read a sealed segment's index files and some batch headers. If these are not in the page
+cache, a worker thread loads the ranges named in the error and the lookup starts over. That is cheap, and
+keeps no partial state that a truncation or deletion could invalidate.
 
-Opening a file may still wait for its directory entry and inode; no call of the system opens without.
+Opening a file can still wait for its directory entry and inode, because there is no non-blocking open.
 """
 
 from __future__ import annotations
@@ -22,24 +21,20 @@ if TYPE_CHECKING:
     from barnabas.storage.segment import LogSegment
 
 SCAN_BYTES: Final = 64 * 1024
-"""What is brought in for a scan of batch headers: many times `index.interval.bytes`, and the beginning of
-what will be sent."""
+"""Loaded for a header scan: many times `index.interval.bytes`, including the start of the response."""
 
 RANGES_MAX: Final = 64
-"""Files that are held open at once for one look-up."""
+"""The most files that one lookup holds open."""
 
 
 def try_read_at(
     leased: LeasedFile, end: int, position: int, length: int, *, scan_bytes: int = SCAN_BYTES
 ) -> Buffer:
-    """As a file's `read_at`.
+    """As `DiskFile.read_at`, but raise ColdReadError on a cache miss.
 
     Args:
-        end: bytes of the file that may be brought in.
-        scan_bytes: how many are, at least, when those asked for are not in memory.
-
-    Raises:
-        ColdReadError: instead of waiting.
+        end: readahead stops at this position.
+        scan_bytes: how much to read ahead on a miss.
     """
     data = leased.file.try_read_at(position, length)
     if data is None:
@@ -48,11 +43,7 @@ def try_read_at(
 
 
 def require_files(disk: Disk, paths: Iterable[str]) -> None:
-    """Check that files can be read whole; those that do not exist can.
-
-    Raises:
-        ColdReadError: instead of waiting.
-    """
+    """Raise ColdReadError unless each file is fully cached or missing."""
     cold: ColdReadError | None = None
     for path in paths:
         try:
@@ -71,11 +62,7 @@ def require_files(disk: Disk, paths: Iterable[str]) -> None:
 
 
 def require_max_timestamps(segments: Iterable[LogSegment]) -> None:
-    """Check that the largest timestamp of segments is known, or can be read.
-
-    Raises:
-        ColdReadError: instead of waiting; of several segments at once.
-    """
+    """Raise one ColdReadError for the segments whose largest timestamp would have to come from disk."""
     cold: ColdReadError | None = None
     for segment in segments:
         if not segment.knows_max_timestamp:
@@ -90,13 +77,10 @@ def require_max_timestamps(segments: Iterable[LogSegment]) -> None:
 
 
 def require_indexes(disk: Disk, index_path: str, time_index_path: str, leased: LeasedFile, size: int) -> None:
-    """Check that a segment's indexes can be loaded, which reads the header of the last entry's batch, too.
+    """Raise ColdReadError unless the index files and the last indexed batch header are cached.
 
     Args:
-        leased, size: the log file, and how much of it holds batches.
-
-    Raises:
-        ColdReadError: instead of waiting.
+        leased, size: the log file, and the position where its batches end.
     """
     require_files(disk, (index_path, time_index_path))
     try:

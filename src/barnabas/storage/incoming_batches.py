@@ -1,4 +1,4 @@
-"""From bytes that shall be appended to headers and the parts of one write."""
+"""Prepares batches for an append: parses their headers and assembles the parts of one write."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -30,11 +30,9 @@ class IncomingBatches:
     """Batches that are ready to be written.
 
     Attributes:
-        heads: their headers, with final offsets; positions count from the first batch.
-        parts: their bytes.
-        size: of all of them.
-        last_offset, max_timestamp: the largest of all of them; -1 when there are none.
-        markers: by number of the batch, for those that end a transaction.
+        heads: the headers, with final offsets. Positions are relative to the first batch.
+        last_offset, max_timestamp: the largest in any batch.
+        markers: the transaction markers, by index in `heads`.
     """
 
     heads: list[BatchHead]
@@ -46,11 +44,7 @@ class IncomingBatches:
 
 
 def header_of(parts: Sequence[Buffer]) -> HeaderFields:
-    """Return the header of a batch that nobody has looked at.
-
-    Raises:
-        ApiError: CORRUPT_MESSAGE for what is no batch.
-    """
+    """Parse the header of a batch, or raise ApiError CORRUPT_MESSAGE."""
     header: HeaderFields = HEADER.unpack_from(parts[0], 0)
     _, length, _, magic, _, _, last_delta, *_ = header
     if magic != MAGIC or last_delta < 0 or length + LOG_OVERHEAD_BYTES != sum(map(len, parts)):
@@ -61,11 +55,7 @@ def header_of(parts: Sequence[Buffer]) -> HeaderFields:
 def stamp_batches(
     batches: Sequence[tuple[HeaderFields, Sequence[Buffer]]], first_offset: int, leader_epoch: int
 ) -> IncomingBatches:
-    """Give batches the offsets from `first_offset` on and the leader's epoch, without copying their records.
-
-    Args:
-        batches: the header of each, and its bytes, the header in the first part.
-    """
+    """Assign offsets from `first_offset` and the leader epoch to (header, parts) pairs, without copying."""
     incoming = IncomingBatches([], [], 0, first_offset - 1, NO_TIMESTAMP, {})
     for header, parts in batches:
         head, written, marker = stamp_batch(
@@ -99,15 +89,15 @@ def stamp_batch(
 def take_batches(
     records: Buffer, next_offset: int, leader_epoch: int | None = None, bytes_max: int = 0
 ) -> IncomingBatches:
-    """Take whole batches as they are, with their offsets and epochs, after checking them.
+    """Verify replicated batches, keeping their offsets and leader epochs.
 
     Args:
-        next_offset: they must lie at or behind it, in order.
-        leader_epoch: of the fetch that brought them. Taking then stops before a partial batch, one of a later
-            epoch, and one after the first that exceeds `bytes_max` or a segment's range of offsets (R10).
+        next_offset: the lowest offset allowed. Offsets must ascend.
+        leader_epoch: of the fetch. If given, stop before a partial batch, a batch of a later epoch, or any
+            batch but the first that exceeds `bytes_max` or a segment's offset range (R10).
 
     Raises:
-        ApiError: CORRUPT_MESSAGE for a wrong CRC or a cut batch, OFFSET_OUT_OF_RANGE.
+        ApiError: CORRUPT_MESSAGE for a wrong CRC or a partial batch, OFFSET_OUT_OF_RANGE.
     """
     view = memoryview(records)
     heads: list[BatchHead] = []

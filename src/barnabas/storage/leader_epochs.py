@@ -1,10 +1,9 @@
-"""Which leader epoch began at which offset: `leader-epoch-checkpoint` (KIP-101, KIP-279).
+"""The leader epoch cache and its file, `leader-epoch-checkpoint` (KIP-101, KIP-279).
 
-Answers OffsetForLeaderEpoch and the divergence check of a fetch (F16). Kafka syncs the file on every new
-epoch; here a new entry only marks the cache dirty and `persist` writes it before the recovery point moves,
-on roll and on close: recovery assigns again what batches beyond the recovery point say, and ten thousand
-partitions that change leaders at a start must not cost ten thousand syncs. An epoch that has no batch yet
-when the broker is killed is forgotten and assigned anew by the next leader.
+It serves OffsetForLeaderEpoch and the divergence check of a fetch (F16). Kafka syncs the file for every new
+epoch. Here it is written only before the recovery point moves, on roll and on close, so that electing leaders
+for ten thousand partitions costs no syncs. Recovery restores later epochs from the batches. An epoch without
+batches is lost in a crash, and the next leader assigns it again.
 """
 
 from bisect import bisect_left, bisect_right
@@ -22,20 +21,17 @@ _FROM_START = -1
 
 
 class EpochEntry(NamedTuple):
-    """A leader epoch and the first offset it wrote."""
+    """A leader epoch and its first offset."""
 
     epoch: int
     start_offset: int
 
 
 class LeaderEpochs:
-    """The epochs of one log, both columns ascending.
-
-    Args:
-        path: of the checkpoint file.
+    """The leader epochs of one log, ascending by epoch and by offset.
 
     Attributes:
-        latest_epoch: the newest epoch, -1 when there is none.
+        latest_epoch: -1 if there is none.
     """
 
     __slots__ = ("_entries", "_path", "_unwritten_from", "latest_epoch")
@@ -44,14 +40,10 @@ class LeaderEpochs:
         self._path = path
         self._entries: list[EpochEntry] = []
         self.latest_epoch = UNDEFINED_EPOCH
-        self._unwritten_from = _WRITTEN  # the file is right about every offset below
+        self._unwritten_from = _WRITTEN  # the file is correct below this offset
 
     def load(self, disk: Disk) -> None:
-        """Read the file; none means no epochs.
-
-        Raises:
-            CheckpointError: it is damaged.
-        """
+        """Read the file, which may be missing. Raise CheckpointError if it is corrupt."""
         self._entries = []
         self.latest_epoch = UNDEFINED_EPOCH
         for line in checkpoint_file.read_lines(disk, self._path) or ():
@@ -67,12 +59,12 @@ class LeaderEpochs:
         self._unwritten_from = _WRITTEN
 
     def persist(self, disk: Disk, end_offset: int, replacements: FileReplacements | None = None) -> None:
-        """Write the file durably if what it tells of the offsets below `end_offset` has changed.
+        """Write the file durably if the epochs below `end_offset` have changed.
 
-        An epoch without records is not worth a sync: opening the log forgets it anyway.
+        An epoch without records is not worth a sync, because opening the log drops it.
 
         Args:
-            replacements: whoever gave them syncs, together with other files.
+            replacements: add the file to these instead; the caller syncs them together.
         """
         if self._unwritten_from < end_offset or self._unwritten_from == _FROM_START:
             content = checkpoint_file.content_of(f"{e} {s}" for e, s in self._entries)
@@ -84,20 +76,20 @@ class LeaderEpochs:
 
     @property
     def dirty(self) -> bool:
-        """Whether the file differs from what is here."""
+        """Whether the file is out of date."""
         return self._unwritten_from != _WRITTEN
 
     def move(self, path: str) -> None:
-        """Follow a renamed partition directory: `path` is the file's new one."""
+        """Use a new path for the file, after the partition directory was renamed."""
         self._path = path
 
     @property
     def entries(self) -> list[EpochEntry]:
-        """All entries, oldest first; not to be changed."""
+        """All entries, oldest first. Read-only."""
         return self._entries
 
     def assign(self, epoch: int, start_offset: int) -> None:
-        """Note that `epoch` starts at `start_offset`; entries it contradicts give way."""
+        """Record that `epoch` starts at `start_offset`, and remove conflicting entries."""
         if epoch < 0 or start_offset < 0:
             raise ValueError(f"leader epoch {epoch} cannot start at offset {start_offset}")
         entries = self._entries
@@ -110,9 +102,9 @@ class LeaderEpochs:
         self._unwritten_from = min(self._unwritten_from, start_offset)
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Return (epoch, end offset) of the largest known epoch not above `epoch`; (-1, -1) undetermined.
+        """Return (epoch, end offset) for the largest known epoch up to `epoch`, or (-1, -1).
 
-        The end offset of an epoch is where the next known one starts, of the latest the log's end.
+        An epoch ends where the next one starts. The latest ends at the log end offset.
         """
         if epoch == UNDEFINED_EPOCH:
             return UNDEFINED_EPOCH, UNDEFINED_EPOCH_OFFSET
@@ -122,7 +114,7 @@ class LeaderEpochs:
         if above == len(self._entries):
             return UNDEFINED_EPOCH, UNDEFINED_EPOCH_OFFSET
         end_offset = self._entries[above].start_offset
-        # Below the oldest known epoch: nothing of it is left, and the oldest start bounds it.
+        # An epoch older than all known ones ends where the oldest starts.
         return (self._entries[above - 1].epoch if above else epoch), end_offset
 
     def epoch_for(self, offset: int) -> int:
@@ -131,7 +123,7 @@ class LeaderEpochs:
         return self._entries[at].epoch if at >= 0 else UNDEFINED_EPOCH
 
     def truncate_from_end(self, end_offset: int) -> None:
-        """Forget epochs that start at or beyond `end_offset`."""
+        """Remove the epochs that start at or after `end_offset`."""
         keep = bisect_left(self._entries, end_offset, key=_start_of)
         if keep < len(self._entries):
             del self._entries[keep:]
@@ -139,21 +131,21 @@ class LeaderEpochs:
             self._unwritten_from = min(self._unwritten_from, end_offset)
 
     def truncate_from_start(self, start_offset: int) -> None:
-        """Forget what lies before `start_offset`; the epoch in force there starts there now."""
+        """Remove the epochs before `start_offset`, and make the one that contains it start there."""
         below = bisect_right(self._entries, start_offset, key=_start_of)
         if below and (below > 1 or self._entries[0].start_offset != start_offset):
             self._entries[:below] = [EpochEntry(self._entries[below - 1].epoch, start_offset)]
             self._unwritten_from = _FROM_START
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Remove all epochs."""
         if self._entries:
             self._unwritten_from = _FROM_START
         self._entries = []
         self.latest_epoch = UNDEFINED_EPOCH
 
     def delete(self, disk: Disk) -> None:
-        """Forget everything and unlink the file, which the next sync of its directory makes durable."""
+        """Remove all epochs and unlink the file. The next directory sync makes that durable."""
         self.clear()
         if disk.exists(self._path):
             disk.unlink(self._path)

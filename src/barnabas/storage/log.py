@@ -1,15 +1,15 @@
-"""A partition's log: segments in order, one end to append to, any offset to read from.
+"""A partition's log: a sequence of segments, appended to at the end and readable at any offset.
 
-The log owns offsets and the list of segments. Producer state, leader epochs, the recovery point and a running
-segment replacement belong to collaborators. It knows nothing of leaders or the high watermark: callers pass
-the bound of a read or a deletion.
+The log owns the offsets and the list of segments. Producer state, leader epochs, the recovery point,
+truncation and segment replacement belong to collaborators. It does not know the leader or the high watermark:
+callers pass the bound of a read or deletion.
 
-An append is one positioned write of a new 16-byte prefix and the producer's bytes. Base offset and leader
-epoch are outside the CRC, so records are neither copied nor checked again (P3). With `flush.messages`,
-`durability.held` marks how far the log may be read and acknowledged until a worker thread has synced it.
+An append is one positioned write of a new 16-byte prefix and the producer's bytes. The base offset and leader
+epoch are outside the CRC, so the records are neither copied nor checked again (P3). With `flush.messages`,
+reads and acknowledgements stop at `durability.held` until a worker thread has synced the log.
 
-One event loop owns a log, so there are no locks. Worker threads see only FlushWork and FileSlice.
-An OSError is reported to the log directory and becomes ApiError KAFKA_STORAGE_ERROR.
+One event loop owns a log, so there are no locks. Worker threads see only FlushWork and FileSlice. Any method
+that touches the disk reports an OSError to the log directory and raises ApiError KAFKA_STORAGE_ERROR.
 """
 
 from collections.abc import Callable, Sequence
@@ -65,48 +65,41 @@ from barnabas.timing.steps import Steps
 
 
 class FlushTaker(Protocol):
-    """Who syncs logs whose `flush.messages` is reached, so that an append need not wait for the disk."""
+    """Syncs logs that reach `flush.messages`, so that an append does not wait for the disk."""
 
     def flush_soon(self, appended: "Log") -> None:
-        """Have everything that the log holds now synced, perhaps before this returns.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR, it was tried at once.
-        """
+        """Schedule a sync of the whole log. If it runs at once, this may raise KAFKA_STORAGE_ERROR."""
 
     def released(self, synced: "Log") -> None:
-        """Of a log that held something back, more may be shown and acknowledged now."""
+        """Called when a sync lets more of the log be read and acknowledged."""
 
 
 class CleaningClaim(Protocol):
-    """Who reads the sealed segments of a log in order to put others in their place."""
+    """A compaction run that reads a log's sealed segments in order to replace them."""
 
     def end(self) -> None:
-        """The segments are about to change by other hands: stop at once, and replace nothing."""
+        """Abort the run without replacing anything, because the segments are about to change."""
 
 
 class Log:
-    """The log of one partition; `recovery.open_log` makes it.
+    """The log of one partition, created by `recovery.open_log`.
 
     Attributes:
-        topic, partition: which one.
-        directory: the directory of log.dirs it lies in.
-        segments: ordered; the last is the active one.
-        log_start_offset: the first offset that may be read, from either tier.
+        log_start_offset: the first readable offset in either tier.
         remote: serves the offsets below `local_log_start_offset`; None unless the log is tiered.
-        log_end_offset_metadata: the log's end and its place, which is the active segment's end.
-        first_unstable_offset: of the first transaction whose marker is missing or not below the high
-            watermark, None without one (F5).
-        places_from: a place taken before now, in a segment below this base offset, is not to be trusted: a
-            cleaning may have put another segment there. `offset_metadata` finds it anew.
-        watch: told of every change of what a read may give; also by the replica layer, of what it adds.
-        config: may be replaced at any time; takes effect with the next append.
-        durability: the recovery point and what a flush must do.
-        is_idle: it is as a clean stop leaves it, or new and empty.
-        cleaning: who cleans it now. Segments below the log's start stay until that is over; whatever else
-            takes segments away ends it.
+        log_end_offset_metadata: the log end offset and the end position of the active segment.
+        first_unstable_offset: the start of the first transaction with no marker below the high watermark, or
+            None (F5).
+        places_from: compaction may have invalidated earlier positions in segments below this base offset.
+            Look them up again with `offset_metadata`.
+        watch: notified of every change that can affect a read, also by the replica layer.
+        config: can be replaced at any time, and applies from the next append.
+        is_idle: unchanged since a clean shutdown, or new and empty.
+        cleaning: the running compaction. It defers the deletion of segments below the log start offset; any
+            other removal of segments aborts it.
+        replacement: the compacted segments that are being swapped in.
         topic_id: 16 bytes, or None for a log without partition.metadata.
-        flushes: None: appends that reach `flush.messages` sync before they return.
+        flushes: if None, an append that reaches `flush.messages` syncs before it returns.
     """
 
     __slots__ = (
@@ -193,7 +186,7 @@ class Log:
 
     @property
     def log_end_offset(self) -> int:
-        """The offset the next record gets."""
+        """The offset of the next record."""
         return self.log_end_offset_metadata.message_offset
 
     @property
@@ -208,12 +201,12 @@ class Log:
 
     @property
     def recovery_point(self) -> int:
-        """Everything below it was synced."""
+        """All offsets below this are synced."""
         return self.durability.recovery_point
 
     @property
     def flush_is_due(self) -> bool:
-        """Whether as many offsets as `flush.messages` says are not known to be synced."""
+        """Whether at least `flush.messages` offsets may be unsynced."""
         return self.log_end_offset - self.durability.recovery_point >= self.config.flush_messages
 
     @property
@@ -227,7 +220,7 @@ class Log:
         return SegmentReplacer(self)
 
     def statistics(self) -> dict[str, int]:
-        """Figures for metrics: offsets, bytes, segments, producers."""
+        """Return the log's metrics."""
         return {
             "log_start_offset": self.log_start_offset,
             "log_end_offset": self.log_end_offset,
@@ -248,20 +241,18 @@ class Log:
         include_aborted: bool = False,
         may_wait: bool = True,
     ) -> FetchDataInfo:
-        """Return where `start_offset` lies and a slice of one segment from there (F14, F18-F23).
+        """Return the position of `start_offset` and a slice of one segment from there (F14, F18-F23).
 
         Args:
-            bound: exclusive: the log's end, HW, or LSO for read_committed (KIP-98). Nothing is read up to
-                one without a place: convert it by `offset_metadata` first (F20).
-            max_bytes: the slice may end inside a batch there.
-            min_one_message: the first batch is whole even above max_bytes (KIP-74).
-            include_aborted: tell the aborted transactions of the range (F17).
-            may_wait: whether the look-up may wait for the disk (F44).
+            bound: exclusive: the log end, the high watermark, or the last stable offset (KIP-98). It needs a
+                position from `offset_metadata`, or nothing is read (F20).
+            max_bytes: may end the slice inside a batch.
+            min_one_message: return the whole first batch even above max_bytes (KIP-74).
+            include_aborted: also return the aborted transactions of the range (F17).
 
         Raises:
-            ColdReadError: it may not, and would.
-            ApiError: OFFSET_OUT_OF_RANGE outside of [log start, log end], CORRUPT_MESSAGE for a damaged
-                segment, KAFKA_STORAGE_ERROR.
+            ColdReadError: the lookup would wait for the disk and `may_wait` is false (F44).
+            ApiError: OFFSET_OUT_OF_RANGE outside [log start, log end], CORRUPT_MESSAGE.
         """
         self.directory.check()
         if not self.log_start_offset <= start_offset <= self.log_end_offset:
@@ -335,10 +326,10 @@ class Log:
                 raise self.directory.failed(error, f"reading {self.name}") from error
 
     def offset_metadata(self, offset: int) -> LogOffsetMetadata:
-        """Return an offset with the place of the batch that holds it, or of the next one behind a gap.
+        """Return `offset` with the position of its batch, or of the next batch after a gap.
 
         Raises:
-            ApiError: OFFSET_OUT_OF_RANGE outside of [log start, log end], KAFKA_STORAGE_ERROR.
+            ApiError: OFFSET_OUT_OF_RANGE outside [log start, log end].
         """
         if offset == self.log_end_offset:
             return self.log_end_offset_metadata
@@ -365,18 +356,17 @@ class Log:
     def offset_for_timestamp(
         self, timestamp: int, scan_bytes: int | None = None, progress: SearchProgress | None = None
     ) -> TimestampOffset | None:
-        """Answer ListOffsets by time: the first record at or after `timestamp`, or a special time.
+        """Return the first record at or after `timestamp`, for ListOffsets.
 
         Args:
             timestamp: milliseconds, or -1 latest, -2 earliest, -3 the largest timestamp (KIP-734), -4
                 earliest local, -5 latest tiered, -6 earliest pending upload.
-            scan_bytes: how much is to be brought in where the search meets what is not in memory; None waits
-                for the disk (F44).
+            scan_bytes: on a cache miss, raise ColdReadError for this many bytes; None waits for the disk
+                (F44).
             progress: lets a long search raise SearchPausedError; pass it again to continue.
 
         Raises:
-            ColdReadError: it may not wait, and would.
-            ApiError: KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE; UNSUPPORTED_VERSION for other negative times.
+            ApiError: CORRUPT_MESSAGE; UNSUPPORTED_VERSION for other negative timestamps.
         """
         self.directory.check()
         try:
@@ -391,7 +381,7 @@ class Log:
     # Transactions ------------------------------------------------------------------------------
 
     def high_watermark_advanced(self, high_watermark: int) -> None:
-        """Tell the log the new high watermark; `first_unstable_offset` may move."""
+        """Complete the transactions below the new high watermark. `first_unstable_offset` may move."""
         if self.first_unstable_offset is not None:
             self.producers.high_watermark_advanced(high_watermark)
             self.update_first_unstable_offset()
@@ -414,16 +404,15 @@ class Log:
         verification: VerificationState | None = None,
         header: HeaderFields | None = None,
     ) -> AppendInfo:
-        """Append one validated batch as the partition's leader, giving it the next offsets.
+        """Append one validated batch as the leader, assigning it the next offsets.
 
         Args:
-            parts: the batch's bytes in order; parts[0] holds its whole header. Not changed, not kept.
-            leader_epoch: stamped into the batch.
+            parts: the batch's bytes, with the whole header in parts[0]. Neither modified nor retained.
             verification: see ProducerStates.check.
-            header: the batch's, of whoever has looked at it; None: it is read.
+            header: saves parsing it again.
 
         Raises:
-            ApiError: RECORD_LIST_TOO_LARGE, the errors of P4, KAFKA_STORAGE_ERROR. Nothing is appended then.
+            ApiError: RECORD_LIST_TOO_LARGE or an error of P4. Nothing is appended then.
         """
         first_offset = self.log_end_offset
         head, written, marker = stamp_batch(header or header_of(parts), parts, first_offset, leader_epoch, 0)
@@ -431,17 +420,13 @@ class Log:
             repeated = check_producer(self.producers, head, marker, origin, verification)
             if repeated is not None:
                 return self._duplicate(repeated)
-        self._note_batch(head, self._write(written, first_offset, head), marker)
+        self._index_batch(head, self._write(written, first_offset, head), marker)
         return self._advance_end(first_offset, head, head.size)
 
     def append_batches(
         self, batches: Sequence[Sequence[Buffer]], *, leader_epoch: int, origin: AppendOrigin
     ) -> AppendInfo:
-        """Append several validated batches as the leader, in one write and into one segment.
-
-        Raises:
-            ApiError: as `append`; INVALID_RECORD for several batches of one client.
-        """
+        """As `append`, for several batches in one write. A client may append only one (INVALID_RECORD)."""
         if origin is AppendOrigin.CLIENT and len(batches) > 1:
             raise ApiError(ErrorCode.INVALID_RECORD, "a client appends one batch at a time")
         with_headers = [(header_of(parts), parts) for parts in batches]
@@ -454,13 +439,13 @@ class Log:
         return self._append_all(incoming)
 
     def append_as_follower(self, records: Buffer) -> AppendInfo:
-        """Append whole batches as a leader sent them: offsets and leader epochs stay.
+        """Append whole batches with the offsets and epochs that the leader gave them.
 
-        A sync that is due comes before the return: the follower's next fetch tells its leader what it has.
+        A sync that is due completes first, because the follower's next fetch acknowledges the batches.
 
         Raises:
-            ApiError: CORRUPT_MESSAGE for a wrong CRC or a cut batch, OFFSET_OUT_OF_RANGE when they do not
-                lie behind the log's end in order, KAFKA_STORAGE_ERROR.
+            ApiError: CORRUPT_MESSAGE for a wrong CRC or a partial batch, OFFSET_OUT_OF_RANGE unless the
+                offsets ascend from the log end offset.
         """
         info = self._append_all(take_batches(records, self.log_end_offset))
         if self.durability.held is not None:
@@ -490,14 +475,14 @@ class Log:
             return AppendInfo(end, end - 1, NO_TIMESTAMP, self.log_start_offset, 0)
         position = self._write(incoming.parts, heads[0].base_offset, incoming, is_fetched)
         for number, head in enumerate(heads):
-            self._note_batch(head, position, incoming.markers.get(number))
+            self._index_batch(head, position, incoming.markers.get(number))
         return self._advance_end(heads[0].base_offset, heads[-1], incoming.size)
 
     def _duplicate(self, repeated: BatchMetadata) -> AppendInfo:
         first, last = repeated.first_offset, repeated.last_offset
         if last >= self.durability.recovery_point and self.flush_is_due:
             # Appended before flush.messages was set, or by a process that was killed.
-            self._hold_from(LogOffsetMetadata(first))
+            self._withhold_from(LogOffsetMetadata(first))
         return AppendInfo(first, last, repeated.timestamp, self.log_start_offset, 0, duplicate=True)
 
     def _write(
@@ -507,7 +492,7 @@ class Log:
         incoming: BatchHead | IncomingBatches,
         is_fetched: bool = False,
     ) -> int:
-        """Roll if due and write checked batches; return their position in the active segment."""
+        """Roll if due, write the batches, and return their position in the active segment."""
         self.directory.check()
         self.watch.tell()
         self.is_idle = False
@@ -520,8 +505,9 @@ class Log:
             if roll_is_due(segment, self.config, self.segment_factory.clock, incoming):
                 end = self.log_end_offset
                 if is_fetched and incoming.last_offset - end < 2**31:
-                    # Recovery takes a gap between segments for lost data, and a compacted leader sends gaps.
-                    # Size is no objection: the leader may have accepted it under a larger segment.bytes.
+                    # Roll at the log end: a compacted leader sends gaps, and recovery treats a gap between
+                    # segments as data loss. Skip the size check: the leader's segment.bytes may have been
+                    # larger.
                     segment = self._roll(end)
                 else:
                     segment = self._roll_for(first_offset, incoming.size)
@@ -529,7 +515,7 @@ class Log:
         except OSError as error:
             raise self.directory.failed(error, f"appending to {self.name}") from error
 
-    def _note_batch(self, head: BatchHead, position: int, marker: EndTransactionMarker | None) -> None:
+    def _index_batch(self, head: BatchHead, position: int, marker: EndTransactionMarker | None) -> None:
         """Update leader epochs, indexes and producer state for a batch of the write at `position`."""
         segment = self.segments.active
         if head.leader_epoch >= 0 and head.leader_epoch != self.leader_epochs.latest_epoch:
@@ -547,15 +533,15 @@ class Log:
         self.log_end_offset_metadata = LogOffsetMetadata(next_offset, segment.base_offset, segment.size)
         self.producers.map_end_offset = next_offset
         if self.flush_is_due:
-            self._hold_from(end_before)
+            self._withhold_from(end_before)
         append_time_ms = last.max_timestamp if last.attributes & TIMESTAMP_TYPE_BIT else NO_TIMESTAMP
         return AppendInfo(first_offset, next_offset - 1, append_time_ms, self.log_start_offset, size)
 
-    def _hold_from(self, end: LogOffsetMetadata) -> None:
-        """`flush.messages` is reached: what lies behind `end` is not shown or acknowledged before a sync.
+    def _withhold_from(self, end: LogOffsetMetadata) -> None:
+        """Withhold the records from `end` on until they are synced, because `flush.messages` is reached.
 
-        Of N messages at most N - 1 are thus seen unsynced. What comes while that sync is under way waits as
-        well, and is let go with it when it is fewer than N.
+        With a setting of N, at most N - 1 unsynced records are visible. Records appended during the sync are
+        released with it if there are fewer than N.
         """
         if self.flushes is None:
             self.flush()
@@ -565,11 +551,7 @@ class Log:
         self.flushes.flush_soon(self)
 
     def prepare_append(self) -> None:
-        """Do the syncs of a first append now, for a caller that is about to append to many logs in one step.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Sync the topic id now, for a caller that is about to append to many logs in one step."""
         if not self.topic_id_durable:
             self.directory.check()
             try:
@@ -604,7 +586,7 @@ class Log:
         self._topic_id_stored = self.topic_id_durable = True
 
     def assign_topic_id(self, topic_id: bytes) -> None:
-        """Tell a log without partition.metadata its topic id; written before the next append."""
+        """Set the topic id of a log without partition.metadata. It is written before the next append."""
         assert self.topic_id in (None, topic_id), f"{self.name} has another topic id"
         if self.topic_id is None:
             self.topic_id = topic_id
@@ -613,7 +595,7 @@ class Log:
     # Rolling -----------------------------------------------------------------------------------
 
     def _roll_for(self, first_offset: int, size: int) -> LogSegment:
-        """Return a new segment for batches that the active one does not take."""
+        """Roll for batches of `size` bytes, unless no segment can hold them."""
         segment_bytes = self.config.segment_bytes
         if size > segment_bytes:
             raise ApiError(
@@ -623,11 +605,7 @@ class Log:
         return self._roll(first_offset)
 
     def roll(self) -> None:
-        """Seal the active segment and start another at the log's end; an empty one is kept.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Seal the active segment and start a new one, unless it is empty."""
         if self.segments.active.size:
             try:
                 self._roll(self.log_end_offset)
@@ -641,7 +619,7 @@ class Log:
         base_offset = max(first_offset, end)
         active, is_synced = self.segments.active, False
         if active.base_offset == base_offset:
-            # Only an empty segment can have the log's end as its base: its settings are what is stale.
+            # The active segment is empty. Recreate it with the current configs.
             assert active.size == 0, active
             active.abandon()
         else:
@@ -662,13 +640,13 @@ class Log:
     # Deleting ----------------------------------------------------------------------------------
 
     def delete_records(self, up_to_offset: int, high_watermark: int) -> int:
-        """Advance the log's start and drop the segments that lie before it; return the new start.
+        """Advance the log start offset for DeleteRecords, and return it.
 
         Args:
             up_to_offset: exclusive; -1 for the high watermark.
 
         Raises:
-            ApiError: OFFSET_OUT_OF_RANGE beyond the high watermark or below -1; KAFKA_STORAGE_ERROR.
+            ApiError: OFFSET_OUT_OF_RANGE above the high watermark or below -1.
         """
         offset = high_watermark if up_to_offset == -1 else up_to_offset
         if offset < 0 or offset > high_watermark:
@@ -680,11 +658,7 @@ class Log:
         return self.log_start_offset
 
     def advance_log_start(self, offset: int) -> None:
-        """Move the log's start up to `offset`, never back; whole segments before it go.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Raise the log start offset to `offset`, and delete the segments before it."""
         self.directory.check()
         if offset > self.log_start_offset:
             assert offset <= self.log_end_offset, f"{self.name} ends before {offset}"
@@ -696,10 +670,10 @@ class Log:
         self.delete_segments_before_start()
 
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
-        """Drop the segments that end before the log's start, never the active one; return how many.
+        """Delete the sealed segments that end before the log start offset, and return how many.
 
-        While the log is cleaned they stay. A tiered log's first segment does not show its start, so it drops
-        them only below a `checkpointed_start`; after a crash their offsets would otherwise look lost.
+        They stay during compaction. A tiered log's first segment does not imply its start, so it deletes only
+        below a `checkpointed_start`. After a crash the offsets would otherwise appear lost.
         """
         if self.cleaning is not None:
             return 0
@@ -720,28 +694,18 @@ class Log:
         return len(gone)
 
     def delete_oldest_segments(self, segments: Sequence[LogSegment]) -> None:
-        """Drop a prefix of the segments; the log's start moves behind them first.
-
-        When all are dropped, the active one is rolled before.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Delete a prefix of the segments by advancing the log start. Roll first if it is all of them."""
         if not segments:
             return
         self.directory.check()
         if segments[-1] is self.segments.active:
             self.roll()
         higher = self.segments.higher(segments[-1].base_offset)
-        if higher is not None:  # else the active one is empty and stays
+        if higher is not None:  # otherwise the active segment is empty and stays
             self.advance_log_start(higher.base_offset)
 
     def delete_copied_segment(self) -> None:
-        """Drop the first segment, which the remote tier holds; the log start stays.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Delete the first segment, which the remote tier has. The log start offset stays."""
         assert self.segments.first.sealed, self.segments.first
         self.end_cleaning()
         try:
@@ -750,7 +714,7 @@ class Log:
             raise self.directory.failed(error, f"deleting segments of {self.name}") from error
 
     def delete_segment(self, segment: LogSegment, *, with_snapshot: bool) -> None:
-        """Rename the files of a segment, which are unlinked later, and drop the snapshot at its base."""
+        """Remove a segment and rename its files for later deletion. The caller handles OSError."""
         self.is_idle = False
         self.segments.remove(segment.base_offset)
         self.durability.forget(segment)
@@ -759,11 +723,7 @@ class Log:
             self.producers.drop_snapshot(segment.base_offset)
 
     def move_directory(self, path: str) -> None:
-        """Rename the partition's directory; open files and slices go on.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Rename the partition's directory. Open files and slices stay valid."""
         self.end_cleaning()
         try:
             self.directory.disk.rename(self.path, path)
@@ -772,33 +732,25 @@ class Log:
         self.segment_factory.path = path
         for segment in self.segments:
             segment.directory = path
-        self._files_moved(path)
+        self._update_paths(path)
 
     def continue_in(self, directory: LogDirectory, path: str) -> None:
-        """Go on in another log directory (KIP-113).
-
-        Args:
-            path: of a directory with the same files, byte for byte, all of them synced.
-        """
+        """Switch to `path`, an identical and fully synced copy in another log directory (KIP-113)."""
         self.end_cleaning()
         self.is_idle = False
         self.directory = directory
         self.segment_factory.path = path
         for segment in self.segments:
             segment.continue_in(path)
-        self._files_moved(path)
+        self._update_paths(path)
         self.durability.continue_in(directory.path, self.log_end_offset)
 
-    def _files_moved(self, path: str) -> None:
+    def _update_paths(self, path: str) -> None:
         self.producers.move(path)
         self.leader_epochs.move(f"{path}/{LEADER_EPOCH_FILE}")
 
     def end_cleaning(self) -> None:
-        """Have whoever cleans the log stop; of what he wrote, nothing that is not in yet gets in.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Abort compaction, and discard the compacted segments that are not yet swapped in."""
         claim, self.cleaning = self.cleaning, None
         if claim is not None:
             claim.end()
@@ -818,23 +770,19 @@ class Log:
         *,
         with_epochs: bool = True,
     ) -> FlushWork | None:
-        """Collect what must be synced so that everything below `up_to_offset` (the log's end) is durable.
-
-        With `replacements`, whoever calls syncs those and all else himself.
+        """Collect the syncs that make the log durable below `up_to_offset`, by default its end.
 
         Args:
-            with_epochs: write the leader epochs too, before this returns. Without it they are still written
-                before a checkpoint tells of the recovery point; a start makes those behind that anew.
+            replacements: collects the files to replace. The caller syncs them and everything else.
+            with_epochs: write the leader epochs now. Otherwise they are written before the recovery point is
+                checkpointed, and startup rebuilds any later ones.
 
         Returns:
-            None when all of it is. Else run it, on any thread, then call `finish_flush`.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
+            Work to run on any thread and pass to `finish_flush`, or None if nothing needs a sync.
         """
         self.directory.check()
         if self.is_idle:
-            return None  # durable, or so new that the metadata make it again
+            return None  # durable, or so new that it can be recreated from the metadata
         log_end = self.log_end_offset
         end = log_end if up_to_offset is None else min(up_to_offset, log_end)
         try:
@@ -855,15 +803,11 @@ class Log:
         return work
 
     def finish_flush(self, work: FlushWork, error: OSError | None = None) -> None:
-        """Move the recovery point after `work` ran; with its error, take the directory offline instead.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR when `error` is given.
-        """
+        """Advance the recovery point after `work` ran, or take the directory offline if it failed."""
         work.release()
         directory = work.directory or self.directory
         if error is None:
-            # Open files of a directory that was removed, or unmounted, are synced as well as any.
+            # Syncing an open file succeeds even if its directory was removed or unmounted.
             error = directory.absence()
         if error is not None:
             raise directory.failed(error, f"flushing {self.name}") from error
@@ -881,7 +825,7 @@ class Log:
         return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
 
     def _release(self, synced_end: LogOffsetMetadata | None) -> None:
-        """Hold back no more than must be, after a sync up to `synced_end` (None: no place any more)."""
+        """Release the withheld records after a sync up to `synced_end`, which is None if unknown."""
         durability = self.durability
         if not self.flush_is_due:
             durability.held = None
@@ -895,28 +839,20 @@ class Log:
             self.flushes.released(self)
 
     def flush(self) -> None:
-        """Make everything appended so far durable before returning.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Make everything appended so far durable before returning."""
         work = self.begin_flush()
         if work is not None:
             self.finish_flush(work, work.try_run())
 
     def close(self) -> None:
-        """Flush everything, indexes and a producer snapshot too, so that a start may trust it; let go of it.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Flush the log, its indexes and a producer snapshot, so that startup needs no recovery. Close it."""
         work = self.begin_close()
         if work is not None:
             self.finish_flush(work, work.try_run())
         self.abandon()
 
     def begin_close(self, replacements: FileReplacements | None = None) -> FlushWork | None:
-        """As `begin_flush`, with what a clean stop leaves; `abandon` is the last step."""
+        """As `begin_flush`, for a clean shutdown. Call `abandon` last."""
         self.directory.check()
         try:
             if self.is_idle:
@@ -927,7 +863,7 @@ class Log:
             self.segments.active.finish_indexes()
         except OSError as error:
             raise self.directory.failed(error, f"closing {self.name}") from error
-        # The new snapshot's name, if no other, must be certain before the marker.
+        # The new snapshot's name must be durable before the clean shutdown marker is.
         self.durability.names_unsynced = True
         work = self.begin_flush(replacements=replacements)
         assert work is not None
@@ -936,15 +872,15 @@ class Log:
         return work
 
     def _write_idle(self) -> None:
-        """Spare idle logs their syncs; an empty one that is lost is made again from the metadata."""
+        """Close an idle log with few syncs. If an empty log is lost, the metadata recreates it."""
         if not self._topic_id_stored and self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)
         self.leader_epochs.persist(self.directory.disk, self.log_end_offset)
         active = self.segments.active
         if self.segment_factory.trim(active):
-            active.leased.file.sync()  # what a clean stop leaves is trusted to its end
+            active.leased.file.sync()  # after a clean shutdown, the file size is trusted
 
     def abandon(self) -> None:
-        """Let go of all files without writing: the directory failed, or the log is being deleted."""
+        """Close all files without writing, because the directory failed or the log is being deleted."""
         for segment in self.segments:
             segment.abandon()

@@ -1,10 +1,6 @@
-"""What a topic sets about its logs, under Apache Kafka's names and with its defaults.
+"""A topic's log configs, with Apache Kafka's names, units and defaults.
 
-One frozen value per topic: the metadata layer makes a new one when a config changes and hands it to the
-logs, so a log never sees half a change. A dictionary of strings was rejected: every reader would
-have to parse and default on its own, on the hot path.
-
-Units are those of the config's name. -1 means unbounded where Kafka says so.
+A config change replaces the whole frozen value, so a log never sees a partial change.
 """
 
 from dataclasses import dataclass
@@ -16,7 +12,7 @@ INT64_MAX = 2**63 - 1
 
 
 class TimestampType(Enum):
-    """`message.timestamp.type`: whose clock stamps a record."""
+    """`message.timestamp.type`."""
 
     CREATE_TIME = "CreateTime"
     LOG_APPEND_TIME = "LogAppendTime"
@@ -24,16 +20,16 @@ class TimestampType(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogConfig:
-    """Topic-level configs; each attribute is Kafka's config name with underscores for dots.
+    """Each attribute is Kafka's topic config with underscores for dots.
 
     Attributes:
         cleanup_policy: any of "delete" and "compact"; empty (KIP-1059) neither expires nor compacts.
-        compression_type: "producer" keeps the producer's choice, else uncompressed, gzip, snappy, lz4, zstd.
-        segment_jitter_ms: up to so much is taken off segment_ms, drawn once per segment.
-        message_timestamp_before_max_ms, message_timestamp_after_max_ms: how far a CreateTime timestamp
-            may lie behind and ahead of the broker's clock (KIP-937).
-        flush_messages: records appended before a flush is forced; the default leaves it to the kernel.
-        local_retention_ms, local_retention_bytes: -2 means "as retention_*"; tiering only.
+        compression_type: producer, uncompressed, gzip, snappy, lz4 or zstd.
+        segment_jitter_ms: each segment subtracts a random amount below this from segment_ms.
+        message_timestamp_before_max_ms, message_timestamp_after_max_ms: the allowed distance of a CreateTime
+            timestamp from the broker's clock (KIP-937).
+        flush_messages: forces a flush after this many records; the default leaves it to the kernel.
+        local_retention_ms, local_retention_bytes: for tiered topics; -2 uses retention_*.
     """
 
     cleanup_policy: frozenset[str] = frozenset({"delete"})
@@ -83,7 +79,7 @@ class LogConfig:
 
     @property
     def roll_ms(self) -> int:
-        """Age at which a segment is rolled: a compacted one early enough for max.compaction.lag.ms."""
+        """The age at which a segment rolls. In a compacted log, max.compaction.lag.ms also bounds it."""
         if "compact" in self.cleanup_policy and self.max_compaction_lag_ms > 0:
             return min(self.max_compaction_lag_ms, self.segment_ms)
         return self.segment_ms

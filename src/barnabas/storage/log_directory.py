@@ -1,9 +1,8 @@
-"""One directory of `log.dirs` and whether it still works.
+"""One directory of `log.dirs`, and whether it is online.
 
-Every OSError of a log's files goes through `failed`: the directory is offline from then on, its
-partitions answer KAFKA_STORAGE_ERROR, other directories go on. A log never decides alone that its disk is
-fine again; the operator restarts the broker, as with Apache Kafka. A shortage of descriptors or memory is not
-a disk failure and leaves the directory online.
+Every OSError on a log's files goes through `failed`, which takes the directory offline until the broker
+restarts, as in Kafka. Its partitions then return KAFKA_STORAGE_ERROR. A shortage of descriptors or memory is
+not a disk failure and leaves the directory online.
 """
 
 import errno
@@ -17,18 +16,16 @@ FailureListener = Callable[["LogDirectory", OSError], None]
 
 
 class LogDirectory:
-    """A root directory of logs.
+    """A log directory.
 
     Args:
-        disk: the file system it lies on.
-        path: where.
         on_failure: called once, when the directory goes offline.
 
     Attributes:
-        failure: why it is offline; None while it works.
-        failed_while: what was tried when it failed, such as "appending to t-0".
-        cordoned: gets no new logs; those it has stay (KIP-1066).
-        log_count: open logs in it, kept by the log manager.
+        failure: the error that took it offline, or None.
+        failed_while: the operation that failed, such as "appending to t-0".
+        cordoned: it gets no new logs (KIP-1066).
+        log_count: its open logs, maintained by the registry.
     """
 
     __slots__ = (
@@ -47,31 +44,24 @@ class LogDirectory:
 
     @property
     def online(self) -> bool:
-        """False once an I/O error was met."""
+        """False after an I/O error."""
         return self.failure is None
 
     def remember_place(self) -> None:
-        """Take note of which directory the path names now; call when it is locked.
-
-        Raises:
-            OSError: it cannot be looked at.
-        """
+        """Record the directory's device and inode. Call once it is locked."""
         self._identity = self.disk.identity(self.path)
 
     def require_in_place(self) -> None:
-        """See that the path still names the directory it named at the start; may be called on any thread.
+        """Raise OSError unless the path still names the same directory as at startup. Thread-safe.
 
-        Open files go on working when a directory was removed or its disk unmounted, and new ones would be
-        made in an empty mount point: neither would be found again.
-
-        Raises:
-            OSError: it was taken away, or another one is there.
+        After a removal or unmount, open files keep working and new ones land in the empty mount point.
+        Neither would be found again.
         """
         if self._identity is not None and self.disk.identity(self.path) != self._identity:
             raise OSError(errno.ESTALE, "it is not the directory that was there at startup", self.path)
 
     def absence(self) -> OSError | None:
-        """As `require_in_place`, with the error returned."""
+        """Return the error that `require_in_place` would raise, or None."""
         try:
             self.require_in_place()
         except OSError as error:
@@ -79,21 +69,15 @@ class LogDirectory:
         return None
 
     def check(self) -> None:
-        """Refuse work on an offline directory.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Raise ApiError KAFKA_STORAGE_ERROR if the directory is offline."""
         if self.failure is not None:
             raise self._error(f"{self.path} is offline after {self.failure}")
 
     def failed(self, error: OSError, doing: str) -> ApiError:
-        """Take the directory offline and return the error to raise in place of `error`.
-
-        The first one is told in the log by whoever is told of failures; whatever fails after it is no news.
+        """Take the directory offline and return the error to raise. Only the first failure is reported.
 
         Args:
-            doing: what was tried, for the message, such as "appending to t-0".
+            doing: the operation that failed, such as "appending to t-0".
         """
         if self.failure is None and error.errno not in SHORTAGES:
             self.failure, self.failed_while = error, doing

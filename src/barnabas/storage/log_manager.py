@@ -1,9 +1,8 @@
-"""All logs of a broker: the directories of `log.dirs`, what lies in their roots, and the logs' chores.
+"""Starts and stops the directories of `log.dirs`, and runs their periodic tasks.
 
-A directory is locked, its clean-stop marker is taken away, its checkpoints are read, and every partition
-in it is opened; a directory that fails goes offline and the others go on. Chores (checkpoints, retention,
-unlinking, flushing rolled segments) run from `handle_timer`, so that a test scripts the clock; syncs go
-through an injected `run_blocking`, so that they may run on a helper thread.
+Startup locks each directory, removes its clean shutdown marker, reads its checkpoints and opens its logs. A
+directory that fails goes offline and the others continue. Checkpoints, retention, deletions and flushes run
+from `handle_timer`, so that tests can script the clock.
 """
 
 import errno
@@ -36,7 +35,7 @@ from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.worker import RunBlocking, run_inline
 from barnabas.timing.steps import Steps, run_slice
 
-if TYPE_CHECKING:  # imported when a log moves, and when one is to be compacted
+if TYPE_CHECKING:  # imported when compaction is first needed
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
 
 log = logging.getLogger(__name__)
@@ -45,24 +44,23 @@ LOCK_FILE = ".lock"
 
 
 class LogManager:
-    """Starts and stops the log directories and runs their periodic tasks.
+    """The lifecycle of the log directories.
 
     Args:
         directories: `log.dirs`, in order.
-        config_for: the effective LogConfig of a topic, by name.
+        config_for: returns a topic's effective LogConfig.
         topic_id_for: see LogOpening.
-        on_directory_failure: called once for each directory that goes offline, after start.
-        run_blocking: where syncs and writes run that nobody waits for, in the order given.
-        run_syncs: where syncs run that appends wait for, several at once; None: as all others.
+        on_directory_failure: called once for each directory that goes offline after startup.
+        run_blocking: runs background syncs and writes, in order.
+        run_syncs: runs the syncs that appends wait for, concurrently. Defaults to `run_blocking`.
         call_at_turn_end: see GroupCommit.
-        run_housekeeping: where files are unlinked and old segments looked at, which no write should stand
-            behind; None: as `run_blocking`.
+        run_housekeeping: runs unlinks and retention's reads, which must not delay a write. Defaults to
+            `run_blocking`.
 
     Attributes:
-        registry: the open logs.
-        was_clean: the last stop was, of every directory; known after `start`.
-        cleaner: what compacts logs, set by whoever makes it; None while there is nothing to compact.
-        recovery: how far the check of logs after a crash is, or was.
+        was_clean: every directory had a clean shutdown; valid after `start`.
+        cleaner: set by its creator once there is a log to compact.
+        recovery: the progress of crash recovery.
     """
 
     def __init__(
@@ -100,7 +98,7 @@ class LogManager:
         self._topic_id_for = topic_id_for
         self._on_directory_failure = on_directory_failure
         self._flushes = FlushScheduler(run_blocking, self.registry.flush_times)
-        # By path; open from the start on, so that a volume's sync tells all errors.
+        # By path. Open since startup, so that syncfs on one reports every write error.
         self._locks: dict[str, DiskFile] = {}
         self.cleaner: LogCleaner | None = None
         self._started = False
@@ -108,7 +106,7 @@ class LogManager:
         self.recovery = RecoveryProgress()
         now_ms = clock.monotonic_ms()
         self._epoch_writes: Steps[None] | None = None
-        self._due_ms = {chore: now_ms + interval_ms for chore, interval_ms in self._chores()}
+        self._due_ms = {task: now_ms + interval_ms for task, interval_ms in self._task_intervals()}
         first_ms = now_ms + self.registry.config.initial_task_delay_ms
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
         self.retention = Retention(
@@ -119,7 +117,7 @@ class LogManager:
             run_blocking=run_housekeeping or run_blocking,
         )
 
-    def _chores(self) -> list[tuple[str, int]]:
+    def _task_intervals(self) -> list[tuple[str, int]]:
         config = self.registry.config
         return [
             ("recovery_points", config.flush_offset_checkpoint_interval_ms),
@@ -129,13 +127,13 @@ class LogManager:
             ("flush", min(config.flush_scheduler_interval_ms, 1000)),
         ]
 
-    # Start -------------------------------------------------------------------------------------
+    # Startup -------------------------------------------------------------------------------------
 
     def lock_directories(self) -> None:
-        """Make and lock the directories; `start` does it when it was not done before.
+        """Create and lock the directories, unless already done.
 
         Raises:
-            LogManagerError: another process holds one, or none can be used.
+            LogManagerError: another process holds one, or none is usable.
         """
         if self._locks:
             return
@@ -159,16 +157,15 @@ class LogManager:
         """Raise LogManagerError if every directory has failed."""
         if not any(directory.online for directory in self.directories):
             failure = self.directories[0].failure
-            raise LogManagerError(f"none of the log directories works: {_why(failure)}") from failure
+            raise LogManagerError(
+                f"none of the log directories works: {_describe_failure(failure)}"
+            ) from failure
 
     def start(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
-        """Lock the directories and open every log in them.
+        """Lock the directories and open their logs. Raises as `lock_directories`.
 
         Args:
-            progress: called every now and then while logs are checked after a crash.
-
-        Raises:
-            LogManagerError: a directory is locked by another process, or none works.
+            progress: called periodically during crash recovery.
         """
         self.lock_directories()
         self.recovery = RecoveryProgress(progress)
@@ -195,7 +192,7 @@ class LogManager:
         self._started = True
 
     def _load(self, directory: LogDirectory, step: Callable[[], None]) -> None:
-        """Take one step of loading a directory, if that works; a failure takes it offline."""
+        """Run one loading step if the directory is online. A failure takes it offline."""
         try:
             if directory.online:
                 step()
@@ -215,14 +212,15 @@ class LogManager:
                 self.registry.add(key, opened)
         self.registry.adopt_checkpoints(directory, loaded)
         if loaded.recovery_points_unknown:
-            # All was checked but for gaps, and of what lies behind a recovery point gaps count as losses.
+            # Gaps were tolerated in this recovery, but the next would treat those after the recovery point as
+            # loss.
             durable_logs.flush_logs(directory, loaded.logs.values(), self._locks.get(directory.path))
         if loaded.recovery_points_lowered or loaded.recovery_points_unknown:
-            # What was cut off is appended anew, unsynced: the next start must not trust it.
+            # The truncated offsets will be appended again, unsynced, and the next startup must check them.
             self.registry.checkpoints.write_recovery_points_now(directory)
 
     def _sync_recovered(self, directory: LogDirectory) -> None:
-        """Keep `flush.messages` for what a killed process wrote, before anybody sees or acknowledges it."""
+        """Enforce `flush.messages` on what a killed process wrote, before it is read or acknowledged."""
         due = [
             known
             for known in self.registry.logs_of(directory).values()
@@ -245,7 +243,7 @@ class LogManager:
 
     @property
     def locks(self) -> Collection[DiskFile]:
-        """The lock files of the directories that work."""
+        """The lock files of the directories."""
         return self._locks.values()
 
     # Logs --------------------------------------------------------------------------------------
@@ -263,10 +261,10 @@ class LogManager:
         if self._started and self._on_directory_failure is not None:
             self._on_directory_failure(directory)
 
-    # Chores ------------------------------------------------------------------------------------
+    # Periodic tasks ------------------------------------------------------------------------------
 
     def next_deadline_ms(self) -> int:
-        """When `handle_timer` has something to do, in monotonic time."""
+        """Return the monotonic time at which to call `handle_timer`."""
         if self.retention.wants_turn:
             return 0
         deletion_ms = self.registry.deletions.next_deadline_ms()
@@ -274,11 +272,11 @@ class LogManager:
         return deadline_ms if deletion_ms is None else min(deadline_ms, deletion_ms)
 
     def handle_timer(self, now_ms: int) -> None:
-        """Do the chores due at monotonic `now_ms`. I/O errors take directories offline and are not raised."""
+        """Run the tasks due at monotonic `now_ms`. An I/O error takes its directory offline."""
         for directory in self.directories:
             absence = directory.absence() if directory.online else None
             if absence is not None:
-                directory.failed(absence, f"looking at {directory.path}")
+                directory.failed(absence, f"checking {directory.path}")
         self.registry.deletions.run(now_ms)
         run: dict[str, Callable[[], object]] = {
             "recovery_points": lambda: self._checkpoint_recovery_points(now_ms),
@@ -287,10 +285,10 @@ class LogManager:
             "producers": self._expire_producers,
             "flush": lambda: self._flushes.flush_due(self.registry.logs, now_ms),
         }
-        for chore, interval_ms in self._chores():
-            if now_ms >= self._due_ms[chore]:
-                self._due_ms[chore] = now_ms + interval_ms
-                run[chore]()
+        for task, interval_ms in self._task_intervals():
+            if now_ms >= self._due_ms[task]:
+                self._due_ms[task] = now_ms + interval_ms
+                run[task]()
         if self.retention.wants_turn:
             self.retention.trusts_future = self.registry.config.trusts_future_timestamps
             self.retention.take_turn()
@@ -309,10 +307,10 @@ class LogManager:
         for known in self.registry.logs.values():
             known.producers.remove_expired(now_ms)
 
-    # Stop --------------------------------------------------------------------------------------
+    # Shutdown ------------------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Sync every log; one whose disk fails takes its directory offline."""
+        """Sync every log. An I/O error takes its directory offline."""
         for directory, logs in self._logs_by_directory():
             if directory.online:
                 durable_logs.flush_logs(directory, logs, self._locks.get(directory.path))
@@ -324,12 +322,12 @@ class LogManager:
         broker_epoch: int = -1,
         deadline_ms: int | None = None,
     ) -> bool:
-        """Stop cleanly: flush every log, write the checkpoints, then the marker; return whether all have one.
+        """Flush the logs, write the checkpoints, then the marker. Return whether every directory got one.
 
         Args:
-            high_watermarks: written with the other checkpoints; None leaves the file as it is.
-            broker_epoch: goes into the marker (KIP-966).
-            deadline_ms: monotonic time after which no further log is flushed; no marker is written then.
+            high_watermarks: None leaves their checkpoint as it is.
+            broker_epoch: stored in the marker (KIP-966).
+            deadline_ms: monotonic time after which flushing stops, leaving no marker.
         """
         self.registry.group_commit.abandon()
         self._flushes.abandon()
@@ -342,7 +340,7 @@ class LogManager:
             if directory.online:
                 try:
                     self.registry.checkpoints.write_all_now(directory, high_watermarks)
-                    # A marker would say that what was never opened can be trusted.
+                    # A marker would vouch for logs that were never opened.
                     clean = clean and not self.registry.checkpoints.unopened_starts[directory.path]
                     if clean:
                         directory_checkpoints.write_clean_marker(directory, broker_epoch)
@@ -364,14 +362,14 @@ class LogManager:
         self._locks.clear()
 
     def release(self) -> None:
-        """Close everything without flushing or a marker: for a start that failed."""
+        """Close everything without flushing or a marker, after a failed startup."""
         for known in self.registry.logs.values():
             known.abandon()
         self.registry.logs.clear()
         self._unlock()
 
     def statistics(self) -> dict[str, int]:
-        """Figures for metrics."""
+        """Return the storage metrics."""
         return {
             "logs": len(self.registry.logs),
             "offline_directories": sum(not directory.online for directory in self.directories),
@@ -387,13 +385,13 @@ class LogManager:
         }
 
 
-def _why(failure: OSError | None) -> str:
-    """Return what keeps a directory from use, and what would let it be used."""
+def _describe_failure(failure: OSError | None) -> str:
+    """Describe why a directory is unusable, with a hint."""
     if failure is None or failure.filename is None:
         return str(failure)
     text = f"{failure.filename}: {failure.strerror}"
     if failure.errno in (errno.EEXIST, errno.ENOTDIR):
-        text += "; a log directory, and all that is above it, must be a directory"
+        text += "; a log directory, like each of its parents, must be a directory"
     elif failure.errno in (errno.EACCES, errno.EPERM):
         text += "; the broker's user must be allowed to write there"
     return text

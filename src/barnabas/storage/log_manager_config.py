@@ -1,4 +1,4 @@
-"""What a broker's configs say about all of its logs together."""
+"""The broker configs that apply to all logs."""
 
 from dataclasses import dataclass
 

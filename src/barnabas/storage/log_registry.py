@@ -74,7 +74,7 @@ class LogRegistry:
         self.unopened: dict[TopicPartition, str] = {}
         self.misfits: set[TopicPartition] = set()
         self.high_watermarks: dict[tuple[str, int], int] = {}
-        # Set by whoever knows high watermarks; None for a partition means that nothing of it expires.
+        # Set by the replica layer. Nothing expires in a partition for which it returns None.
         self.retention_high_watermark: Callable[[TopicPartition], int | None] = lambda _: None
         self._producer_limit = ProducerLimit(
             config.producer_id_max_count,
@@ -89,25 +89,25 @@ class LogRegistry:
         self.made_future_logs: FutureLogs | None = None
         self.cache = SegmentCache(config.sealed_index_bytes_max, config.sealed_files_max)
         self.deletions = PendingDeletions(disk, run_housekeeping)
-        self.deletions.on_error = self._not_deleted
-        self._stale: set[TopicPartition] = set()  # on disk in a checkpoint, but their logs are gone
+        self.deletions.on_error = self._on_unlink_error
+        self._stale: set[TopicPartition] = set()  # still in a checkpoint, although their logs are gone
 
     # Logs --------------------------------------------------------------------------------------
 
     def get(self, topic: str, partition: int) -> Log | None:
-        """Return an open log; one on a directory that failed answers KAFKA_STORAGE_ERROR to everything."""
+        """Return an open log, or None. Its directory may be offline."""
         return self.logs.get(TopicPartition(topic, partition))
 
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes | None, config: LogConfig, *, is_new: bool = True
     ) -> Log:
-        """Return a log, made in the directory with the fewest logs when there is none.
+        """Return a log, creating it in the directory with the fewest logs if needed.
 
         Args:
-            is_new: the partition was just made, so it cannot lie on a directory that is offline.
+            is_new: the partition was just created, so no offline directory can have its log.
 
         Raises:
-            ApiError: INCONSISTENT_TOPIC_ID when the log on disk belongs to another topic of that name,
+            ApiError: INCONSISTENT_TOPIC_ID if the log belongs to another topic of that name,
                 KAFKA_STORAGE_ERROR.
         """
         key = TopicPartition(topic, partition)
@@ -136,13 +136,11 @@ class LogRegistry:
                 directory.failed(error, f"creating {key}")
             except ApiError:
                 if directory.online or directory.disk.exists(path):
-                    raise  # made again elsewhere, it would be there twice when the directory is back
+                    raise  # creating it elsewhere would leave two copies when the directory returns
             else:
                 self.add(key, made)
                 return made
-        raise ApiError(
-            ErrorCode.KAFKA_STORAGE_ERROR, f"no log directory works that {key} could be created in"
-        )
+        raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"no log directory is online to create {key} in")
 
     def open_in(
         self,
@@ -154,11 +152,7 @@ class LogRegistry:
         topic_id: bytes | None = None,
         log_start_offset: int = 0,
     ) -> Log:
-        """Open a log of which no checkpoint tells, or make it; `add` is to follow.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR; the directory is offline.
-        """
+        """Open or create a log that no checkpoint lists. Call `add` next. Raises KAFKA_STORAGE_ERROR."""
         opening = OpeningLog(
             directory=directory, path=path, topic=key.topic, partition=key.partition,
             config=config, clock=self._clock, cache=self.cache, deletions=self.deletions,
@@ -168,7 +162,7 @@ class LogRegistry:
         return open_log(opening).log
 
     def add(self, key: TopicPartition, opened: Log) -> None:
-        """Take a log over that was opened."""
+        """Register an opened log."""
         self.logs[key] = opened
         opened.flushes = self.group_commit
         opened.producers.admit = self._producer_limit.admit
@@ -184,9 +178,9 @@ class LogRegistry:
             self._stale.clear()
 
     def delete(self, topic: str, partition: int) -> None:
-        """Take a log away: its directory is renamed at once and unlinked after file.delete.delay.ms.
+        """Rename a log's directory now, and unlink it after file.delete.delay.ms.
 
-        Slices in flight end well. An unknown log is fine.
+        Slices in flight stay valid. An unknown log is ignored.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -264,8 +258,8 @@ class LogRegistry:
             del self.logs[key]
         directory.log_count = 0
 
-    def _not_deleted(self, path: str, error: OSError) -> None:
-        """What cannot be unlinked lies on a disk that fails, as Apache Kafka takes it."""
+    def _on_unlink_error(self, path: str, error: OSError) -> None:
+        """Treat a failed unlink as a disk failure, as Kafka does."""
         for directory in self.directories:
             if path.startswith(f"{directory.path}/") and directory.online:
                 directory.failed(error, f"deleting {path}")
@@ -273,7 +267,7 @@ class LogRegistry:
     # Checkpoints -------------------------------------------------------------------------------
 
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
-        """Keep what the checkpoint files of a directory said, after its logs were added."""
+        """Keep the contents of a directory's checkpoint files, after its logs were added."""
         self.unopened.update(loaded.unopened)
         self.misfits |= loaded.misfits
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
@@ -284,18 +278,18 @@ class LogRegistry:
         )
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
-        """Have high watermarks written, each into its log's directory; a failure takes that offline."""
+        """Schedule a write of the high watermarks. A failure takes its directory offline."""
         self.checkpoints.write_high_watermarks(high_watermarks)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once the log starts of directories, as they are now, are on the disk."""
+        """Call back once the current log start offsets of these directories are durable."""
         self.checkpoints.when_log_starts_are_written(changed, then)
 
     # Moves -------------------------------------------------------------------------------------
 
     @property
     def future_logs(self) -> FutureLogs:
-        """What moves logs between directories (KIP-113); its code is imported when this is first read."""
+        """Moves logs between directories (KIP-113). Imported and created on first use."""
         if self.made_future_logs is None:
             assert self.make_future_logs is not None, "these logs were made without moves"
             self.made_future_logs = self.make_future_logs(self.deletions)
@@ -303,11 +297,11 @@ class LogRegistry:
 
     @property
     def moving(self) -> Collection[TopicPartition]:
-        """Partitions whose logs move between directories now."""
+        """The partitions whose logs are moving between directories."""
         return () if self.made_future_logs is None else self.made_future_logs.moves
 
     def settle_future_logs(self, assigned: Callable[[TopicPartition], str | None]) -> None:
-        """Go on with moves that the last run had not finished; see FutureLogs.settle."""
+        """Resume the moves that were unfinished at shutdown; see FutureLogs.settle."""
         if any(
             name.endswith(FUTURE_SUFFIX)
             for directory in self.directories

@@ -1,7 +1,7 @@
-"""ListOffsets: from a time to an offset.
+"""Finds the offset for a timestamp, for ListOffsets.
 
-The answer is exact: the time index finds a place at or before the first record that is late enough, batch
-headers are walked from there, and only the batches that may hold it are read inside.
+The result is exact. The time index gives a position at or before the record, batch headers are walked from
+there, and only candidate batches are decoded.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ NO_LEADER_EPOCH = -1
 
 
 class TimestampOffset(NamedTuple):
-    """What ListOffsets answers for a partition; -1 where there is nothing to tell."""
+    """The ListOffsets result for a partition. Unknown fields are -1."""
 
     timestamp: int
     offset: int
@@ -68,7 +68,7 @@ _READS_PER_STEP = 4096
 def find_offset_for_timestamp(
     log: Log, timestamp: int, scan_bytes: int | None = None, progress: SearchProgress | None = None
 ) -> TimestampOffset | None:
-    """See `Log.offset_for_timestamp`. None: no record is that late."""
+    """See `Log.offset_for_timestamp`. Return None if no record is that late."""
     epochs = log.leader_epochs
     if scan_bytes is not None and (timestamp >= 0 or timestamp == MAX_TIMESTAMP):
         cold_lookup.require_max_timestamps(log.segments)
@@ -92,7 +92,7 @@ def _first_at_or_after(
 ) -> TimestampOffset | None:
     wanted = _Wanted(timestamp, log.log_start_offset, log.config.max_decompressed_message_bytes)
     for segment in log.segments:
-        # A segment without timestamps counts with its file's mtime here, as in retention, and finds nothing.
+        # A segment without timestamps is selected by its mtime, as in retention, and has no match.
         if segment.largest_timestamp >= timestamp:
             if scan_bytes is not None:
                 segment.require_indexes()
@@ -100,7 +100,7 @@ def _first_at_or_after(
             found = _search_segment(
                 segment, max(indexed_offset, wanted.from_offset), wanted, scan_bytes, progress
             )
-            # Kafka stops at this segment even when what is late enough in it was deleted.
+            # Kafka stops at this segment even if its matching records were deleted.
             if found is not None:
                 return found
     return None
@@ -213,7 +213,7 @@ def _search_records(header: BatchHeader, section: Buffer, wanted: _Wanted) -> Ti
 
 
 def _reader(segment: LogSegment, scan_bytes: int | None) -> Callable[[int, int], Buffer]:
-    """Return what reads a segment's file: waiting for the disk, or instead of waiting asking for so much."""
+    """Return a read function that waits for the disk, or raises ColdReadError if given `scan_bytes`."""
     leased = segment.leased
     if scan_bytes is None:
         return leased.file.read_at

@@ -1,8 +1,7 @@
-"""An offset together with the place where its batch starts.
+"""An offset with the file position of its batch.
 
-With the place known, "how many bytes lie between these two offsets" is a subtraction (F26) and "where may
-this read end" needs no search (F20). A NamedTuple, not a dataclass: one is made for every append and
-every read, and a frozen dataclass costs four times as much to make.
+With positions, the bytes between two offsets are a subtraction (F26), and the end of a read needs no search
+(F20).
 """
 
 from typing import NamedTuple
@@ -12,12 +11,10 @@ UNKNOWN_POSITION = -1
 
 
 class LogOffsetMetadata(NamedTuple):
-    """An offset and, when known, its segment and byte position.
+    """An offset and, if known, its segment and position. Unknown fields are -1.
 
     Attributes:
-        message_offset: the offset.
-        segment_base_offset: base offset of the segment it lies in; -1 unknown.
-        position_in_segment: byte position of the batch that holds it, or of the segment's end; -1 unknown.
+        position_in_segment: of the batch that contains the offset, or of the segment's end.
     """
 
     message_offset: int
@@ -26,7 +23,7 @@ class LogOffsetMetadata(NamedTuple):
 
     @property
     def message_offset_only(self) -> bool:
-        """Whether the place is unknown; `Log.offset_metadata` finds it."""
+        """Whether the position is unknown. `Log.offset_metadata` finds it."""
         return self.segment_base_offset == UNKNOWN_SEGMENT and self.position_in_segment == UNKNOWN_POSITION
 
     def on_older_segment(self, that: "LogOffsetMetadata") -> bool:
@@ -37,4 +34,4 @@ class LogOffsetMetadata(NamedTuple):
 
 
 UNKNOWN_OFFSET_METADATA = LogOffsetMetadata(-1, 0, 0)
-"""Stands for "no offset"; below every real one."""
+"""No offset; lower than every real one."""

@@ -1,7 +1,7 @@
-"""The names of partition directories: `topic-N`, and what they become when they leave.
+"""The names of partition directories: `topic-N`, and its -delete, -stray and -future forms.
 
-Renaming is the first step of deleting: the partition's name is free at once, and a crash before the
-unlinking leaves a directory whose name says that it may go.
+Deletion starts with a rename. That frees the name at once, and after a crash the new name shows that the
+directory may be removed.
 """
 
 from barnabas.storage.topic_partition import TopicPartition
@@ -15,7 +15,7 @@ _PARTITION_MAX = 2**31 - 1
 
 
 def parse_name(name: str) -> TopicPartition | None:
-    """Return the partition of a directory name, or None when it names none."""
+    """Return the partition that a directory name denotes, or None."""
     topic, dash, number = name.rpartition("-")
     if not dash or not topic or not number.isascii() or not number.isdigit():
         return None
@@ -24,27 +24,27 @@ def parse_name(name: str) -> TopicPartition | None:
 
 
 def delete_name(key: TopicPartition, unique: str) -> str:
-    """Return the name a partition is deleted under; `unique` is 32 hexadecimal digits."""
+    """Return the directory name of a deleted partition. `unique` is 32 hexadecimal digits."""
     return _unique_name(key, unique, DELETE_SUFFIX)
 
 
 def stray_name(key: TopicPartition, unique: str) -> str:
-    """Return the name a partition without metadata is set aside under."""
+    """Return the directory name of a partition that the metadata does not know."""
     return _unique_name(key, unique, STRAY_SUFFIX)
 
 
 def future_name(key: TopicPartition, unique: str) -> str:
-    """Return the name of a copy that is to become the partition's log (KIP-113); never shortened."""
+    """Return the directory name of a future log (KIP-113). It is never shortened."""
     return f"{key}.{unique}{FUTURE_SUFFIX}"
 
 
 def fits_future_name(key: TopicPartition) -> bool:
-    """Whether a topic's name leaves room for that of a copy (KAFKA-4893)."""
+    """Whether the topic name is short enough for `future_name` (KAFKA-4893)."""
     return len(future_name(key, "0" * _UNIQUE_DIGITS)) <= _NAME_BYTES_MAX
 
 
 def parse_future_name(name: str) -> TopicPartition | None:
-    """Return whose copy a directory is, or None when its name is no copy's."""
+    """Return the partition of a future log's directory name, or None."""
     if not name.endswith(FUTURE_SUFFIX):
         return None
     partition, dot, unique = name.removesuffix(FUTURE_SUFFIX).rpartition(".")

@@ -1,15 +1,8 @@
-"""`partition.metadata`: which topic id a partition directory belongs to (KIP-516).
+"""`partition.metadata`: the topic id of a partition directory (KIP-516).
 
-It is written and synced before the first append, so that records can never turn up under another topic
-of the same name that was made later. A follower syncs it on a worker thread. A leader's first append
-waits for the two syncs on the event loop.
-
-Rejected: holding the acknowledgement back instead (`group_commit.py`), since the kernel may bring records to
-the disk before the id, and a power failure then leaves records that a later topic of that name would take
-over. Writing it on a helper thread as soon as the log is made: ten thousand partitions would pay twenty
-thousand syncs for what most of them never need, and a thread that knows a directory by its path may write
-the id of a topic just deleted into the directory of the one made after it. Writing in place, without the
-rename, saves one sync; but what a power failure leaves of that, an empty file, Apache Kafka refuses.
+It is synced before the first append, so that a later topic of the same name can never adopt the records (ADR
+14). A follower syncs it on a worker thread. A leader's first append waits for the two syncs on the event
+loop.
 """
 
 from barnabas.base.uuids import uuid_from_text, uuid_text
@@ -22,19 +15,19 @@ _UUID_CHARS = 22
 
 
 class PartitionMetadataError(ValueError):
-    """A partition.metadata file that is none."""
+    """The partition.metadata file is invalid."""
 
 
 class TornPartitionMetadataError(PartitionMetadataError):
-    """One that says nothing, as a power failure may leave what was not synced."""
+    """The file has no topic id, as after a power failure before it was synced."""
 
 
 def read_topic_id(disk: Disk, directory: str) -> bytes | None:
-    """Return the topic id of a partition directory, or None when it has no such file.
+    """Return the topic id of a partition directory, or None if the file is missing or empty.
 
     Raises:
-        PartitionMetadataError: the file is damaged or of a later version.
-        TornPartitionMetadataError: it says nothing; that is no loss for a log without records.
+        PartitionMetadataError: the file is corrupt or has a later version.
+        TornPartitionMetadataError: it has no topic id, which is harmless for a log without records.
     """
     path = f"{directory}/{FILE_NAME}"
     try:
@@ -46,10 +39,10 @@ def read_topic_id(disk: Disk, directory: str) -> bytes | None:
     finally:
         file.close()
     if not content:
-        return None  # as a power failure leaves what was not synced
+        return None  # a power failure before the sync leaves this
     try:
         if content.startswith(_HEAD) and len(content) == len(_HEAD) + _UUID_CHARS:
-            return uuid_from_text(content[len(_HEAD) :].decode("ascii"))  # as we and Apache Kafka write it
+            return uuid_from_text(content[len(_HEAD) :].decode("ascii"))  # the usual layout, also Kafka's
         fields = dict(line.split(": ", 1) for line in content.decode("utf-8").splitlines() if line)
         version = fields["version"]
         if version.isdecimal() and version != _VERSION:

@@ -1,13 +1,11 @@
-"""Which segments of a log are too old or too many, and the search for them through all logs.
+"""Deletes the segments that exceed retention.ms or retention.bytes.
 
-Only whole segments go, from the oldest on, and none that reaches to the high watermark. Time goes by the
-largest record timestamp of a segment, else by its file's mtime. A timestamp in the future keeps a segment
-until then, as in Kafka, so it is told once per check; `log.retention.future.timestamps=mtime` has such a
-segment age by its file instead.
+Only whole segments below the high watermark are deleted, oldest first. A segment's age is that of its largest
+timestamp, or else of its file's mtime. A future timestamp keeps a segment, as in Kafka, and is logged at each
+check; `log.retention.future.timestamps=mtime` uses the mtime instead.
 
-The search goes in turns, a bounded number of logs and of dropped segments each, so that ten thousand logs
-hold up nobody. What it must read of sealed segments after a start, the ends of their time indexes, is read
-off the loop (`segment_age.py`). A generator through all logs was rejected: logs come and go between turns.
+A check runs in steps that each visit a bounded number of logs and segments. After startup, the timestamps of
+sealed segments are read on a worker thread (`segment_age.py`).
 """
 
 import logging
@@ -28,19 +26,19 @@ log = logging.getLogger(__name__)
 
 LOGS_PER_TURN = 256
 SEGMENTS_PER_TURN = 16
-"""Of one log; each is four renames, and a log may have thousands to drop when its retention is lowered."""
+"""Each costs four renames, and lowering a log's retention can expire thousands."""
 
-_LOOKS_AT_ONCE = 16
-"""Segments of one log whose age is read together, once its first ones turned out to be old."""
+_AGES_PER_READ = 16
+"""How many segment ages are read together, once a log's first segments have expired."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetentionRules:
-    """What holds for all logs.
+    """The inputs of a check that are the same for all logs.
 
     Attributes:
         now_ms: wall time.
-        trusts_future: a timestamp later than now keeps its segment.
+        trusts_future: a future timestamp keeps its segment.
     """
 
     now_ms: int
@@ -50,17 +48,17 @@ class RetentionRules:
 def delete_expired(
     retained: Log, high_watermark: int, rules: RetentionRules, *, segments_max: int | None = None
 ) -> int:
-    """Drop what retention.ms, retention.bytes and the log's start allow to drop; return the segments dropped.
+    """Delete the segments that are expired or before the log start offset, and return how many.
 
     Args:
-        high_watermark: nothing at or beyond it goes.
-        segments_max: drop no more than these; None for no such bound.
+        high_watermark: nothing at or above it is deleted.
+        segments_max: the most to expire; None is unbounded.
 
     Raises:
         ApiError: KAFKA_STORAGE_ERROR.
     """
     dropped = 0
-    # The oldest records go first, and tiered storage expires those that only it holds.
+    # The oldest records expire first, and tiered storage expires those that are only remote.
     applies = retained.config.delete and retained.log_start_offset == retained.local_log_start_offset
     if applies and retained.remote is not None:
         count = max(len(find(retained, high_watermark, rules)) for find in (expired_by_time, expired_by_size))
@@ -68,14 +66,14 @@ def delete_expired(
             retained.roll()
         retained.remote.expire_before(retained.segments.base_offsets[min(count, len(retained.segments) - 1)])
     elif applies:
-        # By time first: what is old does not count against the size.
+        # By time first, so that expired segments do not count against the size.
         for reason, expired in (("retention.ms", expired_by_time), ("retention.bytes", expired_by_size)):
             room = None if segments_max is None else segments_max - dropped
             gone = expired(retained, high_watermark, rules)[:room]
             if gone:
                 retained.delete_oldest_segments(gone)
                 log.info(
-                    "%s starts at offset %d: %s let %d segments go (%d bytes)",
+                    "%s starts at offset %d: %s deleted %d segments (%d bytes)",
                     retained.name, retained.log_start_offset, reason, len(gone),
                     sum(segment.size for segment in gone),
                 )  # fmt: skip
@@ -89,24 +87,24 @@ def expired_by_time(retained: Log, high_watermark: int, rules: RetentionRules) -
     if retained.config.retention_ms < 0:
         return expired
     for segment, end_offset in _with_end_offsets(retained):
-        if end_offset > high_watermark or _is_new(segment) or not _is_old(retained, segment, rules):
+        if end_offset > high_watermark or _is_new(segment) or not _is_expired(retained, segment, rules):
             break
         expired.append(segment)
     return expired
 
 
 def _is_new(segment: LogSegment) -> bool:
-    """Whether nothing has been appended to it yet; compaction leaves empty ones that are sealed."""
+    """Whether this is an empty active segment. Compaction also leaves empty sealed ones."""
     return not segment.size and not segment.sealed
 
 
-def _is_old(retained: Log, segment: LogSegment, rules: RetentionRules) -> bool:
+def _is_expired(retained: Log, segment: LogSegment, rules: RetentionRules) -> bool:
     largest = segment.largest_timestamp
     if largest > rules.now_ms:
         if rules.trusts_future:
             log.warning(
                 "%r has a record timestamp in the future (%d) and is kept until then; "
-                "log.retention.future.timestamps=mtime would have it age by its file", segment, largest,
+                "log.retention.future.timestamps=mtime would use its mtime", segment, largest,
             )  # fmt: skip
             return False
         largest = segment.mtime_ms
@@ -131,7 +129,7 @@ def expired_by_size(retained: Log, high_watermark: int, _: RetentionRules) -> li
 def of_unknown_age(
     retained: Log, high_watermark: int, rules: RetentionRules, count_max: int
 ) -> list[LogSegment]:
-    """Return the segments whose largest timestamps must be read before `expired_by_time` can be asked."""
+    """Return the segments whose largest timestamp `expired_by_time` would have to read from disk."""
     unknown: list[LogSegment] = []
     if retained.config.retention_ms < 0 or not retained.config.delete:
         return unknown
@@ -140,13 +138,13 @@ def of_unknown_age(
             break
         if not segment.knows_max_timestamp:
             unknown.append(segment)
-        elif unknown or not _is_old(retained, segment, rules):
+        elif unknown or not _is_expired(retained, segment, rules):
             break
     return unknown
 
 
 def _with_end_offsets(retained: Log) -> Iterator[tuple[LogSegment, int]]:
-    """Yield each segment with the offset behind it: the next one's base, at last the log's end."""
+    """Yield each segment with its exclusive end offset."""
     before: LogSegment | None = None
     for segment in retained.segments:
         if before is not None:
@@ -157,16 +155,12 @@ def _with_end_offsets(retained: Log) -> Iterator[tuple[LogSegment, int]]:
 
 
 class Retention:
-    """The search for expired segments: `begin`, then `take_turn` whenever it `wants_turn`.
+    """The periodic retention check. Call `begin`, then `take_turn` while `wants_turn`.
 
     Args:
-        logs: the open logs, as they are whenever it looks.
-        high_watermark: of a partition; None means that nothing of it expires.
-        run_blocking: where segments' ages are read.
-
-    Attributes:
-        trusts_future: see RetentionRules.
-        dropped_segments: since the start.
+        logs: a live view of the open logs.
+        high_watermark: nothing expires in a partition for which it returns None.
+        run_blocking: reads segment ages on a worker thread.
     """
 
     def __init__(
@@ -184,29 +178,29 @@ class Retention:
         self._high_watermark = high_watermark
         self._run_blocking = run_blocking
         self._left: deque[TopicPartition] = deque()
-        self._reading = False  # segments' ages, off the loop
-        self._dropping: set[TopicPartition] = set()  # logs that have lost segments in this search
+        self._reading = False  # a worker thread is reading segment ages
+        self._dropping: set[TopicPartition] = set()  # logs that lost segments in this check
         self.trusts_future = True
         self.dropped_segments = 0
 
     @property
     def wants_turn(self) -> bool:
-        """Whether there is something to do now; while ages are read it goes on by itself."""
+        """Whether a step is ready. While ages are being read, the check continues by itself."""
         return bool(self._left) and not self._reading
 
     def begin(self) -> None:
-        """Begin a search, unless one is under way."""
+        """Start a check, unless one is running."""
         if not self._left and not self._reading:
             self._left.extend(self._logs)
             self._dropping.clear()
 
     def look_at_soon(self, key: TopicPartition) -> None:
-        """Have one log looked at without waiting for the next search."""
+        """Queue one log without waiting for the next check."""
         if key not in self._left:
             self._left.append(key)
 
     def take_turn(self) -> None:
-        """Look at some logs. I/O errors take directories offline."""
+        """Run one step of the check. An I/O error takes its directory offline."""
         rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
         dropped = 0
         unknown: list[tuple[TopicPartition, Log, list[LogSegment]]] = []
@@ -218,8 +212,8 @@ class Retention:
             if known is None or not known.directory.online or high_watermark is None:
                 continue
             if known.cleaning is not None:
-                continue  # its segments stay until that is over; the cleaner asks again then
-            count = _LOOKS_AT_ONCE if key in self._dropping else 1
+                continue  # the cleaner queues the log again when it is done
+            count = _AGES_PER_READ if key in self._dropping else 1
             segments = of_unknown_age(known, high_watermark, rules, count)
             if segments:
                 unknown.append((key, known, segments))
@@ -237,7 +231,7 @@ class Retention:
             return 0
         if dropped:
             self._dropping.add(key)
-            self._left.appendleft(key)  # until nothing more of it goes
+            self._left.appendleft(key)  # until nothing more expires
         return dropped
 
     def _read_ages(self, unknown: list[tuple[TopicPartition, Log, list[LogSegment]]]) -> None:
@@ -261,8 +255,8 @@ class Retention:
             failed = dict(failures)
             for key, known, segments in reversed(unknown):
                 if self._logs.get(key) is known and known.directory.online:
-                    self._learn(key, known, segments, ages, failed)
-            # What is known by now, and the reading of what comes next.
+                    self._store_ages(key, known, segments, ages, failed)
+            # Delete what is now known to be expired, then start the next read.
             self.take_turn()
             if self.wants_turn:
                 self.take_turn()
@@ -270,7 +264,7 @@ class Retention:
         self._reading = True
         self._run_blocking(work, done)
 
-    def _learn(
+    def _store_ages(
         self,
         key: TopicPartition,
         known: Log,
@@ -281,7 +275,7 @@ class Retention:
         for segment in segments:
             if segment in ages:
                 segment.learn_age(*ages[segment])
-            elif segment in known.segments:  # else it was dropped meanwhile
+            elif segment in known.segments:  # otherwise it was deleted meanwhile
                 log.error("%s", known.directory.failed(failed[segment], f"reading the age of {segment!r}"))
                 return
         self._left.appendleft(key)

@@ -1,9 +1,9 @@
-"""One segment of a log: a file of record batches, its three indexes, and reading between them.
+"""One segment of a log: a file of record batches and its three indexes.
 
-Only the last segment of a log is appended to. When many are in use (SegmentCache) the longest unused give
-their descriptors back, sealed ones their indexes too, and take them up again when they are read. The places
-of the most recent batches are kept besides the sparse index, so a consumer at the tail costs no read at all.
-A slice leases the file: whatever happens to the segment, a response in flight ends well (F22).
+Only the last segment is appended to. SegmentCache closes the least recently used files and unloads the
+indexes of sealed segments; both are reloaded on demand. The positions of the newest batches are cached beside
+the sparse index, so a fetch at the log end needs no read to find its batch. A slice leases the file, so a
+response in flight survives whatever happens to the segment (F22).
 """
 
 from array import array
@@ -33,12 +33,11 @@ RELATIVE_OFFSET_MAX = batch_scan.RELATIVE_OFFSET_MAX
 
 _NOTHING_RECENT = 2**63 - 1
 RECENT_BATCHES_MAX = 128
-"""Places of the newest batches a segment remembers: more than `index.interval.bytes` holds of small ones,
-and 1.5 KiB a partition."""
+"""Cached batch positions per segment: more than fit in `index.interval.bytes`, at 1.5 KiB per partition."""
 
 
 def file_stem(directory: str, offset: int) -> str:
-    """Return the path of a segment's files without their suffix: 20 digits name the base offset."""
+    """Return the path of a segment's files without a suffix."""
     return f"{directory}/{offset:020d}"
 
 
@@ -47,22 +46,21 @@ class LogSegment:
 
     Args:
         directory: the partition's directory.
-        created_ms: wall time, rolls segments whose records have no timestamp.
-        index_interval_bytes: see LogConfig.
-        jitter_ms: drawn from segment.jitter.ms; makes this segment roll so much earlier.
+        created_ms: wall time; decides when to roll if the records have no timestamps.
+        jitter_ms: the segment rolls this much earlier (segment.jitter.ms).
 
     Attributes:
-        size: bytes of the file that hold batches; whoever opens an existing one sets it.
-        first_timestamp: largest of the first batch, where segment.ms begins; -1: it has none, None: not read.
-        index_grew: the indexes may hold more than when somebody looked how full they are, and cleared it.
-        indexes_rebuilt: they were made anew of the batches, and are no more to be suspected.
+        size: the position where the batches end. Set by the caller for an existing file.
+        first_timestamp: the first batch's max timestamp, from which segment.ms counts. None until read.
+        index_grew: entries may have been added since the indexes were last found to have room.
+        indexes_rebuilt: they were rebuilt from the batches, so a failed lookup is not their fault.
     """
 
     __slots__ = (
         "_cache",
+        "_closed_while_leased",
         "_disk",
         "_leased",
-        "_left_leased",
         "_max_timestamp",
         "_max_timestamp_offset",
         "_offset_index",
@@ -109,7 +107,7 @@ class LogSegment:
         self.first_timestamp: int | None = None
         self.bytes_since_index_entry = 0
         self._leased: LeasedFile | None = None
-        self._left_leased = False  # the file was once let go of while slices held it
+        self._closed_while_leased = False  # slices held the file when it was closed
         self._offset_index: OffsetIndex | None = None
         self._time_index: TimeIndex | None = None
         self._transaction_index: TransactionIndex | None = None
@@ -118,15 +116,11 @@ class LogSegment:
         self._forget_recent()
 
     def index_paths(self) -> list[str]:
-        """Return the paths of the index files; not every segment has each."""
+        """Return the paths of the index files, some of which may not exist."""
         return [self.path(suffix) for suffix in SEGMENT_SUFFIXES[1:]]
 
     def create_files(self) -> None:
-        """Make the segment's files, empty; what lies there under the same names is emptied.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Create the segment's files, truncating any that exist."""
         file = self._disk.open(self.path(LOG_SUFFIX), create=True)
         if file.size():
             file.truncate(0)
@@ -143,11 +137,11 @@ class LogSegment:
         """Return the path of one of the segment's files."""
         return file_stem(self.directory, self.base_offset) + suffix
 
-    # What is loaded on demand ------------------------------------------------------------------
+    # Loaded on demand ----------------------------------------------------------------------------
 
     @property
     def leased(self) -> LeasedFile:
-        """The open log file; to be used at once, since opening another segment's may close it."""
+        """The open log file. Use it at once, because opening another segment may close it."""
         if self._leased is None:
             self._leased = LeasedFile(self._disk.open(self.path(LOG_SUFFIX)))
             self._cache.opened(self)
@@ -192,7 +186,7 @@ class LogSegment:
         return (offsets.size if offsets is not None else 0) + (times.size if times is not None else 0)
 
     def _load_indexes(self) -> None:
-        """Read both indexes; rebuild them from the log when they are missing or lie about it."""
+        """Load the offset and time indexes, or rebuild them if they are missing or inconsistent."""
         try:
             self._offset_index = OffsetIndex.load(self._disk, self.path(INDEX_SUFFIX), self.base_offset)
             self._time_index = TimeIndex.load(self._disk, self.path(TIME_INDEX_SUFFIX), self.base_offset)
@@ -205,11 +199,7 @@ class LogSegment:
             self._cache.loaded(self)
 
     def rebuild_indexes(self) -> None:
-        """Make the offset and time index anew from the batch headers, without checking the batches.
-
-        Raises:
-            ApiError: CORRUPT_MESSAGE, a header cannot be one.
-        """
+        """Rebuild the offset and time indexes from the batch headers. Raise CORRUPT_MESSAGE at a bad one."""
         before = self._offset_index, self._time_index, self._max_timestamp, self._max_timestamp_offset
         self.indexes_rebuilt = True
         self._start_indexes()
@@ -220,7 +210,7 @@ class LogSegment:
                 next_offset = head.last_offset + 1
         except ApiError:
             if before[0] is not None:
-                # The log is damaged, not the index, which leads behind the damage.
+                # The log is corrupt. Keep the old index, which still leads past the corruption.
                 self._offset_index, self._time_index, self._max_timestamp, self._max_timestamp_offset = before
             raise
         if self.sealed:
@@ -238,7 +228,7 @@ class LogSegment:
         self._forget_recent()
 
     def reset_indexes(self) -> None:
-        """Start over with empty indexes and an empty memory; the batches are noted anew."""
+        """Empty all indexes, before `note_batch` is called again for every batch."""
         self._start_indexes()
         self._transaction_index = TransactionIndex()
         self._transaction_index.clear()
@@ -246,14 +236,14 @@ class LogSegment:
     def adopt_indexes(
         self, offset_index: OffsetIndex, time_index: TimeIndex, max_timestamp: int, max_timestamp_offset: int
     ) -> None:
-        """Take over indexes that were made of all batches, and write them (not synced)."""
+        """Use indexes that were built from all batches, and write them without syncing."""
         self._offset_index, self._time_index = offset_index, time_index
         self._max_timestamp, self._max_timestamp_offset = max_timestamp, max_timestamp_offset
         self.first_timestamp = None
         self.finish_indexes()
 
     def drop_indexes(self) -> None:
-        """Give the indexes back; only for a sealed segment, whose indexes are on disk."""
+        """Unload the indexes of a sealed segment."""
         assert self.sealed
         self._offset_index = self._time_index = self._transaction_index = None
         self._forget_recent()
@@ -261,23 +251,23 @@ class LogSegment:
     @property
     def may_be_leased(self) -> bool:
         """Whether a slice of the log file may still wait to be sent."""
-        return self._left_leased or (self._leased is not None and self._leased.holders > 1)
+        return self._closed_while_leased or (self._leased is not None and self._leased.holders > 1)
 
     def close_file(self) -> None:
-        """Give the descriptor back; it is opened again when needed."""
+        """Close the file. It is reopened on demand."""
         if self._leased is not None:
-            self._left_leased = self.may_be_leased
+            self._closed_while_leased = self.may_be_leased
             self._leased.release()
             self._leased = None
 
     def continue_in(self, directory: str) -> None:
-        """Go on with the same files in another directory; slices in flight keep the old ones open."""
+        """Switch to a copy of the files in another directory. Slices in flight keep the old ones open."""
         self._cache.closed(self)
         self.close_file()
         self.directory = directory
 
     def _forget_recent(self) -> None:
-        self._recent_floor = _NOTHING_RECENT  # last offset before the remembered batches
+        self._recent_floor = _NOTHING_RECENT  # the last offset before the cached batches
         self._recent_offsets = array("q")
         self._recent_positions = array("q")
 
@@ -292,17 +282,17 @@ class LogSegment:
 
     @property
     def knows_max_timestamp(self) -> bool:
-        """Whether `max_timestamp` is known without a look at the time index."""
+        """Whether `max_timestamp` is known without loading the time index."""
         return self._max_timestamp is not None
 
     def learn_age(self, max_timestamp: int, max_timestamp_offset: int) -> None:
-        """Take over what somebody read of a sealed segment's files, if it is not known by now."""
+        """Set a sealed segment's largest timestamp from `read_age`, unless it is already known."""
         if self.sealed and self._max_timestamp is None:
             self._max_timestamp, self._max_timestamp_offset = max_timestamp, max_timestamp_offset
 
     @property
     def mtime_ms(self) -> int:
-        """When the log file was changed last."""
+        """The modification time of the log file."""
         return self._disk.mtime_ms(self.path(LOG_SUFFIX))
 
     @property
@@ -313,12 +303,12 @@ class LogSegment:
 
     @property
     def largest_timestamp(self) -> int:
-        """What retention by time goes by: `max_timestamp`, or the file's mtime when there is none."""
+        """The timestamp for retention: `max_timestamp`, or the file's mtime if there is none."""
         largest = self.max_timestamp
         return largest if largest >= 0 else self.mtime_ms
 
     def read_first_timestamp(self) -> int:
-        """Return `first_timestamp`, after a look into the file if it is not known."""
+        """Return `first_timestamp`, reading it from the file if needed."""
         if self.first_timestamp is None:
             header = self.leased.file.read_at(0, HEADER_BYTES) if self.size else b""
             head = batch_scan.parse_head(header, 0, 0) if len(header) == HEADER_BYTES else None
@@ -328,23 +318,23 @@ class LogSegment:
     # Appending ---------------------------------------------------------------------------------
 
     def append(self, parts: Sequence[Buffer]) -> int:
-        """Write batches at the end in one call and return the position; `note_batch` must follow for each.
+        """Write batches at the end and return their position. Call `note_batch` for each next.
 
         Raises:
-            OSError: the disk refuses; the file is cut back to what it held, if it lets us.
+            OSError: the write failed. The file is truncated to its previous size if possible.
         """
         position = self.size
         file = self.leased.file
         try:
             self.size = position + file.write_at(position, parts)
         except OSError:
-            with suppress(OSError):  # the first error tells more; recovery cuts what is left behind `size`
+            with suppress(OSError):  # report the first error; recovery truncates any partial write
                 file.truncate(position)
             raise
         return position
 
     def note_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Account for a batch that was written: largest timestamp, indexes, recent places (F19)."""
+        """Update the largest timestamp, the indexes and the cached positions for a written batch (F19)."""
         if position == 0:
             self.first_timestamp = max_timestamp
         known = self._max_timestamp
@@ -359,7 +349,7 @@ class LogSegment:
             self.bytes_since_index_entry = 0
             self.index_grew = True
         self.bytes_since_index_entry += size
-        if last_offset > self._recent_floor:  # which nothing is while there is no memory
+        if last_offset > self._recent_floor:  # never true before `remember_from`
             offsets = self._recent_offsets
             offsets.append(last_offset)
             self._recent_positions.append(position)
@@ -367,28 +357,28 @@ class LogSegment:
                 self.trim_recent()
 
     def trim_recent(self) -> None:
-        """Forget the older half of the recent batches."""
+        """Drop the older half of the cached positions."""
         drop = RECENT_BATCHES_MAX // 2
         self._recent_floor = self._recent_offsets[drop - 1]
         del self._recent_offsets[:drop], self._recent_positions[:drop]
 
     def remember_from(self, log_end_offset: int) -> None:
-        """Remember the places of batches appended from now on, when the log ends at `log_end_offset`."""
+        """Cache the positions of the batches appended from `log_end_offset` on."""
         self._forget_recent()
         self._recent_floor = log_end_offset - 1
 
     # Finding -----------------------------------------------------------------------------------
 
     def remembers(self, offset: int) -> bool:
-        """Whether `find` knows the place of `offset` without a look at index or file."""
+        """Whether `find` can serve `offset` from the cached positions."""
         return offset > self._recent_floor
 
     def find(self, offset: int, may_wait: bool = True) -> tuple[int, int] | None:
         """Return (position, size) of the first batch whose last offset is at least `offset`, or None (F19).
 
         Raises:
-            ApiError: CORRUPT_MESSAGE, the segment is damaged there.
-            ColdReadError: it would wait for the disk, and may not (F44).
+            ApiError: CORRUPT_MESSAGE.
+            ColdReadError: the lookup would wait for the disk and `may_wait` is false (F44).
         """
         if offset > self._recent_floor:
             recent = self._recent_offsets
@@ -436,7 +426,7 @@ class LogSegment:
     # Indexes on disk, flushing, closing ----------------------------------------------------------
 
     def finish_indexes(self) -> None:
-        """Give the time index its last entry and write the indexes, not synced."""
+        """Add the final time index entry and write the indexes without syncing."""
         if self.size:
             self.time_index.maybe_append(self.max_timestamp, self._max_timestamp_offset)
         self.write_indexes()
@@ -447,7 +437,7 @@ class LogSegment:
         self.mark_sealed()
 
     def mark_sealed(self) -> None:
-        """Say that the segment gets no more batches and its indexes are on disk."""
+        """Mark the segment as read-only. Its indexes must already be written."""
         self.sealed = True
         if self._offset_index is not None:
             self._cache.loaded(self)
@@ -458,7 +448,7 @@ class LogSegment:
         self._cache.forget(self)
 
     def write_indexes(self, *, even_if_empty: bool = False) -> None:
-        """Bring the index files up to date with memory."""
+        """Write the indexes that changed, without syncing."""
         for index, suffix in ((self._offset_index, INDEX_SUFFIX), (self._time_index, TIME_INDEX_SUFFIX)):
             if index is not None and (index.unwritten or even_if_empty):
                 index.write(self._disk, self.path(suffix))
@@ -466,11 +456,11 @@ class LogSegment:
             self._transaction_index.write(self._disk, self.path(TRANSACTION_INDEX_SUFFIX))
 
     def sync_indexes(self) -> None:
-        """Make the index files, as they were written, durable."""
+        """Sync the index files."""
         sync_files(self._disk, self.index_paths())
 
     def truncate_to(self, position: int, offset: int) -> None:
-        """Cut the log file at `position`, where the batch of `offset` began, and the indexes at `offset`."""
+        """Truncate the log file at `position`, where the batch of `offset` starts, and the indexes too."""
         indexes = self.offset_index, self.time_index, self.transaction_index
         self.leased.file.truncate(position)
         self.size = position
@@ -483,7 +473,7 @@ class LogSegment:
         self.remember_from(offset)
 
     def _scan_max_timestamp(self) -> tuple[int, int]:
-        """Return the largest timestamp and its batch's last offset: the index, then the headers behind it."""
+        """Return the largest timestamp and its batch's last offset, from the index and later headers."""
         timestamp, offset = self.time_index.last_entry()
         start = self.offset_index.lookup(offset)[1]
         for head in batch_scan.read_heads(self.leased.file, start, self.size):
@@ -492,22 +482,22 @@ class LogSegment:
         return timestamp, offset
 
     def next_offset(self) -> int:
-        """Return the offset behind the last batch, by walking the headers behind the last index entry."""
+        """Return the offset after the last batch, walking the headers from the last index entry."""
         offset = self.base_offset
         if not self.size:
-            return offset  # most partitions of many are empty: their indexes need not be read to know
+            return offset  # many partitions are empty; do not load their indexes
         start = self.offset_index.last_entry()[1]
         for head in batch_scan.read_heads(self.leased.file, start, self.size):
             offset = head.last_offset + 1
         return offset
 
     def abandon(self) -> None:
-        """Let go of the file without writing anything: it is deleted, or its disk has failed."""
+        """Close the file without writing, because it is being deleted or its disk failed."""
         self._cache.forget(self)
         self._cache.closed(self)
         self.close_file()
 
     def mark_deleted(self) -> list[str]:
-        """Rename the files to `.deleted` and return the new paths; readers in flight are not disturbed."""
+        """Rename the files to `.deleted` and return the new paths. Slices in flight stay valid."""
         self.abandon()
         return rename_to_deleted(self._disk, [self.path(suffix) for suffix in SEGMENT_SUFFIXES])

@@ -1,9 +1,8 @@
-"""The largest timestamp of a sealed segment, read from its files on any thread.
+"""Reads the largest timestamp of a sealed segment from its files, on any thread.
 
-The last entry of the time index says it, twelve bytes of a file that may be millions. It is believed only
-when it can be true, since records are deleted by it: an index that a killed broker left padded ends in zeros,
-which read as 1970. Then the whole index is looked at, and where that cannot be true either, every batch's
-header.
+The last entry of the time index has it. Retention deletes records by this value, so it must be plausible: an
+index that a crash left padded ends in zeros, which read as 1970. The fallbacks are the whole index, then
+every batch header.
 """
 
 from struct import Struct
@@ -27,15 +26,7 @@ class SegmentAge(NamedTuple):
 
 
 def read_age(disk: Disk, directory: str, base_offset: int, size: int) -> SegmentAge:
-    """Return how old a segment is.
-
-    Args:
-        size: bytes of the log file that hold batches.
-
-    Raises:
-        FileNotFoundError: there is no such segment.
-        OSError: the disk refuses.
-    """
+    """Return the age of a segment whose batches end at position `size`. Raises OSError."""
     stem = file_stem(directory, base_offset)
     floor = _first_timestamp(disk, stem + LOG_SUFFIX, size)
     for read in (_last_entry, _whole_index):
@@ -49,7 +40,7 @@ def read_age(disk: Disk, directory: str, base_offset: int, size: int) -> Segment
 
 
 def _first_timestamp(disk: Disk, path: str, size: int) -> int:
-    """Return the largest timestamp of the first batch, below which no true answer lies."""
+    """Return the first batch's max timestamp, a lower bound for the segment's."""
     file = disk.open_readonly(path)
     try:
         header = file.read_at(0, min(size, HEADER_BYTES))
@@ -83,7 +74,7 @@ def _all_batches(disk: Disk, path: str, base_offset: int, size: int) -> SegmentA
             if head.max_timestamp > timestamp:
                 timestamp, offset = head.max_timestamp, head.last_offset
     except ApiError:
-        # There may be younger records behind the damage; the file's mtime is as young as any of them.
+        # Newer records may follow the corruption. Fall back to the mtime, which is no older than any of them.
         return SegmentAge(NO_TIMESTAMP, base_offset)
     finally:
         file.close()

@@ -1,4 +1,4 @@
-"""What the segments of all logs hold open and in memory, bounded together."""
+"""Bounds the open files and index memory of all segments together."""
 
 from collections import OrderedDict
 from collections.abc import Callable
@@ -9,14 +9,13 @@ if TYPE_CHECKING:
 
 
 class SegmentCache:
-    """Bounds descriptors of all segments and index entries of sealed ones; least recently used go first.
+    """LRU lists of the open segment files and of the sealed segments with loaded indexes.
 
     Args:
-        index_bytes_max: bytes of index entries that sealed segments keep in memory.
-        files_max: open log files. Slices and flushes in flight may hold further ones open.
+        files_max: slices and flushes in flight may keep more files open.
 
     Attributes:
-        used: notes a use of an open file; a plain function of C, since every append and read calls it.
+        used: marks an open file as recently used. The fast path calls it on every append and read.
     """
 
     __slots__ = ("_files_max", "_held", "_index_bytes", "_index_bytes_max", "_open", "used")
@@ -30,13 +29,13 @@ class SegmentCache:
         self.used: Callable[[LogSegment], None] = self._open.move_to_end
 
     def opened(self, segment: "LogSegment") -> None:
-        """Note that a segment opened its file, which may make others close theirs."""
+        """Register an open file, and close the least recently used ones above the limit."""
         self._open[segment] = None
         while len(self._open) > self._files_max and len(self._open) > 1:
             self._open.popitem(last=False)[0].close_file()
 
     def loaded(self, segment: "LogSegment") -> None:
-        """Note that a sealed segment holds its indexes, which may make others drop theirs."""
+        """Register a sealed segment's indexes, and unload the least recently loaded ones above the limit."""
         held = self._held
         self._index_bytes += segment.held_index_bytes - held.pop(segment, 0)
         held[segment] = segment.held_index_bytes
@@ -46,11 +45,11 @@ class SegmentCache:
             oldest.drop_indexes()
 
     def closed(self, segment: "LogSegment") -> None:
-        """Note that a segment closed its file."""
+        """Unregister a closed file."""
         self._open.pop(segment, None)
 
     def forget(self, segment: "LogSegment") -> None:
-        """Stop counting a segment's indexes: it is gone, or active again."""
+        """Stop counting the indexes of a segment that is deleted or active again."""
         self._index_bytes -= self._held.pop(segment, 0)
 
     def statistics(self) -> dict[str, int]:

@@ -1,8 +1,7 @@
-"""Making a log's segments and taking them away.
+"""Creates and deletes a log's segments, and decides when to roll.
 
-With `preallocate` a new segment's file gets its full length at once, zeros that take no blocks, and loses
-what is left of them when it is sealed or the log closed, as in Apache Kafka. What a crash leaves of them
-recovery cuts. fallocate, which takes the blocks too, was rejected: logs would need more room than in Kafka.
+With `preallocate`, a new segment is a sparse file of full length, trimmed when it is sealed or closed, as in
+Kafka. After a crash, recovery truncates the padding.
 """
 
 from collections.abc import Callable
@@ -20,11 +19,11 @@ from barnabas.system.disk import Disk
 
 
 class SegmentFactory:
-    """What one log's segments share.
+    """Creates the segments of one log.
 
     Args:
         path: the partition's directory.
-        random_below: draws the jitter of each segment (Entropy.random_below).
+        random_below: draws each segment's jitter.
     """
 
     __slots__ = ("_cache", "_deletions", "_preallocated", "_random_below", "clock", "disk", "path")
@@ -45,24 +44,16 @@ class SegmentFactory:
         self._cache = cache
         self._deletions = deletions
         self._random_below = random_below
-        self._preallocated: LogSegment | None = None  # whose file is longer than its batches
+        self._preallocated: LogSegment | None = None  # its file is longer than its batches
 
     def existing(self, base_offset: int, config: LogConfig) -> LogSegment:
-        """Return a segment whose file is there. It is opened when it is read: most of ten thousand are not.
-
-        Raises:
-            OSError: it cannot be looked at.
-        """
+        """Return the segment for an existing file, which is opened on first use."""
         segment = self._make(base_offset, config)
         segment.size = self.disk.size(segment.path(LOG_SUFFIX))
         return segment
 
     def new(self, base_offset: int, config: LogConfig) -> LogSegment:
-        """Make the files of an empty segment, the log's last.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Create an empty active segment."""
         segment = self._make(base_offset, config)
         segment.create_files()
         self._preallocated = None
@@ -72,11 +63,7 @@ class SegmentFactory:
         return segment
 
     def trim(self, segment: LogSegment) -> bool:
-        """Cut off what was preallocated and not written; return whether there was any. Not synced.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Truncate unused preallocated space without syncing, and return whether the segment had any."""
         if segment is not self._preallocated:
             return False
         segment.leased.file.truncate(segment.size)
@@ -96,11 +83,7 @@ class SegmentFactory:
         )
 
     def take_away(self, segment: LogSegment, config: LogConfig) -> None:
-        """Rename a segment's files; they are unlinked after file.delete.delay.ms.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Rename a segment's files, and unlink them after file.delete.delay.ms."""
         due_ms = self.clock.monotonic_ms() + config.file_delete_delay_ms
         for path in segment.mark_deleted():
             self._deletions.add(path, due_ms)
@@ -109,7 +92,7 @@ class SegmentFactory:
 def roll_is_due(
     segment: LogSegment, config: LogConfig, clock: Clock, incoming: BatchHead | IncomingBatches
 ) -> bool:
-    """Whether batches must go to a new segment; asked on every append."""
+    """Whether the incoming batches must go to a new segment."""
     held = segment.size
     if (
         held > config.segment_bytes - incoming.size
@@ -117,7 +100,7 @@ def roll_is_due(
     ):
         return True
     if held == 0:
-        return False  # an empty one takes anything that fits
+        return False
     first_timestamp = segment.first_timestamp
     if first_timestamp is None:
         first_timestamp = segment.read_first_timestamp()
@@ -133,7 +116,7 @@ def roll_is_due(
 
 
 def index_entries_left(segment: LogSegment, index_bytes: int) -> int:
-    """Return how many more entries the fuller of a segment's indexes takes."""
+    """Return how many more entries fit in the fuller of a segment's two indexes."""
     return min(
         index_bytes // OFFSET_ENTRY_BYTES - len(segment.offset_index),
         index_bytes // TIME_ENTRY_BYTES - 1 - len(segment.time_index),

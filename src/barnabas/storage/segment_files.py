@@ -1,4 +1,4 @@
-"""What is done to all files of a segment together: synced, or renamed out of the way."""
+"""Syncs or renames all files of a segment."""
 
 from collections.abc import Iterable, Sequence
 
@@ -8,11 +8,7 @@ DELETED_SUFFIX = ".deleted"
 
 
 def sync_files(disk: Disk, paths: Iterable[str]) -> None:
-    """Make files durable, as they are; not every segment has each.
-
-    Raises:
-        OSError: the disk refuses.
-    """
+    """Sync those of the files that exist."""
     for path in paths:
         if disk.exists(path):
             file = disk.open(path)
@@ -23,14 +19,7 @@ def sync_files(disk: Disk, paths: Iterable[str]) -> None:
 
 
 def rename_to_deleted(disk: Disk, paths: Sequence[str]) -> list[str]:
-    """Rename files to `.deleted` and return the new paths; readers in flight are not disturbed.
-
-    Args:
-        paths: the log file is the first, and must be there; not every segment has each of the others.
-
-    Raises:
-        OSError: the disk refuses, or somebody has taken the partition away.
-    """
+    """Rename files to `.deleted` and return the new paths. Only the first, the log file, must exist."""
     renamed = []
     for path in paths:
         try:

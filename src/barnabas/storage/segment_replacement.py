@@ -1,17 +1,15 @@
-"""Cleaned segments on their way into a log that is read and appended to meanwhile.
+"""Swaps compacted segments into a log that stays in use.
 
-A cleaning leaves complete, synced `.cleaned` files. One new segment after the other gets into the log, the
-lowest offsets first, as in Apache Kafka; a crash at any moment leaves a log that opens (`swap_files.py`):
+Compaction leaves complete, synced `.cleaned` files. They replace the old segments one new segment at a time,
+lowest offsets first, as in Kafka (ADR 14). `swap_files.py` recovers from a crash at any point:
 
-1. `step` renames its files to `.swap`. As long as one of them is still named `.cleaned` they count for
-   nothing.
-2. `run`, on any thread, syncs the directory. From here on a crash goes forward.
-3. The next `step` renames the old files to `.deleted` and the new ones to their final names, the `.log` file
-   first: a `.log.swap` file is what tells a start that old ones must go. File systems keep the order of
-   changes within a directory, so the new names are never there without the old ones being gone.
+1. `step` renames the new files to `.swap`. While any is still `.cleaned`, recovery discards them all.
+2. `run` syncs the directory, on any thread. From here on, recovery completes the swap.
+3. The next `step` renames the old files to `.deleted`, then the new ones to their final names. The `.log`
+   file goes first, because a `.log.swap` file makes recovery delete the old segments. File systems order the
+   changes within a directory, so the final names never coexist with the old segments.
 
-In between the log is as it would be had the cleaning ended there. All at once was rejected: a start could not
-tell which old segments go with which new ones, and a value without the tombstone behind it would be back.
+Between two segments, the log is as if compaction had ended there.
 """
 
 from __future__ import annotations
@@ -29,15 +27,15 @@ if TYPE_CHECKING:
 
 
 class NewSegment(Protocol):
-    """A segment that was written anew, and those it replaces."""
+    """A compacted segment."""
 
     @property
     def base_offset(self) -> int:
-        """The first one's that it replaces."""
+        """That of the first segment it replaces."""
 
     @property
     def replaced(self) -> Sequence[int]:
-        """Base offsets of the old ones, ascending."""
+        """The base offsets of the segments it replaces, ascending."""
 
 
 class SegmentReplacer:
@@ -104,16 +102,15 @@ class SegmentReplacer:
 
 
 class SegmentReplacement:
-    """One set of new segments on their way.
+    """The renames and syncs for the segments of one compaction run.
 
     Args:
         path: the partition's directory.
-        segments: in order; each replaces segments side by side, and they do not overlap.
-        swap_in: puts a new segment, whose files are named `.swap` now, in the place of the old ones, in names
-            and in the log's memory.
+        segments: in offset order, without overlap.
+        swap_in: replaces the old segments with a `.swap` segment, on disk and in memory.
 
     Attributes:
-        is_over: all is in, or undone.
+        is_over: every segment is swapped in, or the rest was undone.
     """
 
     __slots__ = ("_disk", "_is_synced", "_is_waiting", "_left", "_path", "_swap_in", "is_over")
@@ -123,18 +120,14 @@ class SegmentReplacement:
     ) -> None:
         self._disk = disk
         self._path = path
-        self._left = list(reversed(segments))  # not in yet, the next one last
+        self._left = list(reversed(segments))  # not yet swapped in; the next is last
         self._swap_in = swap_in
-        self._is_waiting = False  # the next one's files are named `.swap`
+        self._is_waiting = False  # the next segment's files are named `.swap`
         self._is_synced = False
         self.is_over = not segments
 
     def step(self) -> bool:
-        """Put the next segment in its place; return whether to call `run`, `synced` and this again.
-
-        Raises:
-            OSError: the disk refuses; what is not in yet is not going to be.
-        """
+        """Swap in the synced segment and prepare the next. If True, call `run`, `synced` and this again."""
         if self._is_waiting:
             assert self._is_synced, "a crash now could leave neither the old nor the new segments"
             self._swap_in(self._left[-1])
@@ -148,49 +141,37 @@ class SegmentReplacement:
         return True
 
     def run(self) -> None:
-        """Make the names certain; may run on any thread.
-
-        Raises:
-            OSError: the sync failed.
-        """
+        """Sync the directory, on any thread."""
         try:
             self._disk.sync_dir(self._path)
         except FileNotFoundError:
             return  # the partition was deleted meanwhile
 
     def synced(self) -> None:
-        """Note that `run` is through."""
+        """Record that `run` has finished."""
         self._is_synced = True
 
     def undo(self) -> None:
-        """Remove what is not in yet, for certain: a start must not bring it back.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Durably remove the segments that are not swapped in, so that recovery cannot restore them."""
         if self.is_over:
             return
         self.is_over = True
         left, self._left = self._left, []
         log_path = file_stem(self._path, left[-1].base_offset) + LOG_SUFFIX
         if self._disk.exists(log_path + SWAP_SUFFIX):
-            # One change makes all `.swap` files void; half of them would be worse than all or none.
+            # This one rename invalidates all `.swap` files. A crash must not leave half of them valid.
             self._disk.rename(log_path + SWAP_SUFFIX, log_path + CLEANED_SUFFIX)
-        for way in (SWAP_SUFFIX, CLEANED_SUFFIX):
+        for stage in (SWAP_SUFFIX, CLEANED_SUFFIX):
             for new in left:
                 for suffix in SEGMENT_SUFFIXES:
-                    path = file_stem(self._path, new.base_offset) + suffix + way
+                    path = file_stem(self._path, new.base_offset) + suffix + stage
                     if self._disk.exists(path):
                         self._disk.unlink(path)
         self._disk.sync_dir(self._path)
 
 
 def rename_segment(disk: Disk, path: str, base_offset: int, before: str, after: str) -> None:
-    """Rename the files of a segment, the log file first; it need not have all indexes.
-
-    Raises:
-        OSError: the disk refuses.
-    """
+    """Change the suffix of a segment's files, the log file first. Indexes may be missing."""
     stem = file_stem(path, base_offset)
     for suffix in SEGMENT_SUFFIXES:
         name = stem + suffix

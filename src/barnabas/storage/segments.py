@@ -7,10 +7,10 @@ from barnabas.storage.segment import LogSegment
 
 
 class Segments:
-    """Ordered by base offset; floor and higher look-ups are one bisect.
+    """A list sorted by base offset.
 
     Attributes:
-        active: the last one, which is appended to; missing while there is none.
+        active: the last segment, which is appended to. Unset while the list is empty.
     """
 
     __slots__ = ("_bases", "_segments", "active")
@@ -28,7 +28,7 @@ class Segments:
         return iter(self._segments)
 
     def add(self, segment: LogSegment) -> None:
-        """Insert a segment; one of the same base offset is replaced."""
+        """Insert a segment, replacing any with the same base offset."""
         at = bisect_left(self._bases, segment.base_offset)
         if at < len(self._bases) and self._bases[at] == segment.base_offset:
             self._segments[at] = segment
@@ -38,7 +38,7 @@ class Segments:
         self.active = self._segments[-1]
 
     def remove(self, base_offset: int) -> LogSegment:
-        """Take a segment out and return it."""
+        """Remove a segment and return it."""
         at = bisect_left(self._bases, base_offset)
         assert self._bases[at] == base_offset, base_offset
         del self._bases[at]
@@ -55,12 +55,12 @@ class Segments:
 
     @property
     def before_active(self) -> LogSegment:
-        """The last but one."""
+        """The last sealed segment."""
         return self._segments[-2]
 
     @property
     def base_offsets(self) -> list[int]:
-        """Ascending; not to be changed."""
+        """Ascending. Read-only."""
         return self._bases
 
     def floor(self, offset: int) -> LogSegment | None:
@@ -69,12 +69,12 @@ class Segments:
         return self._segments[at] if at >= 0 else None
 
     def higher(self, base_offset: int) -> LogSegment | None:
-        """Return the segment behind the one of `base_offset`, or None."""
+        """Return the first segment with a higher base offset, or None."""
         at = bisect_right(self._bases, base_offset)
         return self._segments[at] if at < len(self._segments) else None
 
     def from_floor(self, offset: int) -> list[LogSegment]:
-        """Return the segment that would hold `offset` and all behind it."""
+        """Return the segment that would contain `offset`, and all later ones."""
         return self._segments[max(bisect_right(self._bases, offset) - 1, 0) :]
 
     def at_or_above(self, offset: int) -> list[LogSegment]:

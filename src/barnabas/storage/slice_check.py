@@ -1,17 +1,15 @@
-"""Checking what a fetch is about to serve: `fetch.verify.crc`.
+"""Verifies a slice before a fetch serves it (`fetch.verify.crc`).
 
-A slice is read once, in pieces, without being kept: every whole batch's checksum, and what lies outside of
-it, since the CRC covers neither base offset, length, magic nor leader epoch. A wrong length or magic gives a
-wrong checksum; a base offset must rise from batch to batch, from the one before the slice to the one behind
-it; the leader epoch must be the one the log knows for that offset.
+The slice is streamed once. Each batch's CRC is checked, and so are the fields outside it: length and magic
+must be valid, base offsets must ascend from the batch before the slice to the one after it, and the leader
+epoch must match the epoch cache.
 
-Of two batches that overlap one has a wrong base offset. It is the one that does not follow its predecessor
-without a gap; when that is not known, the earlier one, so that nothing doubtful is served. A batch that moved
-within a gap of a compacted log cannot be told from a right one.
+If two batches overlap, the corrupt one is the one that does not directly follow its predecessor. If that is
+unknown, the earlier one is withheld. A base offset that moved within a gap of a compacted log is
+undetectable.
 
-The slice is read again when it is sent. So checksums of its pieces are kept, four bytes for 64 KiB, and
-every piece is compared once more (`SliceGuard`): holding all bytes until a slow consumer has taken them would
-cost as much memory as consumers ask for.
+The slice is read again when it is sent, because buffering it for slow consumers would take too much memory.
+`SliceGuard` keeps a checksum per 64 KiB and compares it then.
 """
 
 from array import array
@@ -34,9 +32,8 @@ from barnabas.system.disk import DiskFile
 from barnabas.system.region import GUARD_PIECE_BYTES, SliceGuard
 
 _READ_BYTES: Final = 2 * GUARD_PIECE_BYTES
-"""Read at once. A thread lets go of the interpreter while it reads: after a millisecond of walking tiny
-batches the loop has its turn."""
-_NOWHERE: Final = -1
+"""Each read releases the GIL, so tiny batches block the event loop for only about a millisecond."""
+_NO_POSITION: Final = -1
 _OFFSET_END: Final = 2**63 - 1
 _OFFSET_BYTES: Final = 8
 
@@ -45,18 +42,15 @@ _unpack_head = Struct(">qiibIhi").unpack_from
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SliceQuestion:
-    """A slice, and what is known around it.
+    """A slice to verify, with its context.
 
     Attributes:
-        position, length: of the slice in the segment's file; it begins with a batch.
-        walk_from: where a batch begins before the slice, to find the batch just before it; the slice's own
-            position when there is none.
-        segment_size: bytes of the file that hold batches.
-        base_offset: of the segment.
-        fetch_offset: what is asked for.
-        offset_limit: no offset of the segment reaches it: base offset of the next segment, or the log's end.
-        may_skip: whether offsets may be missing: the topic is compacted.
-        epochs: the leader epochs from the one of `fetch_offset` on; empty when the log knows none.
+        position, length: the slice's byte range, which starts with a batch.
+        walk_from: the position of an earlier batch, or `position` if there is none.
+        segment_size, base_offset: of the segment.
+        offset_limit: the segment's exclusive end offset.
+        may_skip: offsets may have gaps, because the topic is compacted.
+        epochs: the leader epochs from that of `fetch_offset` on; empty if unknown.
     """
 
     position: int
@@ -72,13 +66,13 @@ class SliceQuestion:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckedSlice:
-    """What is right of a slice.
+    """The result of verifying a slice.
 
     Attributes:
-        good_end: position in the file behind the last batch that may be served.
-        damage: why the slice ends there, before its own last whole batch; None when nothing is wrong.
-        misled: a batch before the slice holds the fetch offset: an index led behind it.
-        guard: checksums of the slice's pieces, from its position on.
+        good_end: the position after the last batch that may be served.
+        damage: describes the corruption at `good_end`, or None.
+        misled: the index was wrong, and a batch before the slice contains the fetch offset.
+        guard: checksums of the slice's pieces.
     """
 
     good_end: int
@@ -88,31 +82,25 @@ class CheckedSlice:
 
 
 class _Order:
-    """The batches so far, as far as the next one's place depends on them."""
+    """What the batches so far imply for the next one's offsets."""
 
     __slots__ = ("anchored", "contiguous", "damage", "limit", "next_offset", "start")
 
     def __init__(self, next_offset: int, contiguous: bool, limit: int) -> None:
-        self.next_offset = next_offset  # the least the next batch may begin with
+        self.next_offset = next_offset  # the lowest valid base offset
         self.contiguous = contiguous  # the last batch follows its predecessor without a gap
         self.limit = limit
-        self.anchored = True  # what comes before the slice is known
-        self.start = (
-            _NOWHERE  # where the last batch of the slice begins; with damage, where the good ones end
-        )
+        self.anchored = True  # the batch before the slice is known
+        self.start = _NO_POSITION  # of the slice's latest batch; after corruption, the end of the valid ones
         self.damage: str | None = None
 
     def overlapped(self, position: int) -> int:
-        """Return where the wrong one begins: the batch at `position`, or the last one, which it overlaps."""
-        return position if self.contiguous or self.start == _NOWHERE else self.start
+        """Return the position of the corrupt batch, when the one at `position` overlaps its predecessor."""
+        return position if self.contiguous or self.start == _NO_POSITION else self.start
 
 
 def check_slice(file: DiskFile, question: SliceQuestion) -> CheckedSlice:
-    """Read a slice and say how much of it may be served. Any thread may call it while the file stays open.
-
-    Raises:
-        OSError: the disk refuses.
-    """
+    """Return how much of a slice may be served. Runs on any thread that holds a lease. Raises OSError."""
     order, misled = _batches_before(file, question)
     walk = _Walk(question, order)
     checksums = array("I")
@@ -132,7 +120,7 @@ def check_slice(file: DiskFile, question: SliceQuestion) -> CheckedSlice:
         walk.feed(buffer[:got])
     good_end = walk.position if order.damage is None else min(walk.position, order.start)
     if order.damage is None:
-        good_end = _check_behind(file, question, order, good_end)
+        good_end = _check_successor(file, question, order, good_end)
         if good_end == question.position and order.damage is None:
             order.damage = f"the batch at byte {question.position} reaches beyond the end of its segment"
     guard = SliceGuard(crc32c, checksums, at_file - question.position)
@@ -140,26 +128,26 @@ def check_slice(file: DiskFile, question: SliceQuestion) -> CheckedSlice:
 
 
 def _batches_before(file: DiskFile, question: SliceQuestion) -> tuple[_Order, bool]:
-    """Walk the headers up to the slice; return what must follow, and whether the slice begins too late."""
+    """Walk the headers up to the slice. Return the expected order, and whether the slice starts too late."""
     order = _Order(question.base_offset, question.position == 0, question.offset_limit)
-    behind = question.walk_from
+    walked_to = question.walk_from
     head = None
     try:
         for head in read_heads(file, question.walk_from, question.position):
             order.contiguous = head.base_offset == order.next_offset
             order.next_offset = head.last_offset + 1
-            behind = head.position + head.size
+            walked_to = head.position + head.size
     except ApiError:
-        behind = _NOWHERE
-    if behind != question.position or (head is None and question.position != 0):
-        # Nothing sound leads here: the slice's own batches have to speak for themselves.
+        walked_to = _NO_POSITION
+    if walked_to != question.position or (head is None and question.position != 0):
+        # No valid chain of headers leads to the slice, so verify it alone.
         order = _Order(question.base_offset, False, question.offset_limit)
         order.anchored = False
         return order, False
     if head is None:
         return order, False
-    if order.next_offset <= question.fetch_offset and not _is_sound(file, head.position, head.size):
-        # It may well hold the offset: how far it reaches is part of what is wrong.
+    if order.next_offset <= question.fetch_offset and not _crc_is_valid(file, head.position, head.size):
+        # The batch may contain the fetch offset, because its last offset delta may be the corrupt field.
         first = file.read_at(question.position, _OFFSET_BYTES)
         if int.from_bytes(first, "big") > question.fetch_offset:
             order.damage = f"the CRC of the batch at byte {head.position}, before the slice, is wrong"
@@ -168,13 +156,10 @@ def _batches_before(file: DiskFile, question: SliceQuestion) -> tuple[_Order, bo
 
 
 def ends_soundly(file: DiskFile, walk_from: int, end: int) -> bool:
-    """Whether the last batch of a segment is good: what follows a gap may be served then.
+    """Whether a segment's last batch is intact, so that a gap after it is real.
 
     Args:
-        walk_from: where a batch begins, not far before the last one.
-
-    Raises:
-        OSError: the disk refuses.
+        walk_from: the position of a batch shortly before the last.
     """
     last = None
     try:
@@ -184,10 +169,10 @@ def ends_soundly(file: DiskFile, walk_from: int, end: int) -> bool:
         return False
     if last is None:
         return walk_from == end
-    return last.position + last.size == end and _is_sound(file, last.position, last.size)
+    return last.position + last.size == end and _crc_is_valid(file, last.position, last.size)
 
 
-def _is_sound(file: DiskFile, position: int, size: int) -> bool:
+def _crc_is_valid(file: DiskFile, position: int, size: int) -> bool:
     batch = memoryview(file.read_at(position, size))
     if len(batch) != size:
         return False
@@ -196,23 +181,23 @@ def _is_sound(file: DiskFile, position: int, size: int) -> bool:
 
 
 class _Walk:
-    """Checks batches as their bytes come.
+    """Verifies batches as their bytes arrive.
 
     Attributes:
-        position: in the file, of the batch that is being read.
+        position: of the current batch in the file.
     """
 
-    __slots__ = ("_carried", "_crc", "_left", "_order", "_question", "_size", "_stored", "position")
+    __slots__ = ("_carried", "_crc", "_left", "_order", "_request", "_size", "_stored", "position")
 
     def __init__(self, question: SliceQuestion, order: _Order) -> None:
-        self._question = question
+        self._request = question
         self._order = order
         self.position = question.position
-        self._carried = b""  # the beginning of a header that the last piece cut
-        self._left = self._size = self._crc = self._stored = 0  # of a batch that it cut
+        self._carried = b""  # the start of a header that spans two pieces
+        self._left = self._size = self._crc = self._stored = 0  # of a batch that spans two pieces
 
     def feed(self, data: memoryview) -> None:
-        """Check what is whole now."""
+        """Verify the next piece."""
         at = 0
         got = len(data)
         order = self._order
@@ -238,15 +223,14 @@ class _Walk:
                 self._end_batch()
 
     def _whole_batches(self, data: memoryview, at: int) -> int:
-        """Pass over good batches that lie whole in `data`; return where the first other one begins.
+        """Skip the valid batches that are complete in `data`, and return the index of the next byte.
 
-        One struct, one checksum and some comparisons a batch: batches of a hundred bytes are ten thousand in
-        the MiB that a consumer asks for.
+        This loop is inlined because a 1 MiB fetch can have ten thousand batches.
         """
         order = self._order
         got = len(data)
         start, next_offset, contiguous, limit = order.start, order.next_offset, order.contiguous, order.limit
-        epochs = self._question.epochs
+        epochs = self._request.epochs
         known, until = _epoch_at(epochs, next_offset)
         position = self.position
         while got - at >= HEADER_BYTES:
@@ -273,8 +257,8 @@ class _Walk:
         return at
 
     def _begin(self, header: bytes) -> None:
-        """Check a header; note damage, and where it begins, or the batch, which is the last one then."""
-        order, question, position = self._order, self._question, self.position
+        """Check a header, then record the corruption or make it the current batch."""
+        order, question, position = self._order, self._request, self.position
         base, length, epoch, magic, stored, _, delta = _unpack_head(header, 0)
         size = length + LOG_OVERHEAD_BYTES
         what = None
@@ -285,7 +269,9 @@ class _Walk:
             what = f"the batch at byte {position} reaches beyond the end of its segment"
         elif base < order.next_offset:
             start = order.overlapped(position)
-            what = f"the batches around byte {position} overlap: {base} where {order.next_offset} was due"
+            what = (
+                f"the batches around byte {position} overlap: {base} where {order.next_offset} was expected"
+            )
         elif base + delta >= order.limit:
             what = f"the batch at byte {position} reaches offset {base + delta}, beyond {order.limit - 1}"
         elif question.epochs and epoch != _epoch_at(question.epochs, base)[0]:
@@ -309,12 +295,12 @@ class _Walk:
         self.position += self._size
 
 
-def _check_behind(file: DiskFile, question: SliceQuestion, order: _Order, good_end: int) -> int:
-    """Compare the slice's last whole batch with the one behind it; return where the good ones end."""
-    if order.start == _NOWHERE or order.contiguous:
+def _check_successor(file: DiskFile, question: SliceQuestion, order: _Order, good_end: int) -> int:
+    """Compare the slice's last whole batch with its successor, and return where the valid ones end."""
+    if order.start == _NO_POSITION or order.contiguous:
         return good_end
     if order.start >= good_end:
-        return good_end  # the last header belongs to a batch that the slice cuts, and was compared with it
+        return good_end  # the successor is the slice's partial last batch, which was already compared
     if good_end == question.segment_size and order.anchored and not question.may_skip:
         order.damage = f"the batch at byte {order.start} does not follow the one before, and none follows it"
         return order.start
@@ -336,7 +322,7 @@ def _check_behind(file: DiskFile, question: SliceQuestion, order: _Order, good_e
 
 def _epoch_at(epochs: Sequence[EpochEntry], offset: int) -> tuple[int, int]:
     """Return the epoch of an offset, and where the next one begins."""
-    found = epochs[0].epoch if epochs else _NOWHERE
+    found = epochs[0].epoch if epochs else _NO_POSITION
     for entry in epochs:
         if entry.start_offset > offset:
             return found, entry.start_offset

@@ -1,4 +1,4 @@
-"""Finishing or undoing what a crash interrupted in a partition's directory: deletions and compactions."""
+"""Completes or rolls back the deletions and segment swaps that a crash interrupted."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,7 @@ from barnabas.system.disk import Disk
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
 LEFT_BY_SWAPS = (DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)
-"""Files that a compaction, or a deletion, leaves behind for a while."""
+"""The temporary suffixes of deletion and compaction."""
 
 OFFSET_DIGITS = 20
 
@@ -23,15 +23,15 @@ def is_offset(stem: str) -> bool:
 def finish_swaps(
     disk: Disk, path: str, names: list[str], discard: Callable[[str], None] | None = None
 ) -> list[str]:
-    """Remove what is half made or half deleted, finish complete swaps; return the names that are there then.
+    """Remove incomplete and deleted files, complete pending swaps, and return the new directory listing.
+
+    A compacted segment is written as `.cleaned`, renamed to `.swap` once synced, and gets its final name
+    after the old segments are gone. So `.cleaned` files are incomplete, and so are `.swap` files at or above
+    the first of them.
 
     Args:
-        names: those there now.
-        discard: unlinks a `.deleted` file some time; at once when not given.
-
-    A cleaned segment is written as `.cleaned`, renamed to `.swap` once synced, and to its final name after
-    the segments it replaces are gone. So `.cleaned` files are half made, unless a `.swap` below them shows
-    that their set was complete up to there; `.swap` files at or above the first `.cleaned` are not.
+        names: the current listing.
+        discard: schedules the unlinking of a `.deleted` file. By default it is unlinked at once.
     """
     if not any(name.endswith(LEFT_BY_SWAPS) for name in names):
         return names

@@ -1,7 +1,4 @@
-"""What names a partition: its topic and its number.
-
-A NamedTuple, since whoever has the plain pair looks up with that.
-"""
+"""The key of a partition."""
 
 from typing import NamedTuple
 

@@ -112,7 +112,7 @@ def test_what_is_no_checkpoint_is_refused_whole(disk: MemoryDisk, content: bytes
 def test_an_offset_that_no_log_can_have_is_none(disk: MemoryDisk) -> None:
     """As a log start it would empty the log, and what is appended then could not be read."""
     put(disk, "/d/c", b"0\n1\nt 0 9223372036854775808\n")
-    with pytest.raises(CheckpointError, match="whose offset is none"):
+    with pytest.raises(CheckpointError, match="whose offset is too large"):
         checkpoint_file.read_offsets(disk, "/d/c")
     put(disk, "/d/c", b"0\n1\nt 0 9223372036854775807\n")
     assert checkpoint_file.read_offsets(disk, "/d/c") == {TopicPartition("t", 0): 2**63 - 1}

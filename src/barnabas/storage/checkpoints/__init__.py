@@ -1,1 +1,1 @@
-"""The text files in the root of a log directory, and how they are kept."""
+"""The checkpoint files of a log directory."""

@@ -1,7 +1,7 @@
-"""Kafka's small text checkpoints: a version line, a count line, then one line per entry.
+"""Kafka's checkpoint file format: a version line, a count line, then one line per entry.
 
-Every one is replaced whole by way of a temporary file, so a reader finds the old or the new one. What
-does not parse is refused as a whole, never read halfway: each caller knows what its absence means.
+A file is replaced atomically through a temporary file. One that does not parse is rejected whole, and each
+caller decides what that means.
 """
 
 from collections.abc import Iterable, Mapping
@@ -11,7 +11,7 @@ from barnabas.system.disk import Disk, write_file_durably
 
 _VERSION = "0"
 _BYTES_MAX = 64 * 1024 * 1024
-"""A million partitions with the longest topic names; a larger file is no checkpoint."""
+"""Enough for a million partitions with the longest topic names."""
 
 RECOVERY_POINT_FILE = "recovery-point-offset-checkpoint"
 LOG_START_OFFSET_FILE = "log-start-offset-checkpoint"
@@ -22,7 +22,7 @@ LEADER_EPOCH_FILE = "leader-epoch-checkpoint"
 
 
 class CheckpointError(ValueError):
-    """A checkpoint file that is none."""
+    """The checkpoint file is corrupt."""
 
 
 def read_lines(disk: Disk, path: str) -> list[str] | None:
@@ -43,7 +43,7 @@ def read_lines(disk: Disk, path: str) -> list[str] | None:
     finally:
         file.close()
     if not size:
-        return []  # Apache Kafka makes the files before it has anything to say
+        return []  # Kafka creates these files empty
     try:
         lines = content.decode("utf-8").splitlines()
         version, count, entries = lines[0], int(lines[1]), lines[2:]
@@ -57,11 +57,7 @@ def read_lines(disk: Disk, path: str) -> list[str] | None:
 
 
 def write_lines(disk: Disk, path: str, entries: Iterable[str]) -> None:
-    """Replace a checkpoint durably.
-
-    Raises:
-        OSError: the disk refuses; the old one is whole then.
-    """
+    """Replace a checkpoint durably. After an OSError the old one is intact."""
     write_file_durably(disk, path, content_of(entries))
 
 
@@ -72,11 +68,7 @@ def content_of(entries: Iterable[str]) -> bytes:
 
 
 def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
-    """Return an offset checkpoint of a log directory; empty when there is none.
-
-    Raises:
-        CheckpointError: the file is damaged.
-    """
+    """Return an offset checkpoint, or no offsets if it is missing. Raise CheckpointError if it is corrupt."""
     offsets: dict[TopicPartition, int] = {}
     for line in read_lines(disk, path) or ():
         try:
@@ -85,8 +77,8 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
         except ValueError:
             raise CheckpointError(f"{path} holds the line {line!r}") from None
         if value > OFFSET_MAX:
-            # Taken for an offset it would empty the log, to begin where none can be counted.
-            raise CheckpointError(f"{path} holds the line {line!r}, whose offset is none")
+            # As a log start offset, this would empty the log and overflow int64.
+            raise CheckpointError(f"{path} holds the line {line!r}, whose offset is too large")
         if key in offsets or key.partition < 0:
             raise CheckpointError(f"{path} holds the line {line!r} a second time")
         offsets[key] = value

@@ -1,10 +1,9 @@
-"""Offset checkpoints of log directories on their way to the disk, written off the loop.
+"""Writes offset checkpoints on a worker thread.
 
-They are written every few seconds or every minute, and each time the disk is waited for twice. On a disk
-that others keep busy one sync was seen to take more than a second; on the loop, every client would have
-waited for it. A recovery point that is lowered must be on the disk before the log is cut, and a log that gets
-a deleted one's name must not inherit its offsets: these writes are made at once, and a helper that comes
-late with older offsets does not undo them (`system/file_turns.py`).
+Each write costs two syncs, which can take seconds on a busy disk. Two cases cannot wait and write inline: a
+lowered recovery point must be durable before the truncation, and a new log must not inherit the offsets of a
+deleted one of the same name. An older write on the worker thread cannot overwrite these
+(`system/file_turns.py`).
 """
 
 from __future__ import annotations
@@ -18,15 +17,11 @@ from barnabas.system.file_turns import FileTurns
 from barnabas.system.worker import RunBlocking, run_inline
 
 WRITES_MAX = 2
-"""One under way and one behind it, which writes what is newest by then: a disk that hangs gathers no more."""
+"""One running write and one queued, which takes the newest content. A hung disk accumulates no more."""
 
 
 class CheckpointWrites:
-    """Writes the checkpoints of all directories.
-
-    Args:
-        run_blocking: runs work in the order given.
-    """
+    """Writes the checkpoints of all directories. `run_blocking` must run work in order."""
 
     __slots__ = ("_files", "_is_stopping", "_run_blocking")
 
@@ -36,7 +31,7 @@ class CheckpointWrites:
         self._is_stopping = False
 
     def stop(self) -> None:
-        """Write at once from now on: nobody is held up any more."""
+        """Write inline from now on, because no clients are being served."""
         self._is_stopping = True
 
     def write_later(
@@ -46,10 +41,10 @@ class CheckpointWrites:
         offsets: Mapping[TopicPartition, int],
         then: Callable[[], None] | None = None,
     ) -> None:
-        """Have offsets written that nobody will change; a failure takes the directory offline.
+        """Queue a write of `offsets`, which must not change. A failure takes the directory offline.
 
         Args:
-            then: called when these offsets, or newer ones, are on the disk, or the directory is offline.
+            then: called once these or newer offsets are durable, or the directory is offline.
         """
         file = self._file(directory, name)
         number = file.turns.take_number()
@@ -69,17 +64,13 @@ class CheckpointWrites:
             file.writes -= 1
             if error is not None and directory.online:
                 directory.failed(error, f"writing {name}")
-            file.tell_waiting(written if directory.online else None)
+            file.notify_waiters(written if directory.online else None)
 
         run = run_inline if self._is_stopping else self._run_blocking
         run(work, done)
 
     def write_now(self, directory: LogDirectory, name: str, offsets: Mapping[TopicPartition, int]) -> None:
-        """Write offsets before this returns.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Write `offsets` durably before returning. Raises OSError."""
         file = self._file(directory, name)
         file.content = file.turns.take_number(), offsets
         file.write(directory)
@@ -93,7 +84,7 @@ class CheckpointWrites:
 
 
 class _File:
-    """One checkpoint: what is newest of it, and the writes that were given away."""
+    """One checkpoint file: its newest content and its pending writes."""
 
     __slots__ = ("content", "path", "turns", "waiting", "writes")
 
@@ -105,15 +96,15 @@ class _File:
         self.waiting: list[tuple[int, Callable[[], None]]] = []
 
     def write(self, directory: LogDirectory) -> int:
-        """Write what is newest, and return its number."""
+        """Write the newest content, and return its sequence number."""
         directory.require_in_place()
         number, offsets = self.content
         self.turns.write(number, lambda: checkpoint_file.write_offsets(directory.disk, self.path, offsets))
         return number
 
-    def tell_waiting(self, written: int | None) -> None:
-        """Tell those who wait for contents up to a number; None for all of them."""
-        told = [then for number, then in self.waiting if written is None or number <= written]
+    def notify_waiters(self, written: int | None) -> None:
+        """Run the callbacks that wait for sequence numbers up to `written`, or all if it is None."""
+        ready = [then for number, then in self.waiting if written is None or number <= written]
         self.waiting = [entry for entry in self.waiting if written is not None and entry[0] > written]
-        for then in told:
+        for then in ready:
             then()

@@ -1,7 +1,7 @@
-"""The files in the root of a log directory: offset checkpoints of its logs and the marker of a clean stop.
+"""The contents of a log directory's offset checkpoints, and its clean shutdown marker.
 
-The marker is taken away before anything else is written, and written after everything else: a crash in
-between is never taken for a clean stop.
+The marker is removed before any other write and written after all others, so a crash never looks like a clean
+shutdown.
 """
 
 import json
@@ -22,12 +22,12 @@ CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
 
 
 def read(directory: LogDirectory, name: str) -> dict[TopicPartition, int]:
-    """Read a checkpoint; a damaged one counts as absent, which is always safe: more is checked then."""
+    """Read a checkpoint. A corrupt one counts as empty, which only makes recovery check more."""
     return read_if_there(directory, name) or {}
 
 
 def read_if_there(directory: LogDirectory, name: str) -> dict[TopicPartition, int] | None:
-    """Read a checkpoint; None when there is none, or only a damaged one."""
+    """Read a checkpoint, or return None if it is missing or corrupt."""
     path = f"{directory.path}/{name}"
     if not directory.disk.exists(path):
         return None
@@ -39,10 +39,9 @@ def read_if_there(directory: LogDirectory, name: str) -> dict[TopicPartition, in
 
 
 def recovery_points(directory: LogDirectory, logs: Mapping[TopicPartition, Log]) -> dict[TopicPartition, int]:
-    """Return the recovery points of a directory's logs; writes the leader epochs that changed below them.
+    """Return the logs' recovery points, after writing the leader epochs that changed below them.
 
-    Epochs from there on are made anew of the batches; thousands of logs that got a first batch since the last
-    time need no sync each.
+    Recovery rebuilds later epochs from the batches, so a log's first batch costs no sync here.
     """
     for known in logs.values():
         known.leader_epochs.persist(directory.disk, known.recovery_point)
@@ -56,11 +55,11 @@ def log_starts(
 ) -> dict[TopicPartition, int]:
     """Return the log start offsets that are not 0.
 
-    Apache Kafka leaves out those that the first segment tells. But a segment that was deleted is back when
-    its renaming is lost with the power; its records must not be.
+    Kafka omits those that the first segment implies. But a power failure can undo a segment's deletion, and
+    its records must stay deleted.
 
     Args:
-        unopened: what the checkpoint said of logs that are not open.
+        unopened: the checkpointed offsets of the logs that are not open.
     """
     starts = {key: known.log_start_offset for key, known in logs.items() if known.log_start_offset > 0}
     starts.update({key: offset for key, offset in unopened.items() if offset is not None})
@@ -70,12 +69,12 @@ def log_starts(
 def high_watermarks(
     logs: Mapping[TopicPartition, Log], known: Mapping[tuple[str, int], int]
 ) -> dict[TopicPartition, int]:
-    """Return the high watermarks of those that are a directory's logs."""
+    """Return the high watermarks of the given logs."""
     return {key: offset for key in logs if (offset := known.get(key)) is not None}
 
 
 def take_clean_marker(directory: LogDirectory) -> bool:
-    """Return whether the last stop was clean, and remove what says so, durably."""
+    """Durably remove the clean shutdown marker, and return whether there was one."""
     path = f"{directory.path}/{CLEAN_SHUTDOWN_FILE}"
     if not directory.disk.exists(path):
         return False
@@ -95,14 +94,14 @@ def clean_marker_epoch(directory: LogDirectory) -> int:
 
 
 def write_clean_marker(directory: LogDirectory, broker_epoch: int) -> None:
-    """Say that all logs of the directory were closed."""
+    """Record that all logs of the directory were closed cleanly."""
     marker = f'{{"version":0,"brokerEpoch":{broker_epoch}}}'
     path = f"{directory.path}/{CLEAN_SHUTDOWN_FILE}"
     write_file_durably(directory.disk, path, marker.encode("ascii"))
 
 
 def make_dirs_durably(disk: Disk, path: str) -> None:
-    """Make a directory and its parents such that none of them is lost in a power failure."""
+    """Create a directory and its parents so that they survive a power failure."""
     target, missing = path, []
     while path and not disk.is_dir(path):
         missing.append(path)

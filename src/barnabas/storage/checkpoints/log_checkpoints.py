@@ -1,7 +1,7 @@
-"""What is written of all logs into the checkpoints: recovery points, starts, high watermarks, clean parts.
+"""Checkpoints the recovery points, log start offsets, high watermarks and cleaner offsets of all logs.
 
-`directory_checkpoints.py` knows what the files of one directory say, `checkpoint_writes.py` brings them to
-the disk; this one knows which logs there are, and decides what is said of those that could not be opened.
+`directory_checkpoints.py` computes the contents and `checkpoint_writes.py` writes them. This module tracks
+which logs are in each directory, including those that could not be opened.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -20,15 +20,15 @@ class LogCheckpoints:
     """The offset checkpoints of all directories.
 
     Args:
-        logs: the open logs, as they are from now on; read whenever something is written.
-        run_blocking: where writes run that nobody waits for.
+        logs: a live view of the open logs.
+        run_blocking: runs the background writes.
 
     Attributes:
-        writes: brings them to the disk; to be told when the broker stops.
-        unopened_starts: by directory, the log starts that were checkpointed of logs that could not be opened:
-            said again with every write, or they would be lost.
-        read_cleaner_offsets: by directory, what its checkpoint said at the start of clean parts.
-        cleaner_offsets: the first dirty offsets of logs that were compacted.
+        writes: must be stopped at shutdown.
+        unopened_starts: by directory, the checkpointed start offsets of logs that could not be opened. Every
+            write repeats them.
+        read_cleaner_offsets: by directory, the cleaner checkpoint as read at startup.
+        cleaner_offsets: the first dirty offset of each compacted log.
     """
 
     def __init__(
@@ -40,19 +40,19 @@ class LogCheckpoints:
         self._directories = directories
         self._logs = logs
         self.writes = CheckpointWrites(run_blocking)
-        self._awaited_starts: dict[str, list[Callable[[], None]]] = {}  # by directory, who waits for a write
-        self._writing_starts: set[str] = set()  # directories whose log starts are being written for somebody
+        self._awaited_starts: dict[str, list[Callable[[], None]]] = {}  # callbacks, by directory
+        self._writing_starts: set[str] = set()  # directories with an awaited write running
         self.unopened_starts: dict[str, dict[TopicPartition, int | None]] = {
             directory.path: {} for directory in directories
         }
         self.read_cleaner_offsets: dict[str, Mapping[TopicPartition, int]] = {}
         self.cleaner_offsets: dict[TopicPartition, int] = {}
-        self._cleaned: set[str] = set()  # directories whose cleaner checkpoint names some logs
+        self._cleaned: set[str] = set()  # directories that have a cleaner checkpoint
 
     def load_cleaner_offsets(self, directory: LogDirectory) -> None:
-        """Take over how far the logs of a directory are clean; call once, when its logs are open.
+        """Adopt a directory's cleaner offsets. Call once, after its logs are open.
 
-        What is said of a log that ends before that is not taken over: new records would count as clean.
+        An offset beyond its log's end is dropped, or new records would count as clean.
         """
         offsets = self.read_cleaner_offsets.pop(directory.path, {})
         if offsets:
@@ -65,20 +65,20 @@ class LogCheckpoints:
             ):
                 self.cleaner_offsets[key] = offset
         if any(key not in self.cleaner_offsets for key in offsets):
-            self._write_cleaner_offsets(directory)  # or a log made anew under the name would pass for clean
+            self._write_cleaner_offsets(directory)  # or a new log of that name would count as clean
 
     def cleaned_to(self, key: TopicPartition, directory: LogDirectory, offset: int) -> None:
-        """Note, and have written, up to where a log of a directory is clean."""
+        """Set a log's first dirty offset, and schedule a write."""
         self.cleaner_offsets[key] = offset
         self._write_cleaner_offsets(directory)
 
     def forget_cleaned(self, key: TopicPartition, directory: LogDirectory) -> None:
-        """Note, and have written, that a log has left a directory or is gone."""
+        """Remove the first dirty offset of a log that left the directory, and schedule a write."""
         if self.cleaner_offsets.pop(key, None) is not None:
             self._write_cleaner_offsets(directory)
 
     def cleaned_part_moved(self, key: TopicPartition, origin: LogDirectory, target: LogDirectory) -> None:
-        """Have written that a log has gone from one directory to another."""
+        """Schedule writes after a log has moved between directories."""
         if key in self.cleaner_offsets:
             self._write_cleaner_offsets(target)
             self._write_cleaner_offsets(origin)
@@ -112,18 +112,17 @@ class LogCheckpoints:
                     known.directory.failed(error, f"writing the leader epochs of {known.name}")
 
     def write_recovery_points(self) -> None:
-        """Have recovery points, and leader epochs that changed, of every directory written."""
+        """Schedule a write of all recovery points, after writing the leader epochs that changed."""
         self._each_directory(self._recovery_points, checkpoint_file.RECOVERY_POINT_FILE)
 
     def write_log_starts(self) -> None:
-        """Have the log start offsets written that the segments alone do not tell."""
+        """Schedule a write of all log start offsets."""
         self._each_directory(self._log_starts, checkpoint_file.LOG_START_OFFSET_FILE)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once the log starts of some directories, as they are now, are on the disk.
+        """Call back once each directory's current log start offsets are durable, or it is offline.
 
-        A directory that fails meanwhile is offline by then. Whoever asks while a write is under way shares
-        the next one with all others who do.
+        Calls that arrive during a write share the next one.
         """
         left = {directory.path: directory for directory in changed if directory.online}
         if not left:
@@ -150,28 +149,25 @@ class LogCheckpoints:
             self._writing_starts.discard(directory.path)
             if self._awaited_starts.get(directory.path):
                 self._write_awaited_starts(directory)
-            for tell in served:
-                tell()
+            for callback in served:
+                callback()
 
         self.writes.write_later(
             directory, checkpoint_file.LOG_START_OFFSET_FILE, self._log_starts(directory), done
         )
 
     def write_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
-        """Have high watermarks written, each into its log's directory; a failure takes that offline."""
+        """Schedule a write of the high watermarks. A failure takes its directory offline."""
         of = directory_checkpoints.high_watermarks
         self._each_directory(
             lambda d: of(self.logs_of(d), high_watermarks), checkpoint_file.HIGH_WATERMARK_FILE
         )
 
     def write_all_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
-        """Write all checkpoints of a directory before returning.
+        """Write all checkpoints of a directory before returning. Raises OSError.
 
         Args:
-            marks: high watermarks; None leaves that file as it is.
-
-        Raises:
-            OSError: the disk refuses.
+            marks: the high watermarks; None leaves that file as it is.
         """
         self.write_recovery_points_now(directory)
         self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, self._log_starts(directory))
@@ -183,32 +179,17 @@ class LogCheckpoints:
             self.writes.write_now(directory, checkpoint_file.HIGH_WATERMARK_FILE, known)
 
     def write_recovery_points_now(self, directory: LogDirectory) -> None:
-        """Write the recovery points of a directory before returning.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Write the recovery points of a directory before returning. Raises OSError."""
         points = self._recovery_points(directory)
         self.writes.write_now(directory, checkpoint_file.RECOVERY_POINT_FILE, points)
 
     def write_log_starts_now(self, directory: LogDirectory, also: Mapping[TopicPartition, int]) -> None:
-        """Write the log starts of a directory before returning.
-
-        Args:
-            also: of logs that are about to lie in it.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Write a directory's log start offsets now, with `also` for logs moving in. Raises OSError."""
         starts = {**self._log_starts(directory), **also}
         self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, starts)
 
     def recovery_point_lowered(self, changed: Log) -> None:
-        """Write, before a log is cut, that less of it is trusted.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
+        """Checkpoint a lowered recovery point before the truncation. Raises KAFKA_STORAGE_ERROR."""
         directory = changed.directory
         self._lower_cleaner_offset(changed, changed.recovery_point)
         try:
@@ -223,7 +204,7 @@ class LogCheckpoints:
             then: also called if the directory has gone offline.
         """
         durability = log.durability
-        # Below the cut, so that recovery also checks the segment that ends there.
+        # Below the truncation offset, so that recovery also checks the segment that ends there.
         point = durability.recovery_point = min(durability.recovery_point, max(0, offset - 1))
         self._lower_cleaner_offset(log, offset)
         if durability.checkpointed_point <= point:

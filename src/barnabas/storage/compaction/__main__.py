@@ -1,8 +1,8 @@
-"""The cleaning process: `python -m barnabas.storage.compaction`, started by `cleaning_process`.
+"""The compaction process: `python -m barnabas.storage.compaction`, started by `cleaning_process`.
 
-A task comes on standard input; lines of progress go to standard output, and at last the result. When the
-broker is gone it ends at once and takes nothing away: the directory may be another broker's by now, with
-files of the same names; what is half made goes with that one's start.
+It reads a task from standard input, and writes progress lines and then the result to standard output. If the
+broker exits, so does this process, without deleting anything: another broker may own the directory by then,
+and its startup removes incomplete files.
 """
 
 import sys
@@ -15,14 +15,13 @@ from barnabas.system.child_process import be_humble, read_message, write_line
 from barnabas.system.disk import OsDisk
 
 NICENESS = 10
-"""Of two that want the same processor a broker gets nine tenths of it; a cleaning must not starve for good,
-or the log would grow without end."""
+"""On a shared CPU the broker gets nine tenths. Compaction must not starve, or the log would grow forever."""
 
 PROGRESS_INTERVAL_MS = 250
 
 
 def tell(line: bytes) -> None:
-    """Say something to the broker, or end."""
+    """Send a line to the broker, or exit if it is gone."""
     try:
         write_line(line)
     except BrokenPipeError:
@@ -30,20 +29,16 @@ def tell(line: bytes) -> None:
 
 
 def main() -> None:
-    """Clean one log, unless the broker goes away.
-
-    Raises:
-        SystemExit: it went away.
-    """
+    """Compact one log."""
     be_humble(NICENESS)
     clock = SystemClock()
-    told_ms = clock.monotonic_ms()
+    reported_ms = clock.monotonic_ms()
 
     def on_progress(progress: CleaningProgress) -> None:
-        nonlocal told_ms
+        nonlocal reported_ms
         now_ms = clock.monotonic_ms()
-        if now_ms - told_ms >= PROGRESS_INTERVAL_MS:
-            told_ms = now_ms
+        if now_ms - reported_ms >= PROGRESS_INTERVAL_MS:
+            reported_ms = now_ms
             tell(encode_progress(progress))
 
     task = decode_task(read_message())

@@ -1,15 +1,13 @@
-"""What a cleaning keeps of a batch: the rules of Apache Kafka's log cleaner, one batch at a time.
+"""Decides what compaction keeps of each batch, by the rules of Kafka's log cleaner.
 
-A record of the range that the offset map knows stays when it is the last of its key and has a value, or is a
-tombstone whose delete horizon has not passed; one without a key goes. Batches of an aborted transaction lose
-their records at once, a marker goes when its transaction's batches and its horizon are gone. A horizon is set
-when a batch with a tombstone, or a marker that nothing stands before any more, is met for the first time: it
-takes the place of the base timestamp (KIP-534).
+Within the range of the offset map, a record is kept if it is the latest for its key and either has a value or
+is a tombstone whose delete horizon has not passed. Records without a key and aborted records are removed. A
+marker is removed once its transaction's batches are gone and its horizon has passed. The horizon is set when
+compaction first sees a tombstone or such a marker, and replaces the base timestamp (KIP-534).
 
-A batch without records stays, as a header, when it is an active producer's last one, which a restart reads
-that producer's sequence number or epoch from, or when it is the last one below the high watermark, so that
-the log does not seem to end earlier. Any other is left out, and readers go over the gap. What loses no record
-stays byte for byte.
+An emptied batch keeps its header if it is an active producer's last, from which a restart reads the sequence
+number or epoch, or the last below the high watermark, so that the log does not appear to end earlier. Other
+emptied batches leave a gap. A batch that loses no records is copied unchanged.
 """
 
 from collections.abc import Iterable
@@ -35,14 +33,11 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 
 class BatchFilter:
-    """Decides what stays, batch after batch from the beginning of the log.
-
-    Args:
-        high_watermark: of the log.
+    """Filters a log's batches, in order from its start.
 
     Attributes:
-        aborted_kept: aborted transactions whose markers were met and stay, for the transaction index of the
-            segment that is written; the caller takes them out.
+        aborted_kept: aborted transactions whose markers were kept. The caller moves them to the new segment's
+            transaction index.
     """
 
     def __init__(
@@ -70,18 +65,14 @@ class BatchFilter:
         self.aborted_kept: list[AbortedTransaction] = []
 
     def filter(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
-        """Return what stays of a batch; None when nothing does.
-
-        Raises:
-            DecodeError: its records are malformed.
-        """
+        """Return what is kept of a batch, or None. Raise DecodeError if its records are malformed."""
         if header.is_control:
             return self._filter_control(batch, header)
         is_aborted = self._transactions.on_data_batch(
             header.last_offset, header.producer_id, is_transactional=header.is_transactional
         )
         if is_aborted:
-            self._statistics.records_read += header.records_count if self._must_stay(header) else 0
+            self._statistics.records_read += header.records_count if self._must_keep(header) else 0
             return self._without_records(batch, header)
         return self._filter_data(batch, header)
 
@@ -89,15 +80,17 @@ class BatchFilter:
 
     def _filter_control(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
         control_type = control_type_of(batch, header)
-        may_go, aborted = self._transactions.on_marker(header.last_offset, header.producer_id, control_type)
+        is_removable, aborted = self._transactions.on_marker(
+            header.last_offset, header.producer_id, control_type
+        )
         if aborted is not None:
             self.aborted_kept.append(aborted)
         horizon_ms = header.delete_horizon_ms
-        if control_type is None or (may_go and horizon_ms is not None and horizon_ms <= self._now_ms):
-            self._statistics.records_read += header.records_count if self._must_stay(header) else 0
+        if control_type is None or (is_removable and horizon_ms is not None and horizon_ms <= self._now_ms):
+            self._statistics.records_read += header.records_count if self._must_keep(header) else 0
             return self._without_records(batch, header)
         self._statistics.records_read += header.records_count
-        if may_go and horizon_ms is None:
+        if is_removable and horizon_ms is None:
             section = records_of(batch, header)
             kept = Kept()
             for places in iter_record_places(section, header.records_count, is_dense=False):
@@ -133,15 +126,15 @@ class BatchFilter:
     def _filter_by_verdicts(
         self, batch: bytes, header: BatchHeader, verdicts: bytearray
     ) -> WrittenBatch | None:
-        """Do the same for a batch that was seen when the map was built, without asking for its keys again."""
+        """As `_filter_data`, using the verdicts from building the map instead of looking up keys."""
         count = header.records_count
         keyless = verdicts.count(Verdicts.KEYLESS)
         self._statistics.invalid_records += keyless
-        going = verdicts.count(Verdicts.GOES) + keyless
+        removed = verdicts.count(Verdicts.GOES) + keyless
         has_tombstone = Verdicts.TOMBSTONE in verdicts
-        if going == 0 and not has_tombstone:
+        if removed == 0 and not has_tombstone:
             return self._unchanged(batch, header)
-        if going == count:
+        if removed == count:
             return self._without_records(batch, header)
         section = records_of(batch, header)
         kept = Kept()
@@ -151,7 +144,7 @@ class BatchFilter:
         return self._rewritten(section, header, kept, self._horizon_ms if has_tombstone else None)
 
     def _choose(self, places: RecordPlaces, base_offset: int, kept: Kept, *, tombstones_stay: bool) -> None:
-        """Add those of some neighbouring records that stay to `kept`."""
+        """Add the surviving records of `places` to `kept`."""
         deltas, keys, valueless = places.offset_deltas, places.keys, places.valueless
         latest_delta = self._map.latest_offset - base_offset
         if deltas[0] > latest_delta:
@@ -167,7 +160,7 @@ class BatchFilter:
         if valueless and not tombstones_stay:
             for number in valueless:
                 stays[number] = False
-        if deltas[-1] > latest_delta:  # what the map does not know stays
+        if deltas[-1] > latest_delta:  # records beyond the map are kept
             stays = [stay or delta > latest_delta for stay, delta in zip(stays, deltas, strict=True)]
         if False not in stays:
             kept.add_all(places)
@@ -176,8 +169,8 @@ class BatchFilter:
 
     # Outcomes ----------------------------------------------------------------------------------
 
-    def _must_stay(self, header: BatchHeader) -> bool:
-        """Whether a batch stays even without records."""
+    def _must_keep(self, header: BatchHeader) -> bool:
+        """Whether a batch is kept even without records."""
         if header.next_offset == self._high_watermark:
             return True
         if header.producer_id == NO_PRODUCER_ID:
@@ -190,7 +183,7 @@ class BatchFilter:
         return header.is_control and header.producer_epoch == producer.producer_epoch
 
     def _without_records(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
-        if not self._must_stay(header):
+        if not self._must_keep(header):
             self._statistics.batches_dropped += 1
             return None
         if header.records_count == 0 and len(batch) == HEADER_BYTES:
@@ -227,11 +220,7 @@ def records_of(batch: bytes, header: BatchHeader, record_bytes_max: int = RECORD
 
 
 def control_type_of(batch: bytes, header: BatchHeader) -> ControlType | None:
-    """Return what a control batch says; None when it has been emptied.
-
-    Raises:
-        DecodeError: it is malformed.
-    """
+    """Return a control batch's type, or None if it was emptied. Raise DecodeError if it is malformed."""
     if not header.records_count:
         return None
     places = next(iter_record_places(records_of(batch, header), header.records_count, is_dense=False))

@@ -1,9 +1,8 @@
-"""Writing a batch anew with some of its records, or with none, as Apache Kafka's cleaner does.
+"""Rewrites a batch with some or none of its records, as Kafka's cleaner does.
 
-Base and last offset, producer, epoch, first sequence number, leader epoch, codec and kind of timestamp stay
-as they were, so that neither a reader nor a producer that asks for its state sees a difference. The base
-timestamp becomes the delete horizon, or else that of the first record that stays; so the timestamp delta
-of each record is written anew, while everything behind it is copied as it is.
+The offset range, producer, sequence number, leader epoch, codec and timestamp type are preserved, so
+consumers and producer state are unaffected. The base timestamp becomes the delete horizon, or else the first
+kept record's timestamp. Each record's timestamp delta is therefore rewritten, and the rest of it copied.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,36 +33,31 @@ _STAYS = bytes(verdict in (Verdicts.STAYS, Verdicts.TOMBSTONE) for verdict in ra
 
 
 class Kept:
-    """The records of one batch that stay.
-
-    Attributes:
-        count: of them.
-        has_tombstone: whether one of them has no value.
-    """
+    """The records of one batch that are kept."""
 
     __slots__ = ("_portions", "count", "has_tombstone")
 
     def __init__(self) -> None:
-        self._portions: list[tuple[Sequence[int], Sequence[int]]] = []  # where each begins and ends
+        self._portions: list[tuple[Sequence[int], Sequence[int]]] = []  # start and end positions
         self.count = 0
         self.has_tombstone = False
 
     def add_all(self, places: RecordPlaces) -> None:
-        """Keep neighbouring records, all of them."""
+        """Keep all of these records."""
         starts = places.starts
         self._portions.append((starts[:-1], starts[1:]))
         self.count += len(starts) - 1
         self.has_tombstone = self.has_tombstone or bool(places.valueless)
 
     def add_chosen(self, places: RecordPlaces, stays: Sequence[bool]) -> None:
-        """Keep some of them: those whose item of `stays` is True."""
+        """Keep the records whose item in `stays` is true."""
         starts = list(chosen_of(places.starts[:-1], stays))
         self._portions.append((starts, list(chosen_of(places.starts[1:], stays))))
         self.count += len(starts)
         self.has_tombstone = self.has_tombstone or any(stays[number] for number in places.valueless)
 
     def add_by_verdicts(self, places: RecordPlaces, verdicts: bytearray) -> None:
-        """Keep those that stay by the verdicts on their batch."""
+        """Keep the records that the batch's verdicts retain."""
         starts, first = places.starts, places.first_index
         stays = verdicts[first : first + len(starts) - 1].translate(_STAYS)
         chosen = list(chosen_of(starts[:-1], stays))
@@ -71,7 +65,7 @@ class Kept:
         self.count += len(chosen)
 
     def spans(self) -> Iterator[tuple[int, int]]:
-        """Yield where each record begins and ends."""
+        """Yield the start and end position of each record."""
         for starts, ends in self._portions:
             yield from zip(starts, ends, strict=True)
 
@@ -79,12 +73,12 @@ class Kept:
 def rewritten_batch(
     section: bytes, header: BatchHeader, kept: Kept, delete_horizon_ms: int | None
 ) -> tuple[bytes, int]:
-    """Return a batch of the records that stay, and its largest timestamp.
+    """Return a batch of the kept records, and its max timestamp.
 
     Args:
         section: the uncompressed records of the old batch.
-        kept: at least one of them.
-        delete_horizon_ms: of the new batch; None is none.
+        kept: at least one record.
+
     Raises:
         DecodeError: a record is malformed.
     """
@@ -130,17 +124,17 @@ def _with_checksum(header: BatchHeader, records: bytes) -> bytes:
 def _with_new_deltas(
     section: bytes, header: BatchHeader, kept: Kept, delete_horizon_ms: int | None
 ) -> tuple[list[bytes], int, int]:
-    """Return the pieces of the records that stay, the base timestamp and the largest timestamp."""
+    """Return the encoded parts of the kept records, the base timestamp and the max timestamp."""
     old_base = header.base_timestamp
     append_time = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else None
     base = delete_horizon_ms
     max_timestamp = NO_TIMESTAMP
-    heads: dict[tuple[int, int], bytes] = {}  # a batch's timestamps are close together, its lengths alike
+    heads: dict[tuple[int, int], bytes] = {}  # timestamps and lengths repeat within a batch
     parts: list[bytes] = []
     for position, end in kept.spans():
         while section[position] >= 0x80:
             position += 1
-        position += 2  # behind the length and the attributes
+        position += 2  # skip the length's last byte and the attributes
         raw = section[position]
         if raw < 0x80:
             delta = (raw >> 1) ^ -(raw & 1)
@@ -157,7 +151,7 @@ def _with_new_deltas(
         key = timestamp, end - position
         head = heads.get(key)
         if head is None:
-            # Attributes have no meaning yet and are written as 0.
+            # Record attributes are unused and written as 0.
             shifted = b"\0" + encode_varint(wrap_int64(timestamp - base))
             head = heads[key] = encode_varint(len(shifted) + end - position) + shifted
         parts += (head, section[position:end])

@@ -1,9 +1,8 @@
-"""The segment that a cleaning writes: four files that end in `.cleaned`, beside those they will replace.
+"""Writes a compacted segment: `.cleaned` files beside the segments that it will replace.
 
-The indexes are made while batches are written and reach the disk at the end, as those of a sealed segment.
-The log file is synced every few megabytes: a gigabyte that is synced at once makes the whole disk wait, and
-with it everybody who appends. Files are made anew, never taken over: a cleaning whose broker was killed may
-still hold old ones.
+The indexes are built along the way and written at the end. The log file is synced every few megabytes,
+because one large sync would stall all appends to the disk. The file is created exclusively, since the
+compaction process of a killed broker may still have an old one open.
 """
 
 from collections.abc import Iterable, Sequence
@@ -30,7 +29,7 @@ SYNC_INTERVAL_BYTES = 8 * 1024 * 1024
 
 
 class CleaningDamageError(Exception):
-    """What is to be cleaned is damaged, or is not what a log of this broker can be."""
+    """The log to compact is corrupt or unsupported."""
 
 
 class WrittenBatch(NamedTuple):
@@ -42,7 +41,7 @@ class WrittenBatch(NamedTuple):
 
 
 class CleanedSegment:
-    """A segment in the making.
+    """A compacted segment that is being written.
 
     Args:
         path: the partition's directory.
@@ -69,11 +68,7 @@ class CleanedSegment:
     )
 
     def __init__(self, disk: Disk, path: str, base_offset: int, index_interval_bytes: int) -> None:
-        """Make the log file.
-
-        Raises:
-            OSError: the disk refuses, or the file is there.
-        """
+        """Create the log file. Raises OSError, also if it exists."""
         self._disk = disk
         self._base_offset = base_offset
         self._index_interval_bytes = index_interval_bytes
@@ -87,12 +82,7 @@ class CleanedSegment:
         self.size = 0
 
     def append(self, batches: Sequence[WrittenBatch]) -> int:
-        """Write batches behind the others; return their bytes.
-
-        Raises:
-            CleaningDamageError: an offset is too far from the base offset.
-            OSError: the disk refuses.
-        """
+        """Append batches and return their size. Raise CleaningDamageError if a relative offset overflows."""
         if not batches:
             return 0
         if batches[-1].last_offset - self._base_offset > RELATIVE_OFFSET_MAX:
@@ -118,14 +108,11 @@ class CleanedSegment:
         return written
 
     def add_aborted(self, transaction: AbortedTransaction) -> None:
-        """Keep an aborted transaction, whose marker is kept, in the transaction index."""
+        """Add an aborted transaction whose marker is kept to the transaction index."""
         self._transaction_index.append(transaction)
 
     def finish(self, replaced: Sequence[SegmentToClean]) -> CleanedGroup:
-        """Write the indexes, sync all files, and give the log file the mtime of the last one it replaces.
-
-        The names are not synced.
-        """
+        """Write the indexes and sync the files, but not the directory. The last old segment's mtime stays."""
         self._time_index.maybe_append(self._max_timestamp, self._max_timestamp_offset)
         paths = [self._stem + suffix + CLEANED_SUFFIX for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX)]
         self._offset_index.write(self._disk, paths[0])
@@ -165,10 +152,7 @@ def _sync_files(disk: Disk, paths: Iterable[str]) -> None:
 
 
 def remove_cleaned_files(disk: Disk, path: str) -> None:
-    """Remove what a cleaning of this partition left, as far as the disk allows.
-
-    What cannot be removed is removed when the log is next opened, or cleaned.
-    """
+    """Try to remove a partition's `.cleaned` files. The next startup or compaction removes any left."""
     with suppress(OSError):
         for name in disk.list_dir(path):
             if name.endswith(CLEANED_SUFFIX):

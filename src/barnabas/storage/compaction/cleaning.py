@@ -1,11 +1,10 @@
-"""One cleaning, from the offset map to the `.cleaned` files: Apache Kafka's log cleaner on one log.
+"""One compaction run on one log, from the offset map to the `.cleaned` files.
 
-First the dirty range is read for the latest offset of each key, as far as the map has room; then all segments
-from the log's beginning to there are read again, and what stays is written to new ones. Old segments are only
-read, so that nothing is lost whenever it ends. A new segment that would be as the old one is not kept: the
-old one may be in memory, and consumers may be reading it.
+The first pass reads the dirty range into the offset map, until that is full. The second copies the surviving
+records of all segments up to there into new segments. Old segments are only read, so the run can stop at any
+point. A new segment that equals the old one is discarded, because the old one may be cached and in use.
 
-It runs wherever its disk and clock are: in a process of its own (cleaning_process.py), or in this one.
+It normally runs in a child process (`cleaning_process.py`).
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -51,15 +50,15 @@ _BURST_S = 0.3
 
 
 class CleaningAbortedError(Exception):
-    """Somebody asked a cleaning to end."""
+    """The run was aborted."""
 
 
 class InProcessCleaning:
-    """A cleaning in this process, on whatever thread calls `run`.
+    """A compaction run on the thread that calls `run`.
 
     Args:
-        sleep_ms: pauses that thread, for the bound on I/O.
-        on_progress: called after each read, with how far it is; may raise CleaningAbortedError.
+        sleep_ms: pauses that thread, for throttling.
+        on_progress: called after each read; may raise CleaningAbortedError.
     """
 
     def __init__(
@@ -79,7 +78,7 @@ class InProcessCleaning:
         dirty = _dirty_segments(task)
         self._bytes_expected = task.size_bytes + sum(segment.size_bytes for segment in dirty)
         bases = [segment.base_offset for segment in task.segments]
-        # Where each segment's offsets end: at the next one's.
+        # Each segment's exclusive end offset.
         self._ends = dict(zip(bases, [*bases[1:], task.first_uncleanable_offset], strict=True))
         self._statistics = CleaningStatistics()
         self._sleep_ms = sleep_ms
@@ -89,11 +88,11 @@ class InProcessCleaning:
 
     @property
     def progress(self) -> CleaningProgress:
-        """How far it has come."""
+        """The bytes read so far and expected."""
         return CleaningProgress(self._bytes_done, self._bytes_expected)
 
     def abort(self) -> None:
-        """Make `run` end soon; from any thread, any time."""
+        """Make `run` return soon. Thread-safe."""
         self._is_aborted = True
 
     def run(self) -> CleaningResult:
@@ -170,7 +169,7 @@ class InProcessCleaning:
         statistics.elapsed_ms = (self._clock.monotonic_us() - started_us) // 1000
         return cleaned_to_offset, [group for group in cleaned if group is not None]
 
-    # What is known of the log ------------------------------------------------------------------
+    # Inputs --------------------------------------------------------------------------------------
 
     def _aborted_transactions(self) -> list[AbortedTransaction]:
         aborted = list(self._task.aborted_beyond)
@@ -197,7 +196,7 @@ class InProcessCleaning:
     # The offset map ----------------------------------------------------------------------------
 
     def _build_map(self, aborted: Sequence[AbortedTransaction]) -> tuple[OffsetMap, Verdicts]:
-        """Read the dirty range as far as the map holds it."""
+        """Read the dirty range into an offset map, until it is full."""
         task, statistics = self._task, self._statistics
         first_dirty = task.first_dirty_offset
         offsets_count = max(task.first_uncleanable_offset - first_dirty, 1)
@@ -205,7 +204,7 @@ class InProcessCleaning:
         offset_map = OffsetMap(
             task.dedupe_buffer_bytes, task.dedupe_load_factor, verdicts, offsets_count, task.hash_seed
         )
-        # What ended before the dirty range must not be taken for ongoing in it.
+        # A transaction that ended before the dirty range must not count as open in it.
         transactions = CleanedTransactions(
             transaction for transaction in aborted if transaction.last_offset >= first_dirty
         )
@@ -213,7 +212,7 @@ class InProcessCleaning:
         for segment in dirty:
             if not self._map_segment(segment, offset_map, transactions):
                 break
-            # Offsets that are missing at the segment's end are known to be missing.
+            # The map also covers a gap at the end of the segment.
             offset_map.note_read_to(self._ends[segment.base_offset] - 1)
         statistics.map_entries, statistics.map_entries_max = offset_map.entries, offset_map.entries_max
         return offset_map, verdicts
@@ -221,7 +220,7 @@ class InProcessCleaning:
     def _map_segment(
         self, segment: SegmentToClean, offset_map: OffsetMap, transactions: CleanedTransactions
     ) -> bool:
-        """Put a segment's keys into the map; False when it got full."""
+        """Add a segment's keys to the map. Return False if it filled up."""
         first_dirty = self._task.first_dirty_offset
         statistics = self._statistics
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
@@ -254,7 +253,7 @@ class InProcessCleaning:
     # Writing -----------------------------------------------------------------------------------
 
     def _clean_group(self, group: Sequence[SegmentToClean], batch_filter: BatchFilter) -> CleanedGroup | None:
-        """Write one new segment; None when the old one is as good."""
+        """Write one new segment, or return None if it would equal the old one."""
         task = self._task
         cleaned = CleanedSegment(self._disk, task.path, group[0].base_offset, task.index_interval_bytes)
         try:
@@ -272,7 +271,7 @@ class InProcessCleaning:
     def _clean_segment(
         self, segment: SegmentToClean, cleaned: CleanedSegment, batch_filter: BatchFilter
     ) -> bool:
-        """Write what stays of a segment; return whether anything is different from before."""
+        """Copy a segment's surviving records, and return whether anything changed."""
         statistics = self._statistics
         has_changed = False
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
@@ -308,7 +307,7 @@ def _dirty_segments(task: CleaningTask) -> list[SegmentToClean]:
 
 
 def _map_batch(section: bytes, header: BatchHeader, offset_map: OffsetMap, first_dirty: int) -> int:
-    """Put a batch's keys into the map; return how many records were looked at: fewer when it got full."""
+    """Add a batch's keys to the map, and return how many records were read before it filled up."""
     base_offset, count = header.base_offset, header.records_count
     is_dense = count == header.last_offset_delta + 1
     for places in iter_record_places(

@@ -1,8 +1,7 @@
-"""A cleaning in a process of its own, as the broker has it.
+"""Runs compaction in a child process.
 
-Cleaning is work for the interpreter, record after record, and in the broker's own process it would take its
-lock in turns with serving. In another process it costs serving nothing but a share of the machine, of which
-it takes what is left over.
+Compaction is Python work for every record. On a thread it would compete with requests for the GIL; a
+low-priority process takes only spare CPU.
 """
 
 from barnabas.storage.compaction.cleaned_segment import remove_cleaned_files
@@ -22,10 +21,10 @@ MODULE = "barnabas.storage.compaction"
 
 
 class ProcessCleaning:
-    """A cleaning that another process does; see `task.Cleaning`.
+    """A compaction run in a child process; see `task.Cleaning`.
 
     Args:
-        disk: removes what a killed process left; the process itself works on the operating system's files.
+        disk: used to clean up after a killed process. The process itself uses the real file system.
     """
 
     def __init__(self, task: CleaningTask, disk: Disk) -> None:
@@ -37,29 +36,29 @@ class ProcessCleaning:
 
     @property
     def progress(self) -> CleaningProgress:
-        """How far it has come; from any thread."""
+        """The bytes read so far and expected. Thread-safe."""
         return self._progress
 
     @property
     def pid(self) -> int:
-        """Of the process; 0 while there is none."""
+        """The process id, or 0 while there is no process."""
         return self._child.pid
 
     def abort(self) -> None:
-        """Kill the process, or do not start it; from any thread, any time."""
+        """Kill the process, or keep it from starting. Thread-safe."""
         self._is_aborted = True
         self._child.kill()
 
     def run(self) -> CleaningResult:
-        """Start the process and wait for its answer."""
+        """Start the process and wait for its result."""
         result: CleaningResult | None = None
         try:
             for line in self._child.run(encode_task(self._task)):
-                answer = decode_answer(line)
-                if isinstance(answer, CleaningResult):
-                    result = answer
+                report = decode_answer(line)
+                if isinstance(report, CleaningResult):
+                    result = report
                 else:
-                    self._progress = answer
+                    self._progress = report
         except OSError as error:
             return self._failed(FailureKind.CRASHED, f"the cleaning process cannot be started: {error}")
         if result is not None:

@@ -1,8 +1,7 @@
-"""Which old segments become one new segment.
+"""Groups the old segments that become one compacted segment.
 
-Neighbours are put together as long as the new segment certainly keeps every bound: its bytes and its indexes
-cannot be larger than the old ones' together, and offsets are counted from its base in 31 bits. So the
-small segments that earlier cleanings left grow together again.
+Adjacent segments are merged while their total log and index sizes are within the limits and their relative
+offsets fit in 31 bits. This recombines the small segments that earlier runs left.
 """
 
 from collections.abc import Sequence
@@ -36,7 +35,7 @@ def group_segments(
     size = offset_index = time_index = 0
     for number, sized in enumerate(segments):
         segment = sized.segment
-        # The next segment's base bounds this one's offsets without a look into it.
+        # The next segment's base offset bounds this one's offsets without reading it.
         end = (
             segments[number + 1].segment.base_offset
             if number + 1 < len(segments)

@@ -1,7 +1,7 @@
-"""Reading a segment's batches in pieces of the size of an I/O buffer, each batch with its checksum checked.
+"""Reads a segment for compaction, one I/O buffer at a time.
 
-Apache Kafka's cleaner does not check checksums. Here a damaged batch ends the cleaning: rewritten, its damage
-would get a good checksum and nobody could find it any more.
+Unlike in Kafka, a wrong checksum stops compaction. Rewriting the batch would give the corruption a valid
+checksum.
 """
 
 from collections.abc import Callable, Iterator
@@ -14,7 +14,7 @@ from barnabas.storage.compaction.cleaned_segment import CleaningDamageError
 from barnabas.system.disk import DiskFile
 
 Piece = list[tuple[bytes, BatchHeader]]
-"""Whole batches, one behind the other."""
+"""Consecutive whole batches."""
 
 
 def read_pieces(
@@ -27,13 +27,14 @@ def read_pieces(
     """Yield all batches of a segment.
 
     Args:
-        size: bytes of the file that hold batches.
-        offsets: that the segment may hold.
-        buffer_bytes: read at once; more for a batch that is larger.
-        count_bytes: told how much was read, for throttling.
+        size: the position where the batches end.
+        offsets: the segment's offset range.
+        buffer_bytes: the size of a read, unless a batch is larger.
+        count_bytes: called with the size of each piece, for throttling.
+
     Raises:
-        CleaningDamageError: there is something else than whole, good batches in ascending order of offsets.
-        OSError: the disk refuses.
+        CleaningDamageError: a batch is corrupt or out of order.
+        OSError: a read failed.
     """
     reader, position = BatchReader(file, size, buffer_bytes), 0
     while position < size:

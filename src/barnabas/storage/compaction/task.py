@@ -1,11 +1,7 @@
-"""What a cleaning is told and what it answers: plain values, so that it can run in another process.
+"""The input and result of a compaction run, as plain values that can cross a process boundary.
 
-The broker's loop makes a task of what it knows of a log at one moment; the cleaning reads the log's sealed
-segments by their names, writes `.cleaned` files beside them and changes nothing else. The loop then swaps
-them in. Nothing else passes between the two, so a cleaning may be killed at any moment.
-
-Rejected: sharing the log's objects with a thread (the interpreter's lock would make serving wait for
-every record that is looked at), and pickle (the other end would execute what a pipe says).
+The event loop builds a task from a log's current state. The run reads sealed segments by name and writes only
+`.cleaned` files, which the loop then swaps in. They share nothing else, so a run can be killed at any time.
 """
 
 from collections.abc import Callable
@@ -23,8 +19,8 @@ class SegmentToClean(NamedTuple):
     """A sealed segment.
 
     Attributes:
-        size_bytes: of the `.log` file, as far as it holds batches.
-        last_modified_ms: the file's mtime, which the segment that replaces it gets.
+        size_bytes: the position where its batches end.
+        last_modified_ms: the file's mtime, which its replacement inherits.
     """
 
     base_offset: int
@@ -33,11 +29,10 @@ class SegmentToClean(NamedTuple):
 
 
 class ActiveProducer(NamedTuple):
-    """A producer whose state the log keeps, so that its last batch must stay, if without records.
+    """An unexpired producer, whose last batch must be kept even without records.
 
     Attributes:
-        last_data_offset: of its last record; NO_DATA_OFFSET when only a marker of it is known, whose epoch
-            is `producer_epoch`.
+        last_data_offset: of its last record; NO_DATA_OFFSET if it has only a marker, of `producer_epoch`.
     """
 
     producer_id: int
@@ -47,30 +42,25 @@ class ActiveProducer(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleaningTask:
-    """One cleaning of one log.
+    """The input of one compaction run.
 
     Attributes:
         path: the partition's directory.
-        segments: all sealed segments from the log's first one that lie below `first_uncleanable_offset`, in
-            order, at least one.
-        first_dirty_offset: what lies below has been cleaned before.
-        first_uncleanable_offset: exclusive: the base offset of the first segment that must be left alone.
-        now_ms: wall time; delete horizons are set from it and compared with it (KIP-534).
-        delete_retention_ms: `delete.retention.ms` of the topic.
-        segment_bytes, segment_index_bytes, index_interval_bytes: bounds of the segments that are written.
-        max_message_bytes: what a batch is expected to stay below; buffers grow beyond for one that does not.
-        dedupe_buffer_bytes: memory of the offset map: `log.cleaner.dedupe.buffer.size` by the number of
-            cleaners.
-        dedupe_load_factor: `log.cleaner.io.buffer.load.factor`: how full the map may be.
-        io_buffer_bytes: size of a read: `log.cleaner.io.buffer.size` by the number of cleaners.
-        io_bytes_per_second_max: this cleaning's share of `log.cleaner.io.max.bytes.per.second`, which counts
-            reads and writes; infinite is no bound.
-        active_producers: of the log, when the task was made or later.
-        aborted_beyond: aborted transactions with a record below `first_uncleanable_offset` and the marker
-            in a segment that is not in `segments`; those of `segments` are read from their files.
-        hash_seed: 64 random bits: keys that collide in the offset map cannot be made without knowing them.
-        high_watermark: of the log, at least `first_uncleanable_offset`, which stands in for None: the batch
-            before it is kept even without records.
+        segments: all sealed segments below `first_uncleanable_offset`, in order; at least one.
+        first_dirty_offset: earlier offsets were already compacted.
+        first_uncleanable_offset: the base offset of the first segment to leave alone.
+        now_ms: wall time, for delete horizons (KIP-534).
+        delete_retention_ms, segment_bytes, segment_index_bytes, index_interval_bytes: the topic's configs.
+        max_message_bytes: the expected limit of a batch. Buffers grow for a larger one.
+        dedupe_buffer_bytes: this run's share of `log.cleaner.dedupe.buffer.size`.
+        dedupe_load_factor: `log.cleaner.io.buffer.load.factor`.
+        io_buffer_bytes: this run's share of `log.cleaner.io.buffer.size`.
+        io_bytes_per_second_max: this run's share of `log.cleaner.io.max.bytes.per.second`.
+        active_producers: as of the task's creation or later.
+        aborted_beyond: aborted transactions with records in `segments` and their marker after them.
+        hash_seed: 64 random bits for the offset map.
+        high_watermark: the batch before it is kept even without records. None means
+            `first_uncleanable_offset`.
     """
 
     path: str
@@ -95,20 +85,20 @@ class CleaningTask:
 
     @property
     def size_bytes(self) -> int:
-        """Of all segments."""
+        """The total size of the segments."""
         return sum(segment.size_bytes for segment in self.segments)
 
 
 class CleanedGroup(NamedTuple):
-    """A new segment, complete in its `.cleaned` files, and those that it replaces.
+    """A compacted segment whose `.cleaned` files are complete.
 
     Attributes:
-        base_offset: of the new segment: the first one's that it replaces.
+        base_offset: that of the first segment it replaces.
         size_bytes: of its `.log` file; may be 0.
-        replaced: base offsets of the old segments, ascending.
-        max_timestamp: largest record timestamp, -1 when there is none.
-        max_timestamp_offset: last offset of the batch that holds it; the base offset when there is none.
-        last_modified_ms: the mtime that the `.log` file has got, the last old segment's.
+        replaced: the base offsets of the old segments, ascending.
+        max_timestamp: -1 if there is none.
+        max_timestamp_offset: the last offset of that batch, or else the base offset.
+        last_modified_ms: its mtime, copied from the last old segment.
     """
 
     base_offset: int
@@ -121,18 +111,19 @@ class CleanedGroup(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class CleaningStatistics:
-    """What a cleaning did; also while it goes on.
+    """The counters of a compaction run.
 
     Attributes:
-        map_bytes_read, map_records_read: of the dirty range, to build the offset map.
-        map_entries, map_entries_max: keys in the map at the end, and how many it may hold.
-        bytes_read, records_read, bytes_written, records_written: when segments were written anew.
-        invalid_records: records without a key, which a compacted topic cannot keep.
-        batches_kept, batches_rewritten, batches_emptied, batches_dropped: as they are, with records
-            taken out or a delete horizon set, kept without records for their offsets or producer, gone.
-        segments_unchanged: segments of which nothing had to go, so that no new one replaces them.
-        map_elapsed_ms, elapsed_ms: for the map, and for everything.
-        throttled_ms: of `elapsed_ms`, slept to stay below the bound on I/O.
+        map_bytes_read, map_records_read: while building the offset map.
+        map_entries, map_entries_max: the map's final size and its capacity.
+        bytes_read, records_read, bytes_written, records_written: while rewriting segments.
+        invalid_records: records without a key, which are removed.
+        batches_kept: copied unchanged.
+        batches_rewritten: lost records or got a delete horizon.
+        batches_emptied: kept without records.
+        segments_unchanged: needed no replacement.
+        map_elapsed_ms, elapsed_ms: for the map, and in total.
+        throttled_ms: the part of `elapsed_ms` spent sleeping.
     """
 
     map_bytes_read: int = 0
@@ -155,25 +146,25 @@ class CleaningStatistics:
 
 
 class FailureKind(Enum):
-    """Why a cleaning ended without a result."""
+    """Why a compaction run failed."""
 
     CORRUPT = "corrupt"
-    """The log or an index of it is damaged, or holds what this broker cannot read: trying again is no use."""
+    """The log or an index is corrupt or unsupported. Retrying is useless."""
     IO = "io"
-    """The disk refused; `errno` tells how."""
+    """An I/O error; see `errno`."""
     ABORTED = "aborted"
-    """Somebody asked for it."""
+    """`abort` was called."""
     CRASHED = "crashed"
-    """The process could not be started, or ended without an answer (killed for its memory, say)."""
+    """The process did not start, or exited without a result, for example when out of memory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleaningFailure:
-    """Why a cleaning failed; whatever it had written is removed again, as far as the disk allows.
+    """A failed run. Its files are removed if the disk allows.
 
     Attributes:
-        message: one line for a log.
-        errno: of the OSError when kind is IO; else 0.
+        message: one line for the broker's log.
+        errno: 0 unless the kind is IO.
     """
 
     kind: FailureKind
@@ -183,11 +174,11 @@ class CleaningFailure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleaningResult:
-    """How a cleaning ended.
+    """The result of a compaction run.
 
     Attributes:
-        cleaned_to_offset: the next cleaning's first dirty offset, to be checkpointed after the swap.
-        groups: the new segments in order; what is in none of them stays as it is. Empty after a failure.
+        cleaned_to_offset: the next first dirty offset, to checkpoint after the swap.
+        groups: the new segments in order; other segments stay unchanged. Empty after a failure.
     """
 
     cleaned_to_offset: int
@@ -197,11 +188,11 @@ class CleaningResult:
 
 
 class CleaningProgress(NamedTuple):
-    """How far a cleaning has come.
+    """The progress of a compaction run.
 
     Attributes:
-        bytes_done: read so far, for the map and for writing anew.
-        bytes_expected: that there are to read, at most: a map that gets full ends its part early.
+        bytes_done: read so far, in both passes.
+        bytes_expected: an upper bound, because a full map ends the first pass early.
     """
 
     bytes_done: int
@@ -213,18 +204,14 @@ class Cleaning(Protocol):
 
     @property
     def progress(self) -> CleaningProgress:
-        """How far it has come; from any thread."""
+        """The bytes read so far and expected. Thread-safe."""
 
     def run(self) -> CleaningResult:
-        """Do it; blocks, so it belongs on a helper thread. Once only.
-
-        Never raises for what a disk or a log can do: see `CleaningResult.failure`.
-        """
+        """Run once, on a worker thread. I/O errors and corruption are returned as a failure."""
 
     def abort(self) -> None:
-        """Make `run` end soon with failure ABORTED, unless it is done already; from any thread, any time."""
+        """Make `run` return ABORTED soon, unless it has finished. Thread-safe."""
 
 
 CleaningFactory = Callable[[CleaningTask], Cleaning]
-"""Makes a cleaning: `cleaning_process.ProcessCleaning` in a process of its own, `cleaning.InProcessCleaning`
-in this one (for tests and simulated disks)."""
+"""Creates a ProcessCleaning, or an InProcessCleaning for tests and simulated disks."""

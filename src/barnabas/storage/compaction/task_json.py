@@ -1,4 +1,4 @@
-"""Tasks and results as lines of JSON, for the pipe between a broker and the process that cleans."""
+"""Encodes tasks and results as JSON lines, for the pipe to the compaction process."""
 
 import json
 from dataclasses import fields
@@ -33,7 +33,7 @@ def decode_task(line: bytes) -> CleaningTask:
 
 
 def encode_progress(progress: CleaningProgress) -> bytes:
-    """Return how far a cleaning is as one line."""
+    """Return a progress report as one line."""
     return _line({"progress": progress})
 
 
@@ -46,11 +46,11 @@ def encode_result(result: CleaningResult) -> bytes:
 
 
 def decode_answer(line: bytes) -> CleaningProgress | CleaningResult:
-    """Return what a line of the cleaning process says."""
-    answer = json.loads(line)
-    if "progress" in answer:
-        return CleaningProgress(*answer["progress"])
-    values = answer["result"]
+    """Decode a line from the compaction process."""
+    message = json.loads(line)
+    if "progress" in message:
+        return CleaningProgress(*message["progress"])
+    values = message["result"]
     failure = values["failure"]
     return CleaningResult(
         cleaned_to_offset=values["cleaned_to_offset"],

@@ -1,9 +1,7 @@
-"""Which transactions a cleaning has met: whose records go, and whose markers may.
+"""Tracks transactions during one compaction pass, to decide which records and markers can be removed.
 
-Records of an aborted transaction go at once. A marker goes when no batch of its transaction is left before
-it, since a reader needs it as long as one is; until its delete horizon has passed it stays even then.
-The aborted ones are known beforehand, from the transaction indexes. One object goes with one pass over a log
-from its beginning (or from the first dirty offset, for the offset map), batch by batch.
+Aborted records are removed at once; the transaction indexes identify them in advance. Consumers need a marker
+while any batch of its transaction remains. After that it stays until its delete horizon.
 """
 
 from collections.abc import Iterable
@@ -13,10 +11,10 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 
 class CleanedTransactions:
-    """The transactions between the beginning of a pass and where it is.
+    """The transactions that are open at the pass's current offset.
 
     Args:
-        aborted: those with any record or marker in the range of the pass, in any order.
+        aborted: those with a record or marker in the range of the pass, in any order.
     """
 
     __slots__ = ("_ahead", "_committed", "_ongoing_aborted", "_seen")
@@ -25,11 +23,11 @@ class CleanedTransactions:
         # By first offset, the next one last.
         self._ahead = sorted(aborted, key=lambda transaction: -transaction.first_offset)
         self._ongoing_aborted: dict[int, AbortedTransaction] = {}  # by producer id
-        self._seen: set[int] = set()  # of these, producers of whom a batch was met
-        self._committed: set[int] = set()  # producers of whom a batch was met that is not aborted
+        self._seen: set[int] = set()  # producers of those that had a batch
+        self._committed: set[int] = set()  # producers that had a batch in a transaction that is not aborted
 
     def on_data_batch(self, last_offset: int, producer_id: int, *, is_transactional: bool) -> bool:
-        """Go by a batch of records; return whether it belongs to an aborted transaction."""
+        """Process a data batch, and return whether its transaction was aborted."""
         if self._ahead:
             self._begin_up_to(last_offset)
         if not is_transactional:
@@ -43,13 +41,14 @@ class CleanedTransactions:
     def on_marker(
         self, last_offset: int, producer_id: int, control_type: ControlType | None
     ) -> tuple[bool, AbortedTransaction | None]:
-        """Go by a control batch.
+        """Process a control batch.
 
         Args:
-            control_type: None for a batch that was emptied.
+            control_type: None for an emptied batch.
+
         Returns:
-            Whether no batch of its transaction was met, so that it may go; and if it ends an aborted
-            transaction of which one was, that one, which must stay in the transaction index.
+            Whether the marker may be removed, because no batch of its transaction was seen; and the aborted
+            transaction to keep in the index, if any.
         """
         if self._ahead:
             self._begin_up_to(last_offset)
@@ -62,9 +61,9 @@ class CleanedTransactions:
             self._seen.discard(producer_id)
             return False, transaction
         if control_type is ControlType.COMMIT:
-            was_met = producer_id in self._committed
+            was_seen = producer_id in self._committed
             self._committed.discard(producer_id)
-            return not was_met, None
+            return not was_seen, None
         return False, None
 
     def _begin_up_to(self, offset: int) -> None:

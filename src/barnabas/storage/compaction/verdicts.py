@@ -1,68 +1,63 @@
-"""What is to become of each record of the dirty range, as far as memory goes: one byte an offset.
+"""Caches the fate of each record in the dirty range, one byte per offset.
 
-When the offset map is built every record of the dirty range is looked at once. What is learned then need not
-be found out again when segments are written: a batch all of whose records stay is copied without being
-unpacked, one that loses all is left out, and of the others only the places of the records are read. Beyond
-the bound, and for what was cleaned before, the map is asked.
+The verdicts are a by-product of building the offset map. With them, the second pass copies or drops a whole
+batch without decoding it, and needs no key lookups for the rest. Offsets that are already clean or beyond the
+size limit are looked up in the map.
 """
 
 from collections.abc import Iterable, Sequence
 
 VERDICTS_BYTES_MAX = 32 * 1024 * 1024
-"""Offsets of a dirty range that have a verdict."""
+"""The most offsets that get a verdict."""
 
 
 class Verdicts:
-    """Of the offsets from `first_offset` on.
-
-    Args:
-        first_offset: of the dirty range.
-        count: how many offsets it has; no more than VERDICTS_BYTES_MAX have a verdict.
+    """The verdicts for up to `count` offsets from `first_offset`.
 
     Attributes:
-        of_offsets: by offset less `first_offset`, one of the verdicts.
+        of_offsets: indexed by offset minus `first_offset`.
     """
 
     __slots__ = ("first_offset", "of_offsets")
 
     STAYS = 0
-    """The last record of its key."""
+    """The latest record for its key."""
     GOES = 1
-    """There is a later one."""
+    """Superseded by a later record."""
     TOMBSTONE = 2
-    """The last record of its key, and without a value."""
+    """The latest record for its key, with no value."""
     KEYLESS = 3
-    """It has no key, and goes."""
+    """Removed because it has no key."""
     UNKNOWN = 4
-    """It was not put into the map: the map has to be asked."""
+    """Not added to the map, so its key must be looked up."""
 
     def __init__(self, first_offset: int, count: int) -> None:
         self.first_offset = first_offset
         self.of_offsets = bytearray(b"\4") * max(min(count, VERDICTS_BYTES_MAX), 0)
 
     def mark_seen(self, offsets: Sequence[int]) -> None:
-        """Say that neighbouring records go, until they are put."""
+        """Mark consecutive records as superseded, until the map inserts them."""
         start = offsets[0] - self.first_offset
         count = min(len(offsets), len(self.of_offsets) - start)
         if count > 0:
             self.of_offsets[start : start + count] = b"\1" * count
 
     def mark_tombstones(self, offsets: Iterable[int]) -> None:
-        """Say that records have no value; those that do not stay are passed over."""
+        """Mark those of these records that stay as tombstones."""
         verdicts, first = self.of_offsets, self.first_offset
         for offset in offsets:
             if offset - first < len(verdicts) and verdicts[offset - first] == Verdicts.STAYS:
                 verdicts[offset - first] = Verdicts.TOMBSTONE
 
     def mark_keyless(self, offsets: Iterable[int]) -> None:
-        """Say that records have no key."""
+        """Mark records as having no key."""
         verdicts, first = self.of_offsets, self.first_offset
         for offset in offsets:
             if offset - first < len(verdicts):
                 verdicts[offset - first] = Verdicts.KEYLESS
 
     def of_batch(self, base_offset: int, count: int) -> bytearray | None:
-        """Return the verdicts of neighbouring records; None when not all of them have one."""
+        """Return the verdicts of consecutive records, or None unless all have one."""
         start = base_offset - self.first_offset
         if start < 0 or start + count > len(self.of_offsets):
             return None

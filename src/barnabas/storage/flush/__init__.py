@@ -1,1 +1,1 @@
-"""How much of a log is on the disk, and what brings the rest there."""
+"""Syncs logs and tracks their recovery points."""

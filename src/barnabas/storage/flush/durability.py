@@ -1,12 +1,11 @@
-"""How much of a log is known to be on the disk, and what a flush must still bring there.
+"""Tracks a log's recovery point, and what the next flush must sync.
 
-The recovery point says from where a start after a crash must check: everything below it was synced, the
-indexes of sealed segments included. A segment that was sealed after its last batch was synced is the
-trap: its indexes are not, so the point may not pass its end before they are.
+Crash recovery starts at the recovery point. Everything below it is synced, including the indexes of sealed
+segments. A segment can be sealed after its last batch was synced, so the point must not pass its end until
+its indexes are synced too.
 
-Several flushes of a log may be under way at once: one that somebody waits for does not queue behind that of
-a large sealed segment. So what is new (names, the root) counts as unsynced until a flush that knew of it has
-ended well, not only until one begins.
+Flushes of one log can overlap, so that one a producer waits for does not queue behind a large sealed segment.
+A directory change therefore counts as unsynced until a flush that began after it has succeeded.
 """
 
 from collections.abc import Callable
@@ -20,19 +19,18 @@ from barnabas.storage.segments import Segments
 
 
 class Durability:
-    """What of one log is synced.
+    """The sync state of one log.
 
     Args:
-        names_unsynced: files in the partition's directory are new or gone.
+        names_unsynced: files were created or removed in the partition's directory.
         root_unsynced: the partition's directory itself is new.
 
     Attributes:
-        recovery_point: everything below it was synced.
+        recovery_point: all offsets below it are synced.
         last_flushed_ms: monotonic time of the last flush.
-        checkpointed_point: the highest recovery point that a checkpoint may tell the next start.
-        held: what lies behind it is being synced and does not count as appended before it is
-            (flush.messages); None: nothing is held back.
-        is_cut_unsynced: the log was truncated, and no flush since then has finished.
+        checkpointed_point: the highest recovery point that the next startup might read from a checkpoint.
+        held: records from here on are withheld until they are synced (flush.messages), or None.
+        is_cut_unsynced: the log was truncated, and no later flush has finished.
     """
 
     __slots__ = (
@@ -83,29 +81,21 @@ class Durability:
 
     @property
     def names_unsynced(self) -> bool:
-        """Whether files in the partition's directory are new or gone, and no sync of it has ended since.
-
-        To be set, never to be cleared: that is `finish`'s.
-        """
+        """Whether the partition's directory has unsynced changes. Only `finish` clears it."""
         return self._names_changed > self._names_synced
 
     @names_unsynced.setter
     def names_unsynced(self, is_true: bool) -> None:
-        assert is_true, "only a sync that has ended makes names certain"
+        assert is_true, "only a finished sync clears this"
         self._names_changed += 1
 
     @property
     def cuts(self) -> int:
-        """How often the log was cut: what lies behind a cut may have been replaced."""
+        """How many times the log was truncated. If this changes, offsets may have been reused."""
         return self._cuts
 
     def continue_in(self, root: str, end_offset: int) -> None:
-        """Note that the log goes on with files in another log directory, all of which are synced.
-
-        Args:
-            root: of that directory.
-            end_offset: of the log.
-        """
+        """Record a move to a fully synced copy, which ends at `end_offset`, in the log directory `root`."""
         self._root = root
         self.recovery_point = end_offset
         self._indexes_unsynced.clear()
@@ -113,14 +103,10 @@ class Durability:
         self._root_unsynced = False
 
     def sealed(self, segment: LogSegment, end_offset: int) -> bool:
-        """Note that a segment was sealed at the log end offset; return whether no flush will cover it.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Record that a segment was sealed. Return True if it was synced now, as no flush would cover it."""
         if self.checkpointed_point >= end_offset:
-            # A start would begin behind this segment and trust its length and indexes: rare, so they are
-            # synced here.
+            # Recovery would start after this segment and trust its length and indexes. This is rare, so sync
+            # inline.
             segment.leased.file.sync()
             segment.sync_indexes()
             return True
@@ -129,15 +115,11 @@ class Durability:
         return False
 
     def forget(self, segment: LogSegment) -> None:
-        """Note that a segment is gone or not sealed any more."""
+        """Stop tracking a segment that is deleted or active again."""
         self._indexes_unsynced.discard(segment.base_offset)
 
     def lower(self, offset: int) -> None:
-        """Note, before it is done, that the log is cut at `offset`: what comes there next is not synced.
-
-        Raises:
-            ApiError: the checkpoint that must know could not be written.
-        """
+        """Lower the recovery point before a truncation to `offset`. Checkpointing may raise ApiError."""
         self._cuts += 1
         if self.held is not None and offset < self.held.message_offset:
             self.held = LogOffsetMetadata(offset)
@@ -148,11 +130,7 @@ class Durability:
             self.checkpointed_point = min(self.checkpointed_point, self.recovery_point)
 
     def begin(self, end: int, producers: ProducerStates) -> FlushWork | None:
-        """Collect what must be synced so that everything below `end` is durable; None when it is.
-
-        Raises:
-            OSError: the disk refuses.
-        """
+        """Collect the syncs that make the log durable below `end`, or return None. Raises OSError."""
         if end <= self.recovery_point and not self.names_unsynced:
             return None
         work = FlushWork(
@@ -175,7 +153,7 @@ class Durability:
         if self.names_unsynced:
             first = self._segments.first.base_offset
             if first in producers.snapshot_offsets:
-                # All that tells of producers whose records were deleted, perhaps before they were synced.
+                # The only record of producers whose batches were deleted, possibly before they were synced.
                 work.add_file_paths(producers.paths(first))
             work.add_directory(self._factory.path)
         if self._root_unsynced:
@@ -183,7 +161,7 @@ class Durability:
         return work
 
     def _add_sealed(self, work: FlushWork, segment: LogSegment, producers: ProducerStates) -> None:
-        """Add what belongs to a segment besides its batches, and the producer snapshot behind it."""
+        """Add a sealed segment's indexes, and the producer snapshot at its end."""
         segment.write_indexes()
         work.add_file_paths(segment.index_paths())
         higher = self._segments.higher(segment.base_offset)
@@ -192,17 +170,17 @@ class Durability:
         work.sealed.append(segment.base_offset)
 
     def finish(self, work: FlushWork) -> bool:
-        """Move the recovery point after `work` ran; return whether the log was not cut meanwhile."""
+        """Advance the recovery point after `work` ran. Return False if the log was truncated meanwhile."""
         self.last_flushed_ms = self._factory.clock.monotonic_ms()
         self._names_synced = max(self._names_synced, work.names_before)
         self._root_unsynced = False
         if work.cuts_before != self._cuts:
-            return False  # what lies at those offsets now may have been written after the sync
+            return False  # those offsets may have been rewritten after the sync
         self.is_cut_unsynced = False
         self._indexes_unsynced.difference_update(work.sealed)
         reached = work.up_to_offset
         for base_offset in self._indexes_unsynced:
-            # Sealed meanwhile: the point stays inside the segment, so a crash makes its indexes anew.
+            # Sealed during the flush. Stay inside the segment, so that recovery rebuilds its indexes.
             higher = self._segments.higher(base_offset)
             if higher is not None:
                 reached = min(reached, higher.base_offset - 1)

@@ -1,13 +1,9 @@
-"""Making many logs durable at once: at a stop, ten thousand of them.
+"""Flushes or closes many logs at once, as at shutdown.
 
-Each log alone needs a sync of its segment, its indexes, its snapshot and its directory. From a few logs on,
-one sync of the volume does all of that. It goes in steps, each for all logs: write what is still in memory;
-sync; rename what replaces other files; sync again. A log's recovery point moves after the last of them, so
-that a crash in between finds what it would have found after a crash in `Log.flush`. Where the system cannot
-sync a volume, or tells no errors of it, each log is synced alone.
-
-Rejected: threads that sync logs side by side. They shorten the wait by as much as the disk takes at once,
-and not at all where a file system has one journal.
+Each log needs syncs of its segment, indexes, snapshot and directory. For many logs, syncfs replaces them all:
+write what is in memory, sync, rename the replacement files, and sync again. Recovery points move last, so a
+crash in between is like one in `Log.flush`. Where syncfs is missing or reports no errors, each log is synced
+separately.
 """
 
 import logging
@@ -22,15 +18,15 @@ from barnabas.system.disk import DiskFile, FileReplacements
 log = logging.getLogger(__name__)
 
 TOGETHER_FROM = 32
-"""Logs to sync from which on the volume is synced instead, others' writes to it included."""
+"""From this many logs on, sync the whole volume, although that includes other processes' writes."""
 
 
 def flush_logs(directory: LogDirectory, logs: Iterable[Log], volume: DiskFile | None) -> bool:
-    """Sync logs of one directory; return False when it failed, and is offline.
+    """Sync the logs of one directory. Return False if that took it offline.
 
     Args:
-        volume: any file on the directory's volume, open since before the first write of this run; None to
-            sync each log alone.
+        volume: a file on the directory's volume, open since before this process first wrote there. None syncs
+            each log separately.
     """
     return _make_durable(directory, list(logs), volume, Log.begin_flush, _never)
 
@@ -38,11 +34,11 @@ def flush_logs(directory: LogDirectory, logs: Iterable[Log], volume: DiskFile | 
 def close_logs(
     directory: LogDirectory, logs: Iterable[Log], volume: DiskFile | None, out_of_time: Callable[[], bool]
 ) -> bool:
-    """Close logs of one directory as a clean stop does; return whether each is as it should be.
+    """Close the logs of one directory for a clean shutdown. Return whether all were flushed.
 
     Args:
         volume: as for `flush_logs`.
-        out_of_time: asked before each log; once true, the rest is let go as it is.
+        out_of_time: checked before each log. Once true, the rest are closed without a flush.
     """
     to_close = list(logs)
     try:

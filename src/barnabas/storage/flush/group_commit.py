@@ -1,14 +1,9 @@
-"""Syncing what `flush.messages` asks for: appends of many clients share syncs, and none holds up the loop.
+"""Group commit for `flush.messages`: appends share syncs, which run on worker threads.
 
-An append that reaches `flush.messages` is held back (`Log._hold_from`) and its log is entered here. At the
-end of the turn every log that was entered is begun: one sync of its file, by a helper thread, for all that
-was appended to it in this turn. What is appended meanwhile gathers, and the end of that sync begins the
-next. So while the disk takes a millisecond, a millisecond's appends of all connections share one sync, and
-logs that are synced at once share the commits of the file system's journal.
-
-Each log goes at its own pace: a round for all of them together, in which the fast ones wait for the
-slowest, was rejected, as was one sync of the whole volume for many logs, which waits for everything that
-others have written there (docs/concepts/durability.md).
+An append that reaches `flush.messages` is withheld (`Log._withhold_from`) and its log is queued here. At the
+end of the event loop iteration, each queued log starts one sync for all its appends. Appends that arrive
+during a sync share the next, which starts when that one ends. Logs are synced independently, and concurrent
+syncs share the file system's journal commits.
 """
 
 from __future__ import annotations
@@ -32,15 +27,15 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupCommitStatistics:
-    """What was gathered and synced.
+    """Group commit metrics.
 
     Attributes:
-        appends: that had to wait for a sync; `appends / syncs` of them shared one.
-        rounds: times that syncs were begun, of one log or of many at once.
-        syncs: of logs; each is one of a file, seldom of more.
+        appends: those that waited for a sync.
+        rounds: how many times one or more syncs were started.
+        syncs: log syncs, usually of one file each.
         files: files and directories synced.
         syncing: logs being synced now.
-        due: logs that wait for the end of the turn, or of their sync under way, for the next one.
+        due: logs waiting for their next sync to start.
     """
 
     appends: int
@@ -52,27 +47,27 @@ class GroupCommitStatistics:
 
 
 class GroupCommit:
-    """The FlushTaker of a broker's logs. All calls come from the loop's thread.
+    """The FlushTaker of a broker's logs. Used only on the event loop.
 
     Args:
-        logs: the open logs; one that is not among them any more is not synced.
-        run_blocking: where syncs run, several at once if it can.
-        call_at_turn_end: runs a call when this turn's requests are handled; None: nothing is gathered, a sync
-            begins with the append.
-        times: how long syncs take.
+        logs: the open logs; any other is not synced.
+        run_blocking: runs syncs, concurrently if it can.
+        call_at_turn_end: runs a call at the end of this loop iteration. If None, a sync starts with the
+            append.
+        times: records the duration of each sync.
 
     Attributes:
-        on_released: told of each log of which more may be shown and acknowledged.
+        on_released: called when more of a log may be read and acknowledged.
     """
 
     __slots__ = (
         "_appends",
-        "_begin_is_due",
         "_call_at_turn_end",
         "_due",
         "_files",
         "_is_stopping",
         "_logs",
+        "_round_is_scheduled",
         "_rounds",
         "_run_blocking",
         "_syncing",
@@ -94,7 +89,7 @@ class GroupCommit:
         self._times = times
         self._due: dict[Log, None] = {}
         self._syncing: dict[Log, FlushWork] = {}
-        self._begin_is_due = False
+        self._round_is_scheduled = False
         self._is_stopping = False
         self._appends = 0
         self._rounds = 0
@@ -102,7 +97,7 @@ class GroupCommit:
         self._files = 0
         self.on_released: Callable[[Log], None] | None = None
 
-    # What logs call
+    # Called by logs
 
     def flush_soon(self, appended: Log) -> None:
         """See FlushTaker."""
@@ -111,12 +106,12 @@ class GroupCommit:
             appended.flush()
             return
         self._due[appended] = None
-        if self._begin_is_due or appended in self._syncing:
+        if self._round_is_scheduled or appended in self._syncing:
             return
         if self._call_at_turn_end is None:
             self._begin_round()
         else:
-            self._begin_is_due = True
+            self._round_is_scheduled = True
             self._call_at_turn_end(self._begin_round)
 
     def released(self, synced: Log) -> None:
@@ -127,7 +122,7 @@ class GroupCommit:
     # Rounds
 
     def _begin_round(self) -> None:
-        self._begin_is_due = False
+        self._round_is_scheduled = False
         ready = [due for due in self._due if due not in self._syncing]
         if ready:
             self._rounds += 1
@@ -136,8 +131,8 @@ class GroupCommit:
 
     def _begin(self, due: Log) -> None:
         del self._due[due]
-        if not self._is_served(due):
-            return  # who waits for it has been told so
+        if not self._is_online(due):
+            return  # its waiting requests have already failed
         try:
             work = due.begin_flush(with_epochs=False)
         except ApiError as error:
@@ -152,36 +147,36 @@ class GroupCommit:
 
     def _synced(self, synced: Log, work: FlushWork, error: OSError | None) -> None:
         if self._syncing.pop(synced, None) is None:
-            return  # `abandon` was quicker
+            return  # already abandoned
         if error is None:
             self._times.add(work.took_us)
         try:
             synced.finish_flush(work, error)
         except ApiError as failure:
             _log.debug("syncing %s: %s", synced.name, failure)
-            if not self._is_served(synced):
+            if not self._is_online(synced):
                 self._due.pop(synced, None)
                 return
-            # It goes on in another directory than the one that failed.
+            # The log has moved out of the directory that failed.
         if synced.durability.held is not None:
-            # Appended meanwhile, or the sync was overtaken by a cut or a roll.
+            # More was appended, or a truncation or roll overtook the sync.
             self._due[synced] = None
             self._rounds += 1
             self._begin(synced)
         else:
             self._due.pop(synced, None)
 
-    def _is_served(self, log: Log) -> bool:
+    def _is_online(self, log: Log) -> bool:
         is_open = self._logs.get(TopicPartition(log.topic, log.partition)) is log
         return is_open and log.directory.online
 
     # Stopping
 
     def stop(self) -> None:
-        """Sync what is due or under way before this returns; from now on appends sync by themselves."""
+        """Sync all queued logs before returning. Later appends sync inline."""
         self._is_stopping = True
         for held in list({**self._due, **dict.fromkeys(self._syncing)}):
-            if self._is_served(held) and held.durability.held is not None:
+            if self._is_online(held) and held.durability.held is not None:
                 try:
                     held.flush()
                 except ApiError as error:
@@ -189,13 +184,13 @@ class GroupCommit:
         self._due.clear()
 
     def abandon(self) -> None:
-        """Let go of the files of syncs that will not come back: the threads that ran them have ended."""
+        """Release the files of unfinished syncs, after the worker threads have exited."""
         for work in self._syncing.values():
             work.release()
         self._syncing.clear()
 
     def statistics(self) -> GroupCommitStatistics:
-        """Return counts since the start, and what is under way."""
+        """Return the current metrics."""
         return GroupCommitStatistics(
             appends=self._appends,
             rounds=self._rounds,

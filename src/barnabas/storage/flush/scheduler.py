@@ -1,7 +1,7 @@
-"""When logs are flushed without anybody waiting for it: after a roll, and when flush.ms is up.
+"""Background flushes: after a roll, and when flush.ms has elapsed.
 
-What appends wait for goes another way (`group_commit.py`) and over threads of its own, so that it is not
-queued behind a gigabyte of a sealed segment; both may sync one log at a time.
+Syncs that appends wait for use other threads (`group_commit.py`), so that they do not queue behind a large
+sealed segment. Both may sync the same log concurrently.
 """
 
 import logging
@@ -18,12 +18,7 @@ log = logging.getLogger(__name__)
 
 
 class FlushScheduler:
-    """Begins flushes, lets them run elsewhere and finishes them; one at a time for each log.
-
-    Args:
-        run_blocking: where syncs run.
-        times: how long they take.
-    """
+    """Runs at most one background flush per log on a worker thread, and records its duration in `times`."""
 
     __slots__ = ("_flushing", "_run_blocking", "_times")
 
@@ -33,12 +28,12 @@ class FlushScheduler:
         self._flushing: dict[TopicPartition, FlushWork] = {}
 
     def flush_due(self, logs: Mapping[TopicPartition, Log], now_ms: int) -> None:
-        """Flush sealed segments, which bounds what a crash makes us check, and logs whose flush.ms is up."""
+        """Flush the logs whose flush.ms has elapsed, and sealed segments, which bounds crash recovery."""
         for key, known in list(logs.items()):
             if known.is_idle or key in self._flushing or not known.directory.online:
                 continue
             if known.durability.held is not None:
-                continue  # it is being synced
+                continue  # group commit is syncing it
             idle_ms = now_ms - known.durability.last_flushed_ms
             if known.recovery_point < known.log_end_offset and idle_ms >= known.config.flush_ms:
                 self._flush(key, known, None)
@@ -57,7 +52,7 @@ class FlushScheduler:
 
     def _flushed(self, key: TopicPartition, flushed: Log, work: FlushWork, error: OSError | None) -> None:
         if self._flushing.pop(key, None) is None:
-            return  # `abandon` was quicker
+            return  # already abandoned
         if error is None:
             self._times.add(work.took_us)
         try:
@@ -66,7 +61,7 @@ class FlushScheduler:
             log.debug("flushing %s: %s", key, failure)
 
     def abandon(self) -> None:
-        """Let go of the files of syncs that will not come back: the thread that ran them has ended."""
+        """Release the files of unfinished syncs, after the worker thread has exited."""
         for work in self._flushing.values():
             work.release()
         self._flushing.clear()

@@ -1,8 +1,8 @@
-"""A flush of one log in three steps, so that the middle one may run on a helper thread.
+"""The part of a flush that can run on a worker thread.
 
-`Log.begin_flush` collects what must reach the disk and writes index entries still in memory; `run` syncs and
-touches nothing of the log; `Log.finish_flush` moves the recovery point. A recovery point therefore never
-exceeds what was synced, however appends and flushes interleave.
+`Log.begin_flush` writes pending index entries and collects the files, `run` syncs them without touching the
+log, and `Log.finish_flush` advances the recovery point. So the recovery point never exceeds what was synced,
+however appends and flushes interleave.
 """
 
 from collections.abc import Callable, Iterable
@@ -14,19 +14,16 @@ from barnabas.system.region import LeasedFile
 
 
 class FlushWork:
-    """Files and directories to sync, in order.
-
-    Args:
-        now_us: reads the monotonic clock; from any thread.
+    """Files and directories to sync, in order. The attributes describe the log when the flush began.
 
     Attributes:
-        directory: where the log lay when it was begun; its disk is to blame for what fails.
+        directory: the log directory, which a failure takes offline.
         up_to_offset: everything below it is durable once `run` returns.
-        log_end: the log's end when it was begun, if everything up to there is synced.
-        cuts_before: how often the log had been cut when it was begun.
-        names_before: how often names in its directory had changed by then.
-        sealed: base offsets of the sealed segments whose indexes are as well.
-        took_us: how long `run` took.
+        log_end: the log end, if the flush covers the whole log.
+        cuts_before: the number of truncations.
+        names_before: the number of changes to the partition's directory.
+        sealed: the base offsets of the sealed segments whose indexes are included.
+        took_us: the duration of `run`.
     """
 
     __slots__ = (
@@ -68,28 +65,24 @@ class FlushWork:
 
     @property
     def sync_count(self) -> int:
-        """Files and directories that it syncs."""
+        """The number of files and directories to sync."""
         return len(self._files) + len(self._paths) + len(self._directories)
 
     def add_file(self, leased: LeasedFile) -> None:
-        """Sync an open file; it is held open from now on, since looking at the next one may close it."""
+        """Add an open file, and lease it because opening the next segment may close it."""
         leased.acquire()
         self._files.append(leased)
 
     def add_file_paths(self, paths: Iterable[str]) -> None:
-        """Sync files by their paths; a missing one is fine."""
+        """Add files by path. Missing ones are skipped."""
         self._paths.extend(paths)
 
     def add_directory(self, path: str) -> None:
-        """Sync a directory's names, after the files."""
+        """Add a directory, which is synced after the files."""
         self._directories.append(path)
 
     def run(self) -> None:
-        """Sync everything; may run on any thread.
-
-        Raises:
-            OSError: a sync failed; what was written may be lost, so the directory must go offline.
-        """
+        """Sync everything, on any thread. After an OSError data may be lost: take the directory offline."""
         began_us = self._now_us()
         for leased in self._files:
             leased.file.sync()
@@ -110,7 +103,7 @@ class FlushWork:
         self.took_us = self._now_us() - began_us
 
     def try_run(self) -> OSError | None:
-        """Run it here and return what went wrong."""
+        """Run on this thread, and return the error instead of raising it."""
         try:
             self.run()
         except OSError as error:
@@ -118,7 +111,7 @@ class FlushWork:
         return None
 
     def release(self) -> None:
-        """Give the leases back; on the loop, once `run` is over."""
+        """Release the leases, on the event loop after `run`."""
         for leased in self._files:
             leased.release()
         self._files.clear()

@@ -1,1 +1,1 @@
-"""The sparse indexes of a segment: from offsets and times to places, and what was aborted."""
+"""The offset, time and transaction indexes of a segment."""

@@ -1,18 +1,10 @@
-"""How the entries of an index come from their file and get there again.
-
-Entries are kept in memory and appended to the file from time to time; after a truncation the whole file is
-written anew.
-"""
+"""Reads and writes index files. New entries are appended; a truncation rewrites the file."""
 
 from barnabas.system.disk import Disk, rewrite
 
 
 def read_entries(disk: Disk, path: str) -> bytes | memoryview:
-    """Return a file's content.
-
-    Raises:
-        OSError: it cannot be read; FileNotFoundError when there is none.
-    """
+    """Return a file's content."""
     file = disk.open_readonly(path)
     try:
         return file.read_at(0, file.size())
@@ -21,12 +13,7 @@ def read_entries(disk: Disk, path: str) -> bytes | memoryview:
 
 
 def write_entries(disk: Disk, path: str, entries: bytes, written_bytes: int) -> None:
-    """Bring a file up to date, not synced; it is exactly as long as its entries then.
-
-    Args:
-        entries: those that the file does not hold yet.
-        written_bytes: how much of it holds what comes before; negative when `entries` are all there are.
-    """
+    """Write `entries` at `written_bytes` without syncing. If that is negative, replace the content."""
     file = disk.open(path, create=True)
     try:
         if written_bytes < 0:

@@ -1,10 +1,6 @@
-"""The sparse offset index of a segment: `.index`, 8 bytes an entry.
+"""The sparse offset index of a segment: `.index`.
 
-Relative last offset of a batch (u32) and the byte position where that batch starts (u32), ascending.
-Entries live in two machine arrays, so a look-up is one bisect in C, and reach the file when the segment
-rolls, flushes or closes: whatever lies beyond the recovery point is rebuilt from the log after a crash
-anyway, so a write per entry would buy nothing. Mapping the file as Kafka does needs preallocation and a
-trim before every clean stop; an unmapped file never has padding.
+An entry is a batch's relative last offset (u32) and its position (u32).
 """
 
 from array import array
@@ -41,22 +37,13 @@ class OffsetIndex(SparseIndex):
 
     @classmethod
     def made_of(cls, base_offset: int, offsets: "array[int]", positions: "array[int]") -> "OffsetIndex":
-        """Return an index with these entries, which the file does not hold yet.
-
-        Args:
-            offsets: relative last offsets, ascending.
-            positions: where those batches begin.
-        """
+        """Return an unwritten index with these relative last offsets and positions."""
         index = cls(base_offset)
         index._offsets, index._positions, index._written = offsets, positions, -1
         return index
 
     def append(self, last_offset: int, position: int) -> None:
-        """Add an entry behind all others.
-
-        Args:
-            last_offset: of the batch at `position`, absolute.
-        """
+        """Add an entry for the batch at `position`. `last_offset` is absolute."""
         relative = last_offset - self.base_offset
         assert not self._offsets or relative > self._offsets[-1], f"offset {last_offset} does not ascend"
         self._offsets.append(relative)
@@ -73,8 +60,8 @@ class OffsetIndex(SparseIndex):
     def offset_at_or_after(self, position: int) -> int | None:
         """Return the offset of the first entry whose position is at least `position` (F17), or None.
 
-        A first entry at exactly `position` is passed over, as Kafka's search does: what is bounded by the
-        answer may only get longer by it, and is then the same as Kafka's.
+        As in Kafka, a first entry exactly at `position` is skipped. That can only widen the range that the
+        result bounds.
         """
         at = bisect_left(self._positions, position)
         if at == 0 and self._positions and self._positions[0] == position:
@@ -98,11 +85,7 @@ class OffsetIndex(SparseIndex):
 
 
 def last_entry_fits(index: OffsetIndex, file: DiskFile, size: int) -> bool:
-    """Whether the last entry points at the batch it should; earlier damage shows when it is used.
-
-    Args:
-        file, size: the segment's log file and how much of it holds batches.
-    """
+    """Whether the last entry matches its batch in `file[:size]`. Other entries are checked when used."""
     offset, position = index.last_entry()
     if position == 0:
         return True

@@ -1,8 +1,7 @@
-"""The sparse time index of a segment: `.timeindex`, 12 bytes an entry.
+"""The sparse time index of a segment: `.timeindex`.
 
-Timestamp (i64) and relative offset (u32): no record up to that offset is later than that timestamp.
-Timestamps ascend strictly, since an entry is only made when the maximum has grown. Kept in memory and
-written as the offset index is, for the same reason.
+An entry is a timestamp (i64) and a relative offset (u32): no record up to that offset is later. Timestamps
+ascend strictly.
 """
 
 from array import array
@@ -34,12 +33,7 @@ class TimeIndex(SparseIndex):
         return 1 if file_bytes == ENTRY_BYTES else nonzero_count
 
     def maybe_append(self, timestamp: int, offset: int) -> None:
-        """Add an entry if the maximum timestamp has grown.
-
-        Args:
-            timestamp: the largest so far in the segment; -1 when no record has one.
-            offset: last offset of the batch that brought it, absolute.
-        """
+        """Add an entry if the segment's max timestamp has grown. `offset` is its batch's last offset."""
         if timestamp > (self._timestamps[-1] if self._timestamps else NO_TIMESTAMP):
             self._timestamps.append(timestamp)
             self._offsets.append(offset - self.base_offset)

@@ -1,8 +1,7 @@
-"""The aborted transactions of a segment: `.txnindex`, 34 bytes an entry (KIP-98).
+"""The aborted transactions of a segment: `.txnindex` (KIP-98).
 
-An entry is made when an abort marker is appended, in the segment that holds the marker, and tells
-read_committed consumers which records to skip (F17). Aborts are rare, so entries are a plain list; the
-file is made with the first entry and written when the segment rolls, flushes or closes.
+An abort marker adds an entry to its own segment. read_committed consumers use the entries to skip records
+(F17). The file exists only once there is an entry, and is written when the segment rolls, flushes or closes.
 """
 
 from bisect import bisect_left
@@ -44,11 +43,7 @@ class TransactionIndex:
 
     @classmethod
     def load(cls, disk: Disk, path: str) -> "TransactionIndex":
-        """Read a file; one that does not exist is empty.
-
-        Raises:
-            ValueError: it holds something else than whole entries of version 0 in order.
-        """
+        """Read an index file, which may be missing. Raise ValueError if it is corrupt."""
         index = cls()
         if not disk.exists(path):
             return index
@@ -69,41 +64,37 @@ class TransactionIndex:
 
     @property
     def entries(self) -> list[AbortedTransaction]:
-        """All entries; not to be changed."""
+        """All entries. Read-only."""
         return self._entries
 
     def append(self, entry: AbortedTransaction) -> None:
-        """Add an entry behind all others."""
+        """Add an entry at the end."""
         assert not self._entries or entry.last_offset > self._entries[-1].last_offset, entry
         self._entries.append(entry)
 
     def collect(self, fetch_offset: int, upper_offset: int, found: list[AbortedTransaction]) -> bool:
-        """Add to `found` what a read of [fetch_offset, upper_offset) must know.
-
-        Returns:
-            True when no later segment can add more.
-        """
+        """Add the entries that overlap the range to `found`. Return True if no later segment has any."""
         return collect_aborted(self._entries, fetch_offset, upper_offset, found)
 
     def truncate_to(self, offset: int) -> None:
-        """Drop every transaction whose marker lies at or beyond `offset`."""
+        """Remove the transactions whose markers are at or after `offset`."""
         kept = [entry for entry in self._entries if entry.last_offset < offset]
         if len(kept) != len(self._entries):
             self._entries = kept
             self._written = -1
 
     def clear(self) -> None:
-        """Drop all entries."""
+        """Remove all entries."""
         self._entries = []
         self._written = -1
 
     @property
     def unwritten(self) -> bool:
-        """Whether the file differs from what is here."""
+        """Whether the file is out of date."""
         return self._written != len(self._entries)
 
     def write(self, disk: Disk, path: str) -> None:
-        """Bring the file up to date; none is made for an empty index."""
+        """Update the file. An empty index creates none."""
         first = max(self._written, 0)
         if self._entries or disk.exists(path):
             content = b"".join([ENTRY.pack(_VERSION, *entry) for entry in self._entries[first:]])

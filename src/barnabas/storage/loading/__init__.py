@@ -1,1 +1,1 @@
-"""Opening the logs of a start: what is trusted, what is checked, what is cut off."""
+"""Opens logs at startup, and recovers them after a crash."""

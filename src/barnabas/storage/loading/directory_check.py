@@ -1,13 +1,11 @@
-"""Looking at log directories before anything in them is touched: may this broker go on with them?
+"""Checks that log directories are usable, before anything in them is changed.
 
-A start that finds a partition in two directories, or the message formats of Kafka 0.10, has to stop before it
-takes away the marker of a clean stop or writes its first record, so that whoever wrote the directory can
-still have it back. Formats are only looked for where another broker was last: its name is not in the lock
-file, the one file that neither broker minds.
+If a partition is in two directories or uses message format 0 or 1, startup must stop before it removes the
+clean shutdown marker, so that the previous broker can still use the directory. Formats are checked only if
+another broker used it last. The lock file records that, since neither broker otherwise reads it.
 
-Looking at the first batch of a partition is enough: formats only ever went up, so the oldest batch has the
-oldest one. Reading all was rejected, since a start has to be short; what a copy or an accident put elsewhere
-keeps its own partition from being opened.
+Formats were only ever upgraded, so a partition's first batch has its oldest. An old batch elsewhere keeps
+only its own partition from opening.
 """
 
 import logging
@@ -27,7 +25,7 @@ from barnabas.system.disk import Disk, DiskFile
 
 _log = logging.getLogger(__name__)
 
-_HEAD = Struct(">8xiIb")  # length, CRC-32, magic behind the offset
+_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
 _CRC_FROM = 16
 _SIZE_MIN = 26
 _MESSAGE_BYTES_MAX = 64 * 1024 * 1024
@@ -39,16 +37,17 @@ _USE_BYTES_MAX = 400
 def find_twins(
     disk: Disk, roots: Iterable[str], assigned: Callable[[TopicPartition], str | None]
 ) -> list[tuple[str, TopicPartition]]:
-    """Return which directories of partitions are not the partition's: it lies in another one, too.
+    """Return (root, partition) for each extra copy of a partition that is in several directories.
 
-    So it is when the disk failed, and the power, in the last step of a move between directories: the metadata
-    say which of the two counts.
+    A disk failure and a power failure during the last step of a move leave two. The metadata decides which
+    counts.
 
     Args:
-        roots: log.dirs; one that cannot be listed is passed over, as it goes offline.
-        assigned: in which of them the metadata have a partition; None when in none.
+        roots: log.dirs. One that cannot be listed is skipped, and goes offline later.
+        assigned: returns the root that the metadata assigns a partition to, or None.
+
     Raises:
-        LogManagerError: nobody can tell which holds its records; names both, and what to do.
+        LogManagerError: the metadata names neither copy.
     """
     seen: dict[TopicPartition, str] = {}
     twins = []
@@ -68,11 +67,7 @@ def find_twins(
 
 
 def set_aside(disk: Disk, twins: Iterable[tuple[str, TopicPartition]], entropy: Entropy) -> None:
-    """Rename directories to `-stray`; their records are kept.
-
-    Raises:
-        OSError: a disk refuses.
-    """
+    """Rename partition directories to `-stray`, keeping their records. Raises OSError."""
     for root, key in twins:
         name = stray_name(key, entropy.random_bytes(16).hex())
         _log.warning("%s/%s is not in its assigned directory; renaming it to %s", root, key, name)
@@ -81,11 +76,7 @@ def set_aside(disk: Disk, twins: Iterable[tuple[str, TopicPartition]], entropy: 
 
 
 def check_formats(disk: Disk, roots: Iterable[str]) -> None:
-    """Refuse partitions that begin with message format 0 or 1.
-
-    Raises:
-        UnsupportedLogError: names the segment and the format.
-    """
+    """Raise UnsupportedLogError if a partition starts with message format 0 or 1."""
     for root in roots:
         for key in partitions_in(disk, root):
             path = f"{root}/{key}"
@@ -115,7 +106,7 @@ def _check_first_batch(disk: Disk, path: str) -> None:
     try:
         file = disk.open_readonly(path)
     except OSError:
-        return  # told when the log is opened
+        return  # reported when the log is opened
     try:
         head = file.read_at(0, _HEAD.size)
         if len(head) < _HEAD.size:
@@ -125,7 +116,7 @@ def _check_first_batch(disk: Disk, path: str) -> None:
         if magic not in (0, 1) or not _SIZE_MIN <= size <= min(file.size(), _MESSAGE_BYTES_MAX):
             return
         if zlib.crc32(file.read_at(_CRC_FROM, size - _CRC_FROM)) != stored:
-            return  # damage, which is not an old format
+            return  # corruption, not an old format
     except OSError:
         return
     finally:
@@ -151,11 +142,10 @@ def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
 
 
 def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> None:
-    """Say in the lock files that this broker registered; a note that is lost costs a look at the formats.
+    """Record this broker's registration in the lock files. Losing that only costs a format check.
 
     Args:
-        broker_epoch: of this broker's registration.
-        cluster_id: nothing else tells when a bit of it flips in meta.properties.
+        cluster_id: a second copy, which is the only way to detect a flipped bit in meta.properties.
     """
     note = _use(broker_epoch) + f"{_CLUSTER}{cluster_id}\n".encode()
     for lock in locks:
@@ -163,18 +153,11 @@ def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> N
             lock.truncate(0)
             lock.write_at(0, [note])
         except OSError:
-            continue  # the directory's first real write tells
+            continue  # the directory's first real write will report it
 
 
 def cluster_of_last_use(lock: DiskFile, broker_epoch: int) -> str | None:
-    """Return the cluster of the broker that was the last to register; None when the lock file does not tell.
-
-    Args:
-        broker_epoch: as for `used_here_last`.
-
-    Raises:
-        OSError: the file cannot be read.
-    """
+    """Return the cluster id in a lock file if it is from `broker_epoch`, or else None. Raises OSError."""
     use, found, rest = lock.read_at(0, _USE_BYTES_MAX).partition(_CLUSTER.encode())
     if not found or use != _use(broker_epoch):
         return None

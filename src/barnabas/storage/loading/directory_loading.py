@@ -1,8 +1,8 @@
-"""Opening every log of one directory at start: which names are partitions, what the checkpoints say of them.
+"""Finds and opens the logs of one directory at startup.
 
-`recovery.py` opens one log; this one finds them, and tells apart what is waiting to be deleted, what was set
-aside, and what is none of ours. A log that cannot be opened is left as it is, and the others go on.
-`__cluster_metadata-0` belongs to the metadata layer and is passed over.
+`recovery.py` opens each log. One that cannot be opened is left untouched, and the others continue. Deleted,
+stray, future and foreign directories are skipped, as is `__cluster_metadata-0`, which belongs to the metadata
+layer.
 """
 
 import logging
@@ -28,19 +28,19 @@ METADATA_PARTITION = TopicPartition("__cluster_metadata", 0)
 
 
 class LogManagerError(Exception):
-    """The log directories cannot be used: locked by another process, or none is left."""
+    """The log directories cannot be used: another process has locked one, or all have failed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogOpening:
-    """What opening a log needs besides the log.
+    """The settings and services for opening logs.
 
     Attributes:
-        config_for: the effective LogConfig of a topic, by name.
-        random_below: draws the segment jitter (Entropy.random_below).
-        recovery_threads: that scan segments of one directory.
-        logs_move: there are other directories that a log may just have come from.
-        topic_id_for: a topic's id by its name; None if unknown.
+        config_for: returns a topic's effective LogConfig.
+        random_below: draws the segment jitter.
+        recovery_threads: per directory.
+        logs_move: there are other directories, from which a log may just have moved.
+        topic_id_for: returns a topic's id, or None if it is unknown.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -55,18 +55,16 @@ class LogOpening:
 
 
 class LoadedDirectory:
-    """What was found in a directory.
+    """The result of loading a directory.
 
     Attributes:
-        logs: open.
-        unopened: why logs could not be opened.
-        unopened_starts: what the log start checkpoint says of those, None for nothing.
-        high_watermarks: what the checkpoint says of the open logs.
+        unopened: the reason for each log that could not be opened.
+        unopened_starts: the checkpointed start offsets of those logs, or None.
+        high_watermarks, cleaner_offsets: as checkpointed.
         recovery_points_lowered: a log ends before its checkpointed recovery point.
         misfits: logs that end before their recovery point, or elsewhere after a clean shutdown.
-        recovery_points_unknown: there is no checkpoint of them.
-        checkpointed: partitions that a checkpoint names, open or not.
-        cleaner_offsets: what the cleaner's checkpoint says.
+        recovery_points_unknown: their checkpoint is missing or corrupt.
+        checkpointed: the partitions that any checkpoint names.
     """
 
     __slots__ = (
@@ -94,15 +92,15 @@ class LoadedDirectory:
 
 
 class DirectoryLoading:
-    """A directory whose logs are being opened: `prepare`, then `finish`, then `close` in any case.
+    """Loads one directory: call `prepare`, `finish`, and always `close`.
 
-    In two steps, so that the logs of several directories are scanned side by side after a crash.
+    The two steps let several directories recover in parallel.
 
     Args:
-        loaded: filled in; after an error it has what was opened until then.
+        loaded: receives the result. After an error it has the logs opened so far.
 
     Attributes:
-        was_clean: the last stop left its marker.
+        was_clean: the directory had a clean shutdown marker.
     """
 
     __slots__ = (
@@ -128,13 +126,13 @@ class DirectoryLoading:
         self.was_clean = False
 
     def prepare(self, seen: dict[TopicPartition, str]) -> None:
-        """Take the clean marker away, look at every log, and begin to scan what must be checked.
+        """Remove the clean shutdown marker, list every log, and start the recovery scans.
 
         Args:
-            seen: logs and their directories, of directories that were prepared before; added to.
+            seen: the directory of each log prepared so far; updated.
 
         Raises:
-            LogManagerError: a log lies in two directories.
+            LogManagerError: a log is in two directories.
             OSError, ApiError: the directory failed.
         """
         directory, loaded, opening = self._directory, self.loaded, self._opening
@@ -153,7 +151,7 @@ class DirectoryLoading:
         for name in disk.list_dir(root):
             key = parse_name(name)
             if key is None:
-                _pass_over(directory, name, opening)
+                _skip_entry(directory, name, opening)
             if key is None or key == METADATA_PARTITION:
                 continue
             try:
@@ -178,13 +176,13 @@ class DirectoryLoading:
             try:
                 log_opening.prepare()
             except UnsupportedLogError as error:
-                self._left_alone(key, error)
+                self._mark_unopened(key, error)
                 continue
             self._openings.append((key, log_opening, recovery_point))
             self._progress.add_log(root, log_opening.to_scan)
         requests = [request for _, each, _ in self._openings for request in each.to_scan]
         self._scans = LogScans(requests, opening.recovery_threads, self._progress)
-        self._say_what_is_checked(requests)
+        self._log_recovery_start(requests)
 
     def _gapless_from(
         self,
@@ -192,12 +190,12 @@ class DirectoryLoading:
         recovery_points: Mapping[TopicPartition, int] | None,
         cleaned: Mapping[TopicPartition, int],
     ) -> int | None:
-        """See OpeningLog. Only what is synced is compacted, and a checkpoint says so before it is done."""
+        """See OpeningLog. Compaction touches only offsets below a checkpointed recovery point."""
         if recovery_points is None or (self._opening.logs_move and key not in recovery_points):
             return None
         return max(recovery_points.get(key, 0), cleaned.get(key, 0))
 
-    def _say_what_is_checked(self, requests: Sequence[ScanRequest]) -> None:
+    def _log_recovery_start(self, requests: Sequence[ScanRequest]) -> None:
         to_check = sum(request.size for request in requests)
         if to_check:
             log.info(
@@ -221,7 +219,7 @@ class DirectoryLoading:
             try:
                 opened, truncated_bytes, _ = log_opening.finish(scans.scan)
             except UnsupportedLogError as error:
-                self._left_alone(key, error)
+                self._mark_unopened(key, error)
                 continue
             finally:
                 self._progress.log_done(root, log_opening.to_scan)
@@ -238,18 +236,18 @@ class DirectoryLoading:
             log.warning("%s: corrupt logs: %d; bytes truncated: %d", root, cut_logs, cut_bytes)
 
     def close(self) -> None:
-        """Let go of the threads that scan."""
+        """Stop the scanning threads."""
         if self._scans is not None:
             self._scans.close()
 
-    def _left_alone(self, key: TopicPartition, error: UnsupportedLogError) -> None:
-        # Its partition answers KAFKA_STORAGE_ERROR; it is left as it is, and the others go on.
-        log.error("%s is not opened: %s", key, error)
+    def _mark_unopened(self, key: TopicPartition, error: UnsupportedLogError) -> None:
+        # The log is left untouched, and its partition returns KAFKA_STORAGE_ERROR.
+        log.error("%s cannot be opened: %s", key, error)
         self.loaded.unopened[key] = str(error)
         self.loaded.unopened_starts[key] = self._starts.get(key)
 
 
-def _pass_over(directory: LogDirectory, name: str, opening: LogOpening) -> None:
+def _skip_entry(directory: LogDirectory, name: str, opening: LogOpening) -> None:
     path = f"{directory.path}/{name}"
     if not directory.disk.is_dir(path):
         return

@@ -1,16 +1,15 @@
-"""Opening a log: what is trusted, what is checked, what is cut off.
+"""Opens one log, and recovers it after a crash.
 
-After a clean stop everything is trusted; only the last segment's tail is walked to find the log's end.
-Otherwise each segment from the recovery point on is read once (`segment_check.py`): every batch's
-checksum and the order of offsets are checked, indexes, leader epochs and producer state are made anew, and
-at the first bad batch the log ends: the rest of that segment is cut and later segments are deleted.
-Below the recovery point everything was synced, so it is trusted as well.
+After a clean shutdown everything is trusted, and only the last segment's tail is read to find the log end.
+Otherwise each segment from the recovery point on is scanned (`segment_check.py`): checksums and offset order
+are verified, and indexes, leader epochs and producer state are rebuilt. The log is truncated at the first
+corrupt batch, and later segments are deleted.
 
-It goes in steps, so that a start can look at all logs first and have their segments scanned side by side
-(`scans.py`): `prepare` finds out what there is and what must be scanned, `finish` takes in the scans.
+`prepare` lists the segments to scan and `finish` applies the results, so that startup can scan many logs in
+parallel in between (`scans.py`).
 
-A batch of the old formats 0 and 1 with a right checksum is somebody's data, not damage: it stops the
-opening instead of being cut off.
+A message of format 0 or 1 with a valid checksum is data, not corruption. It makes opening fail instead of
+being truncated.
 """
 
 import logging
@@ -59,18 +58,18 @@ from barnabas.storage.swap_files import LEFT_BY_SWAPS, OFFSET_DIGITS, finish_swa
 log = logging.getLogger(__name__)
 
 PRODUCER_ID_EXPIRATION_MS = 86_400_000
-"""producer.id.expiration.ms unless set."""
+"""The default of producer.id.expiration.ms."""
 
 Scan = Callable[[ScanRequest], SegmentScan]
-"""Scans a segment, or waits until somebody has."""
+"""Scans a segment, or waits for the thread that does."""
 
 
 class OpenResult(NamedTuple):
-    """A log and what opening it did.
+    """An opened log.
 
     Attributes:
-        truncated_bytes: cut off as damaged, later segments included.
-        checked_bytes: batches read and checked.
+        truncated_bytes: removed as corrupt, including later segments.
+        checked_bytes: scanned and found valid.
     """
 
     log: Log
@@ -79,21 +78,20 @@ class OpenResult(NamedTuple):
 
 
 class OpeningLog:
-    """A log that is being opened: `prepare`, then `finish`.
+    """A log that is being opened: call `prepare`, then `finish`.
 
     Args:
         path: the partition's directory.
-        random_below: draws the segment jitter (Entropy.random_below).
-        clean: the last stop left a marker; nothing is checked.
-        recovery_point, log_start_offset: from the checkpoints of the log directory.
-        topic_id: of a new log; an existing one has it in partition.metadata.
-        names: of the directory, when it was listed before.
-        gapless_from: up to where a log may have been compacted: no offset is missing behind it but by a loss.
-            None when nobody knows.
+        random_below: draws the segment jitter.
+        clean: the last shutdown was clean, so nothing is scanned.
+        recovery_point, log_start_offset: as checkpointed.
+        topic_id: for a new log; an existing one has it in partition.metadata.
+        names: the directory's listing, if already known.
+        gapless_from: compaction never reached this offset, so a later gap is data loss. None if unknown.
         expected_topic_id: of the topic with this name. The checkpoints do not apply to another topic's log.
 
     Attributes:
-        to_scan: the segments whose batches must be checked, in order; known once it is prepared.
+        to_scan: the segments to scan, in order; set by `prepare`.
     """
 
     def __init__(
@@ -143,20 +141,20 @@ class OpeningLog:
         self._indexless: list[LogSegment] = []
         self._epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
         self._producers = ProducerStates(self._disk, path, producer_expiration_ms)
-        self._scanned_end: int | None = None  # where the log ends, once its last segment was scanned
+        self._scanned_end: int | None = None  # the log end offset, once the last segment is scanned
         self._truncated_bytes = 0
         self._checked_bytes = 0
 
     # The steps ---------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        """Look at the directory, or make it; tell what is to be scanned.
+        """List or create the directory, and set `to_scan`.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; the directory is offline then.
-            UnsupportedLogError: partition.metadata makes no sense.
+            ApiError: KAFKA_STORAGE_ERROR; the directory is then offline.
+            UnsupportedLogError: partition.metadata is invalid.
         """
-        with self._told():
+        with self._translating_errors():
             names = self._names
             if names is None and self._disk.is_dir(self._path):
                 names = self._disk.list_dir(self._path)
@@ -168,7 +166,7 @@ class OpeningLog:
             self._producers.found_snapshots(_snapshot_offsets(names))
             self._find_segments(names)
             if left:
-                self._look_at_leftovers(left)
+                self._allow_swap_gaps(left)
             if PARTITION_METADATA_FILE in names:
                 self._read_topic_id()
             if self._expected_topic_id and self._stored_topic_id not in (None, self._expected_topic_id):
@@ -182,18 +180,18 @@ class OpeningLog:
                 ]
 
     def finish(self, scan: Scan) -> OpenResult:
-        """Take in the scans and return the log.
+        """Apply the scans and return the log.
 
         Args:
-            scan: called for each of `to_scan` in order, up to the first that finds damage.
+            scan: called for each of `to_scan` in order, until one finds corruption.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; the directory is offline then.
-            UnsupportedLogError: old batch formats; nothing was changed.
+            ApiError: KAFKA_STORAGE_ERROR; the directory is then offline.
+            UnsupportedLogError: an old message format; nothing was changed.
         """
-        with self._told():
-            self._take_in_scans(scan)
-            start, end = self._settle_ends()
+        with self._translating_errors():
+            self._apply_scans(scan)
+            start, end = self._resolve_offsets()
             self._producers.drop_stray_snapshots(self._segments.base_offsets)
             rebuild_producers(
                 self._producers, self._segments, start, end, self._factory.clock.wall_ms(),
@@ -203,8 +201,8 @@ class OpeningLog:
         raise AssertionError("an error was reported")
 
     @contextmanager
-    def _told(self) -> Iterator[None]:
-        """Say what an error means to the log and its directory."""
+    def _translating_errors(self) -> Iterator[None]:
+        """An I/O error fails the directory. Corruption in trusted data fails only this log."""
         try:
             yield
         except OSError as error:
@@ -217,13 +215,13 @@ class OpeningLog:
             ) from error
 
     def _discard(self, path: str) -> None:
-        """Have unlinked, behind the start, what a deletion before the crash had only renamed."""
+        """Unlink a leftover `.deleted` file in the background."""
         self._deletions.add(path, self._factory.clock.monotonic_ms())
 
     # Finding -----------------------------------------------------------------------------------
 
-    def _look_at_leftovers(self, names: Sequence[str]) -> None:
-        """Expect gaps up to where segments were just replaced: perhaps no checkpoint tells of it yet."""
+    def _allow_swap_gaps(self, names: Sequence[str]) -> None:
+        """Allow gaps in segments that were being replaced, because no checkpoint may cover them yet."""
         if self._config.compact and self._gapless_from is not None:
             for name in names:
                 stem = name[:OFFSET_DIGITS]
@@ -232,7 +230,7 @@ class OpeningLog:
                     self._gapless_from = max(self._gapless_from, beyond.base_offset)
 
     def _read_topic_id(self) -> None:
-        """Read the topic id. A stop writes it unsynced for a log without records: then it may be torn."""
+        """Read the topic id. An empty log writes it unsynced at shutdown, so its file may be torn."""
         try:
             self._stored_topic_id = read_topic_id(self._disk, self._path)
         except TornPartitionMetadataError as error:
@@ -241,12 +239,12 @@ class OpeningLog:
             log.warning("%s; the log is empty, so it is rewritten", error)
 
     def _load_epochs(self, names: Sequence[str]) -> bool:
-        """Read the leader epochs; False when they are damaged, so that only the batches tell them."""
+        """Read the leader epochs. Return False if they are corrupt and must be rebuilt from the batches."""
         try:
             if LEADER_EPOCH_FILE in names:
                 self._epochs.load(self._disk)
                 if not self._epochs.entries and self._segments.size:
-                    raise CheckpointError(f"{self._path}/{LEADER_EPOCH_FILE} knows no epoch")
+                    raise CheckpointError(f"{self._path}/{LEADER_EPOCH_FILE} has no epochs")
         except CheckpointError as error:
             log.warning("%s: %s; scanning all batches to rebuild it", self.name, error)
             self._epochs.clear()
@@ -254,7 +252,7 @@ class OpeningLog:
         return True
 
     def _find_segments(self, names: Sequence[str]) -> None:
-        """Open the segments, delete indexes that belong to none."""
+        """Register the segments, and delete orphaned indexes."""
         present = set(names)
         for name in names:
             stem, dot, suffix = name.partition(".")
@@ -277,7 +275,7 @@ class OpeningLog:
             if stem + INDEX_SUFFIX not in present or stem + TIME_INDEX_SUFFIX not in present:
                 self._indexless.append(segment)
             if len(self._segments) > 1:
-                # Names come sorted, so the one before has a successor now.
+                # The listing is sorted, so the previous segment is not the last.
                 self._segments.before_active.mark_sealed()
 
     def _next_base(self, segment: LogSegment) -> int | None:
@@ -286,11 +284,11 @@ class OpeningLog:
 
     # Checking ----------------------------------------------------------------------------------
 
-    def _take_in_scans(self, scan: Scan) -> None:
-        """Check every batch behind the recovery point; make missing indexes of what is trusted."""
+    def _apply_scans(self, scan: Scan) -> None:
+        """Recover the segments from the recovery point on, and rebuild missing indexes of earlier ones."""
         unflushed = self._unflushed
         if unflushed:
-            # The file may know epochs whose batches are lost; those that are left tell theirs.
+            # The file may list epochs whose batches were lost. The scan restores the others.
             self._epochs.truncate_from_end(unflushed[0].base_offset)
         for segment in self._indexless:
             if segment not in unflushed:
@@ -303,7 +301,7 @@ class OpeningLog:
                     min(self._checkpointed_start, base_offset), base_offset,
                     self._factory.clock.wall_ms(), snapshot=False,
                 )  # fmt: skip
-                # Of an older one, perhaps, which is dropped: a crash before the next sync begins here again.
+                # The snapshot loaded may be older and get deleted, and another crash would start here again.
                 self._producers.take_snapshot()
             checked = scan(request)
             apply_scan(segment, checked, self._epochs, self._producers)
@@ -311,17 +309,19 @@ class OpeningLog:
             self._scanned_end = checked.next_offset
             self._producers.take_snapshot()
             if checked.damage is not None:
-                self._cut(segment, checked, checked.damage)
+                self._truncate(segment, checked, checked.damage)
                 return
-            if self._hole_behind(checked, request.before):
-                self._cut(segment, checked, f"the segment ends before the next one's offset {request.before}")
+            if self._has_gap_after(checked, request.before):
+                self._truncate(
+                    segment, checked, f"the segment ends before the next one's offset {request.before}"
+                )
                 return
 
-    def _hole_behind(self, checked: SegmentScan, next_base: int | None) -> bool:
-        """Whether the end of a segment was lost while the next one survived a power failure.
+    def _has_gap_after(self, checked: SegmentScan, next_base: int | None) -> bool:
+        """Whether a power failure lost the end of a segment but kept the next one.
 
-        Only compaction leaves offsets out on purpose, and only of what was synced. Apache Kafka serves such a
-        log with its hole; here the log ends before it, so that what is left is what was written first.
+        Only compaction leaves gaps on purpose, and only in synced data. Kafka serves such a log with its gap.
+        Here it is truncated at the gap, so that what remains is a prefix of what was written.
         """
         gapless_from = self._gapless_from
         return (
@@ -333,12 +333,12 @@ class OpeningLog:
         )
 
     def _rebuild_indexes(self, segment: LogSegment) -> None:
-        if segment.size:  # Apache Kafka makes an empty segment's index when it gets its first entry
+        if segment.size:  # Kafka creates a segment's index only with its first entry
             log.warning("%s: segment %d lacks an index; rebuilding it", self.name, segment.base_offset)
         try:
             segment.rebuild_indexes()
         except ApiError as error:
-            # What is trusted is not cut: reads up to the damage go on, those behind it are refused.
+            # Synced data is never truncated. Reads work up to the corruption and fail after it.
             log.error("%s", error)
         segment.write_indexes(even_if_empty=True)
 
@@ -349,8 +349,8 @@ class OpeningLog:
                 below.add(segment)
         return below
 
-    def _cut(self, segment: LogSegment, checked: SegmentScan, damage: str) -> None:
-        """Cut a damaged segment and drop all behind it, from the last, so a crash leaves no hole."""
+    def _truncate(self, segment: LogSegment, checked: SegmentScan, damage: str) -> None:
+        """Truncate a corrupt segment after deleting later ones, newest first, so a crash leaves no gap."""
         later = [other for other in self._segments if other.base_offset > segment.base_offset]
         cut_bytes = segment.size - checked.valid_bytes
         self._truncated_bytes = cut_bytes + sum(other.size for other in later)
@@ -363,7 +363,7 @@ class OpeningLog:
             self._drop(other)
         if segment.sealed:
             segment.unseal()
-        # As in LogTruncation: names first, and the cut for certain before anything is appended behind it.
+        # As in LogTruncation: sync the deletions first, and the truncation before any append.
         self._disk.sync_dir(self._path)
         segment.leased.file.truncate(checked.valid_bytes)
         segment.leased.file.sync()
@@ -378,8 +378,8 @@ class OpeningLog:
 
     # The log -----------------------------------------------------------------------------------
 
-    def _settle_ends(self) -> tuple[int, int]:
-        """Make sure that there is an active segment; return the log's start and end."""
+    def _resolve_offsets(self) -> tuple[int, int]:
+        """Ensure that there is an active segment, and return the log start and end offsets."""
         if len(self._segments):
             end = self._scanned_end if self._scanned_end is not None else self._segments.active.next_offset()
             self._drop_segments_below(self._checkpointed_start, end)
@@ -396,13 +396,13 @@ class OpeningLog:
         return start, end
 
     def _drop_segments_below(self, log_start_offset: int, end: int) -> None:
-        """When the log ends before its checkpointed start, nothing of it may be read: start over there.
+        """If the log ends before its checkpointed start offset, empty it.
 
-        So does Apache Kafka: the checkpoint is what keeps deleted records deleted.
+        Kafka does the same: the checkpoint keeps deleted records deleted.
         """
         if end < log_start_offset:
             log.warning(
-                "%s ends at %d, before the start %d of log-start-offset-checkpoint; it starts over there, "
+                "%s ends at %d, before the start %d of log-start-offset-checkpoint; it restarts there, "
                 "and its %d bytes of records are dropped",
                 self.name, end, log_start_offset, self._segments.size,
             )  # fmt: skip
@@ -410,9 +410,9 @@ class OpeningLog:
                 self._drop(segment)
 
     def _result(self, start: int, end: int) -> OpenResult:
-        """Put the log together of what was found."""
+        """Assemble the log."""
         clean, fresh, stored = self._clean, self._fresh, self._stored_topic_id
-        # A stop syncs nothing of an empty log, neither names nor topic id: the first record has to.
+        # Shutdown syncs neither the names nor the topic id of an empty log, so its first append must.
         unsynced = fresh or not clean or not self._segments.size
         durability = Durability(
             factory=self._factory,
@@ -444,18 +444,13 @@ class OpeningLog:
 
 
 def open_log(opening: OpeningLog) -> OpenResult:
-    """Open a partition's directory, or make it, at once and alone.
-
-    Raises:
-        ApiError: KAFKA_STORAGE_ERROR; the directory is offline then.
-        UnsupportedLogError: old batch formats; nothing was changed.
-    """
+    """Open or create one log on this thread. Raises as `OpeningLog.finish`."""
     opening.prepare()
-    return opening.finish(lambda request: scan_segment(request, _tell_nobody))
+    return opening.finish(lambda request: scan_segment(request, _ignore_progress))
 
 
-def _tell_nobody(_: int) -> None:
-    """A single log is read too quickly for anybody to ask how far it is."""
+def _ignore_progress(_: int) -> None:
+    """Opening a single log reports no progress."""
 
 
 def _later_text(later: Sequence[LogSegment]) -> str:

@@ -1,9 +1,8 @@
-"""The scans of a start after a crash: on how many threads, and how far they are.
+"""Runs the segment scans of crash recovery in parallel, and tracks their progress.
 
-Large segments are scanned ahead by threads, as many as `num.recovery.threads.per.data.dir` says for each
-directory; small ones where their logs are opened, since handing one over costs more than scanning it: of ten
-thousand logs most have a few kilobytes to check. Outcomes are taken in the order of the logs, so nothing
-depends on which thread was quicker.
+Large segments are scanned ahead on `num.recovery.threads.per.data.dir` threads per directory. Small ones are
+scanned inline, which costs less than handing them over. Results are consumed in log order, so they do not
+depend on thread timing.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -18,20 +17,19 @@ if TYPE_CHECKING:
     _Work = OrderedWork[SegmentScan]
 
 LARGE_BYTES = 1024 * 1024
-"""From which size on a segment is worth handing over."""
+"""Segments from this size on are scanned on a worker thread."""
 
 _AHEAD_PER_THREAD = 2
-"""Scanned segments that may wait to be taken in: their indexes take up to 5 MiB each."""
+"""Finished scans that may wait to be applied. Their indexes take up to 5 MiB each."""
 
 
 class RecoveryProgress:
-    """How far a start after a crash is, over all directories.
+    """The progress of crash recovery over all directories.
 
     Attributes:
-        logs_left, segments_left: by directory, what is still to be checked.
-        bytes_to_check: as far as the directories were looked at.
-        tell: called with this after every piece, and a few times a second while nothing else happens, on the
-            thread that starts the broker.
+        logs_left, segments_left: by directory.
+        bytes_to_check: in the directories listed so far.
+        tell: the progress callback. The main thread calls it after each read, and periodically while waiting.
     """
 
     __slots__ = ("_bytes_taken", "_scanned", "bytes_to_check", "logs_left", "segments_left", "tell")
@@ -40,27 +38,27 @@ class RecoveryProgress:
         self.logs_left: dict[str, int] = {}
         self.segments_left: dict[str, int] = {}
         self.bytes_to_check = 0
-        self.tell = tell or _tell_nobody
+        self.tell = tell or _ignore_progress
         self._bytes_taken = 0
-        self._scanned: dict[str, int] = {}  # of segments not yet taken in, by path
+        self._scanned: dict[str, int] = {}  # bytes scanned of segments not yet applied, by path
 
     @property
     def bytes_checked(self) -> int:
         return self._bytes_taken + sum(list(self._scanned.values()))
 
     def add_log(self, directory: str, requests: Sequence[ScanRequest]) -> None:
-        """Count a log; one without segments to check does not count."""
+        """Add a log, if it has segments to scan."""
         if requests:
             self.logs_left[directory] = self.logs_left.get(directory, 0) + 1
             self.segments_left[directory] = self.segments_left.get(directory, 0) + len(requests)
             self.bytes_to_check += sum(request.size for request in requests)
 
     def scanned(self, path: str, count: int) -> None:
-        """Note how far one segment is; from any thread."""
+        """Record how many bytes of a segment are scanned. Thread-safe."""
         self._scanned[path] = count
 
     def log_done(self, directory: str, requests: Sequence[ScanRequest]) -> None:
-        """Count a log down: it is open, or cannot be opened."""
+        """Remove a log that was opened or failed to open."""
         if requests:
             self.logs_left[directory] -= 1
             self.segments_left[directory] -= len(requests)
@@ -70,19 +68,19 @@ class RecoveryProgress:
 
 
 class ScanCancelledError(Exception):
-    """The start was given up."""
+    """Startup was aborted."""
 
 
-def _tell_nobody(_: RecoveryProgress) -> None:
+def _ignore_progress(_: RecoveryProgress) -> None:
     return
 
 
 class LogScans:
-    """Scans of one directory's segments; to be closed.
+    """The scans of one directory. Must be closed.
 
     Args:
-        requests: all that will be asked for, in this order, unless their log turns out damaged before.
-        threads: 1 scans where the outcome is asked for.
+        requests: in the order in which `scan` will be called. Those after a corrupt segment are skipped.
+        threads: 1 scans inline.
     """
 
     __slots__ = ("_is_closed", "_numbers", "_progress", "_work")
@@ -94,17 +92,20 @@ class LogScans:
         self._work: _Work | None = None
         large = [request for request in requests if request.size >= LARGE_BYTES]
         if threads > 1 and len(large) > 1:
-            from barnabas.system.ordered_work import OrderedWork  # noqa: PLC0415 - a start after a crash only
+            from barnabas.system.ordered_work import OrderedWork  # noqa: PLC0415 - only after a crash
 
             self._numbers = {request.path: number for number, request in enumerate(large)}
             self._work = OrderedWork(
-                [partial(scan_segment, request, partial(self._note, request.path)) for request in large],
+                [
+                    partial(scan_segment, request, partial(self._record_progress, request.path))
+                    for request in large
+                ],
                 threads=threads,
                 ahead_max=threads * _AHEAD_PER_THREAD,
             )
 
     def scan(self, request: ScanRequest) -> SegmentScan:
-        """Return what the scan of a segment found; raises as `scan_segment`."""
+        """Return the result of a segment's scan. Raises as `scan_segment`."""
         progress = self._progress
         number = self._numbers.get(request.path)
         if number is not None and self._work is not None:
@@ -116,14 +117,14 @@ class LogScans:
 
         return scan_segment(request, tell)
 
-    def _note(self, path: str, count: int) -> None:
-        """Note how far a thread is, or end its scan when nobody wants to know."""
+    def _record_progress(self, path: str, count: int) -> None:
+        """Record a thread's progress, or cancel its scan after `close`."""
         if self._is_closed:
             raise ScanCancelledError
         self._progress.scanned(path, count)
 
     def close(self) -> None:
-        """End the threads, in the middle of a segment if need be."""
+        """Stop the threads, even in the middle of a segment."""
         self._is_closed = True
         if self._work is not None:
             self._work.close()

@@ -1,12 +1,10 @@
-"""Checking a segment batch by batch after a crash, and making anew what can be derived from it.
+"""Verifies a segment after a crash, and rebuilds the state derived from it.
 
-Two steps. `scan_segment` reads the file once, in pieces into one buffer, and walks it by one flat loop: a
-batch costs one struct, one checksum and a handful of comparisons. It touches nothing but the file, so scans
-of many segments may run on several threads. `apply_scan` then takes the outcome into the log, in the order of
-offsets: whoever scanned, and whenever, what comes of it is the same.
+`scan_segment` reads the file once and touches nothing else, so segments can be scanned on several threads.
+`apply_scan` then applies the results to the log in offset order.
 
-Of a producer's batches only the first of a run and the last five matter to its state, so no more are kept:
-a gigabyte of an idempotent producer's small batches would otherwise cost more to apply than to check.
+Only the first and the last five batches of a producer's run affect its state, so the scan keeps no others.
+Applying every small batch would cost more than verifying it.
 """
 
 import zlib
@@ -37,40 +35,37 @@ from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, LogSegment
 from barnabas.system.disk import Disk, DiskFile
 
 _PIECE_BYTES = 1024 * 1024
-"""What is read at once. With less, threads pass the interpreter's lock to each other more often: two of them
-take a third longer at 256 KiB."""
+"""Bytes per read. Smaller reads hand the GIL over more often: two threads take a third longer at 256 KiB."""
 
 _AHEAD_BYTES = 8 * 1024 * 1024
-"""What is brought in at once from a disk; the kernel's own reading ahead goes by less."""
+"""Explicit readahead, larger than the kernel's."""
 
 _CRC_FROM = ATTRIBUTES_POSITION
-_OLD_HEAD = Struct(">8xiIb")  # length, CRC-32, magic behind the offset
+_OLD_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
 _OLD_CRC_FROM = 16
 _OLD_SIZE_MIN = 26
 
 _FIELDS = Struct(">qiibIhi8xqqh")
-"""Of a header: base offset, length, leader epoch, magic, CRC, attributes, last offset delta, max timestamp,
-producer id and epoch."""
+"""Base offset, length, leader epoch, magic, CRC, attributes, last offset delta, max timestamp, producer."""
 
 _KIND = TRANSACTIONAL_BIT | CONTROL_BIT
 _KEPT_BATCH = Struct(f">q{HEADER_BYTES}sbi")
-"""A producer's batch: position, header, what marker it is, and that one's coordinator epoch."""
+"""A producer's batch: position, header, marker type and coordinator epoch."""
 
 _NO_MARKER = -1
 _RUNS_MAX = 4096
-"""Producers whose last batches are held back at one time."""
+"""The most producers whose last batches are buffered at once."""
 
 
 class UnsupportedLogError(Exception):
-    """A log that holds what this broker cannot read and must not touch."""
+    """The log has content that this broker cannot read and must not modify."""
 
 
 class ScanRequest(NamedTuple):
-    """Which segment to scan, and what its batches must fit between.
+    """A segment to scan.
 
     Attributes:
-        size: bytes of the file to look at.
-        before: base offset of the next segment, which this one's batches must stay below; None for the last.
+        before: the next segment's base offset, which bounds this one's offsets; None for the last.
     """
 
     disk: Disk
@@ -82,15 +77,15 @@ class ScanRequest(NamedTuple):
 
 
 class SegmentScan(NamedTuple):
-    """What a scan found.
+    """The result of a scan.
 
     Attributes:
-        valid_bytes: from the start to the first bad batch, or all.
-        next_offset: behind the last good batch.
-        contiguous: no offset is left out between the good batches.
-        damage: what is wrong at `valid_bytes`; None when all is good.
-        epochs: (leader epoch, offset) of each batch whose epoch is higher than any before it.
-        producer_batches: those that matter of producers, packed, in the order of their effects.
+        valid_bytes: the position of the first corrupt batch, or the size.
+        next_offset: the offset after the last valid batch.
+        contiguous: the valid batches have no gaps.
+        damage: describes the corruption at `valid_bytes`, or None.
+        epochs: (leader epoch, offset) of each batch that raises the epoch.
+        producer_batches: the batches that affect producer state, packed in the order to apply them.
     """
 
     valid_bytes: int
@@ -114,15 +109,15 @@ def scan_request(disk: Disk, segment: LogSegment, before: int | None) -> ScanReq
 
 
 def scan_segment(request: ScanRequest, progress: Callable[[int], None]) -> SegmentScan:
-    """Check every batch of a segment; on any thread, whatever the log does meanwhile.
+    """Verify every batch of a segment, on any thread.
 
     Args:
-        progress: told how many bytes were looked at so far.
+        progress: called with the number of bytes scanned so far.
 
     Raises:
-        UnsupportedLogError: a batch of an old format.
-        ApiError: CORRUPT_MESSAGE, a control batch with a right checksum makes no sense.
-        OSError: the disk refuses.
+        UnsupportedLogError: an old message format.
+        ApiError: CORRUPT_MESSAGE for a malformed control batch with a valid checksum.
+        OSError: a read failed.
     """
     if not request.size:
         return _scan(request, None, progress)
@@ -142,7 +137,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
     buffer_bytes = len(buffer)
     unpack_from = _FIELDS.unpack_from
     index_offsets, index_positions, time_index = array("I"), array("I"), TimeIndex(base_offset)
-    time_index.clear()  # so that whatever the file holds is replaced
+    time_index.clear()  # so that the file is rewritten
     epochs: list[tuple[int, int]] = []
     kept = _ProducerBatches()
     since_entry = piece_start = at = have = 0
@@ -158,7 +153,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
             have = _refill(file, size_max, view, piece_start)
             progress(piece_start)
             if have < HEADER_BYTES:
-                damage = _why_no_header(file, size_max, piece_start)
+                damage = _describe_bad_header(file, size_max, piece_start)
                 break
         (base, length, epoch, magic, crc, attributes, delta, max_time, producer_id, producer_epoch
          ) = unpack_from(buffer, at)  # fmt: skip
@@ -167,7 +162,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
         if end > have or magic != MAGIC or size < HEADER_BYTES:
             position = piece_start + at
             if magic != MAGIC or size < HEADER_BYTES or size > size_max - position:
-                damage = _why_no_header(file, size_max, position)
+                damage = _describe_bad_header(file, size_max, position)
                 break
             if size > buffer_bytes:
                 view.release()
@@ -188,7 +183,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
             or last_offset > last_max
             or crc32c(view[at + _CRC_FROM : end], 0) != crc
         ):
-            damage = _why_no_batch(base, delta, next_offset, last_max)
+            damage = _describe_bad_batch(base, delta, next_offset, last_max)
             break
         if max_time > max_timestamp:
             max_timestamp, max_timestamp_offset = max_time, last_offset
@@ -223,10 +218,10 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
 
 
 class _ProducerBatches:
-    """The batches of producers that decide what is known of them at the segment's end.
+    """Collects the batches that determine the producer state at the end of a segment.
 
-    A run is batches of one producer in one epoch, all in transactions or none. Its first may begin a
-    transaction and is kept at once; of the others the last five say what duplicates look like.
+    A run is one producer's batches in one epoch, all transactional or none. Its first batch may start a
+    transaction and is always kept. Its last five are needed to detect duplicates.
     """
 
     __slots__ = ("_runs", "packed")
@@ -273,7 +268,7 @@ class _ProducerBatches:
 def apply_scan(
     segment: LogSegment, scan: SegmentScan, epochs: LeaderEpochs, producers: ProducerStates
 ) -> None:
-    """Take in what a scan found: the indexes, which are written, leader epochs and producers."""
+    """Apply a scan to the leader epochs and producer state, and write the segment's indexes."""
     segment.reset_indexes()
     for epoch, offset in scan.epochs:
         if epoch > epochs.latest_epoch:
@@ -294,33 +289,33 @@ def apply_scan(
 
 
 def _refill(file: DiskFile | None, size: int, view: memoryview, position: int) -> int:
-    """Fill the buffer from `position`, out of what the disk was made to bring in at once."""
+    """Fill the buffer from `position`, reading ahead on a cache miss."""
     wanted = min(len(view), size - position)
     if file is None or wanted <= 0:
         return 0
     piece = view[:wanted]
-    got = file.try_read_into(position, piece)  # `is_cached` is not for several threads
+    got = file.try_read_into(position, piece)  # `is_cached` is not thread-safe
     if got is None:
         file.bring_in(position, min(_AHEAD_BYTES, size - position))
         got = file.read_into(position, piece)
     return got
 
 
-def _why_no_batch(base: int, delta: int, next_offset: int, last_max: int) -> str:
+def _describe_bad_batch(base: int, delta: int, next_offset: int, last_max: int) -> str:
     if base < next_offset:
-        return f"a batch of offset {base} where {next_offset} is the lowest that fits"
+        return f"a batch of offset {base} where at least {next_offset} was expected"
     if delta < 0:
         return f"a batch with a last offset delta of {delta}"
     if base + delta > last_max:
-        return f"a batch up to offset {base + delta}, where {last_max} is the last that fits"
+        return f"a batch up to offset {base + delta}, where at most {last_max} was expected"
     return "a batch with a wrong checksum"
 
 
-def _why_no_header(file: DiskFile | None, size: int, position: int) -> str | None:
-    """Say what the bytes are that are no header, None at the end of the file.
+def _describe_bad_header(file: DiskFile | None, size: int, position: int) -> str | None:
+    """Describe the bytes that are not a valid header, or return None at the end of the file.
 
     Raises:
-        UnsupportedLogError: they are a whole message of magic 0 or 1.
+        UnsupportedLogError: they are a valid message of format 0 or 1.
     """
     left = size - position
     if file is None or left <= 0:

@@ -1,1 +1,1 @@
-"""When and which logs are cleaned; the cleaning itself is in compaction/."""
+"""Schedules compaction. The work itself is in compaction/."""

@@ -1,18 +1,14 @@
-"""Compaction: which log is cleaned when, and what comes of it. The work itself is done elsewhere.
+"""The log cleaner: selects logs to compact, starts the runs and swaps in their results.
 
-Every so often all compacted logs are looked at, some in each turn of the loop, and the dirtiest are given to
-cleanings, `log.cleaner.threads` at a time. A cleaning runs on a helper thread, which waits for a process of
-its own (`compaction/`), and leaves new segments beside the old ones. The loop swaps them in by renaming
-(`segment_replacement.py`) and notes how far the log is clean, for the checkpoint.
+It periodically scans the compacted logs, a few per event loop iteration, and compacts the dirtiest,
+`log.cleaner.threads` at a time. A worker thread waits for each compaction process (`compaction/`). The event
+loop then swaps the new segments in (`segment_replacement.py`) and checkpoints the first dirty offset.
 
-Whoever cuts, moves or deletes a log need not know of this: the log tells its claim (`CleaningClaim`), and the
-cleaning ends. A log whose cleaning says that it is damaged is left alone from then on; others go on.
+Truncating, moving or deleting a log aborts its run through `CleaningClaim`. A corrupt log is skipped from
+then on.
 
-A log is synced to its end before it is cleaned. A record that supersedes another, or ends its transaction, is
-then not lost when the other is gone; and a start that checks a log behind its recovery point meets no gaps
-that it could take for losses.
-
-Rejected: Apache Kafka's thread that loops for ever. Everything it looks at and changes would need locks here.
+A log is flushed before it is compacted. Otherwise a crash could lose a record or marker after the records it
+superseded were removed, and recovery could mistake compaction's gaps for data loss.
 """
 
 from __future__ import annotations
@@ -45,34 +41,31 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LOGS_PER_PIECE: Final = 64
-"""Compacted logs looked at in one turn of the loop: a millisecond or two."""
+"""Compacted logs examined per event loop iteration: a millisecond or two."""
 
 LOGS_PASSED_PER_PIECE: Final = 5_000
-"""Logs that are not compacted and passed over in one turn."""
+"""Other logs skipped per event loop iteration."""
 
 REPORT_INTERVAL_MS: Final = 60_000
-"""How often the progress of cleanings is told in the log."""
+"""How often the progress of long runs is logged."""
 
 CallLater = Callable[[int, Callable[[], None]], object]
 CallSoon = Callable[[Callable[[], None]], object]
 
 
 class LogCleaner:
-    """Cleans the compacted logs of a broker. For the loop's thread.
+    """Compacts a broker's logs. Used only on the event loop.
 
     Args:
-        manager: whose logs are cleaned.
-        make_cleaning: makes what does the work of one task.
-        run_cleaning: where it runs: on as many threads as there may be cleanings.
-        run_blocking: where directories are synced.
-        call_later, call_soon: run a call in a later turn of the loop, after so many milliseconds or in the
-            next.
-        expire: has what retention allows deleted from a log, now or soon: those that are compacted and
-            deleted from are looked at here every time, as in Kafka, since a cleaning holds their segments.
+        make_cleaning: creates the run for a task.
+        run_cleaning: executes runs, with one thread for each concurrent run.
+        run_blocking: runs syncs.
+        expire: schedules a retention check of a log. As in Kafka, the cleaner triggers it for compact,delete
+            logs, because a run defers the deletion of segments.
 
     Attributes:
-        running: cleanings that have not ended, by log.
-        trouble: logs that are not cleaned, and why.
+        running: the unfinished runs.
+        trouble: the logs that are skipped after a failure.
     """
 
     def __init__(
@@ -103,7 +96,7 @@ class LogCleaner:
         self.trouble = CleanerTrouble(clock.monotonic_ms)
         self._candidates: list[tuple[TopicPartition, Log, LogToClean]] = []
         self._scan: Iterator[None] | None = None
-        self._timer = 0  # of the timers that were set the last one counts
+        self._timer = 0  # only the latest timer counts
         self._is_reporting = False
         self._is_stopped = False
         self._last_runs: deque[CleaningResult] = deque(maxlen=max(1, config.threads))
@@ -112,59 +105,55 @@ class LogCleaner:
         self._max_delay_ms = 0
         self._cleaned = 0
 
-    # What others ask for -------------------------------------------------------------------------
+    # Control -------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Look for what is to be cleaned, now and from now on."""
+        """Start the periodic scans."""
         self._call_soon(self._begin_scan)
 
     def stop(self) -> None:
-        """End all cleanings, and begin no more."""
+        """Abort all runs and start no more."""
         self._is_stopped = True
         for run in list(self.running.values()):
-            self._end(run)
+            self._abort(run)
 
     def reconfigure(self, config: CleanerConfig) -> None:
-        """Go on by other configs; cleanings under way begin anew by them, as in Kafka."""
+        """Apply new configs. As in Kafka, running compactions restart."""
         if config == self._config:
             return
         self._config = config
         self._last_runs = deque(self._last_runs, maxlen=max(1, config.threads))
         for run in list(self.running.values()):
-            self._end(run)
+            self._abort(run)
         self._call_soon(self._begin_scan)
 
     def policies_changed(self) -> None:
-        """End the cleanings of logs that are not to be compacted any more, as Kafka does."""
+        """Abort the runs of logs that are no longer compacted, as Kafka does."""
         for run in list(self.running.values()):
             if not run.log.config.compact:
-                self._end(run)
+                self._abort(run)
 
     def abort(self, key: TopicPartition) -> None:
-        """End the cleaning of a log, if there is one; it may be begun again.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR, what is not in yet could not be removed.
-        """
+        """Abort a log's run, if any. Raises KAFKA_STORAGE_ERROR if its files cannot be removed."""
         run = self.running.get(key)
         if run is not None and run.log.cleaning is run:
             run.log.end_cleaning()
 
     def abandon(self) -> None:
-        """Let go of the files of syncs that will not come back: the thread that ran them has ended."""
+        """Release the files of unfinished syncs, after the worker thread has exited."""
         for run in self.running.values():
             if run.flush is not None:
                 run.flush.release()
                 run.flush = None
 
     def directory_failed(self, directory: LogDirectory) -> None:
-        """End the cleanings of a directory that is offline."""
+        """Abort the runs in an offline directory."""
         for run in list(self.running.values()):
             if run.log.directory is directory:
-                self._end(run)
+                self._abort(run)
 
     def statistics(self) -> CleanerStatistics:
-        """Return the figures of Kafka's cleaner, and how far the cleanings under way are."""
+        """Return the cleaner's metrics and the progress of its runs."""
         now_ms = self._clock.monotonic_ms()
         return CleanerStatistics(
             cleaned=self._cleaned,
@@ -180,7 +169,7 @@ class LogCleaner:
             uncleanable=self._uncleanable_by_directory(),
         )
 
-    # Looking -------------------------------------------------------------------------------------
+    # Scanning ------------------------------------------------------------------------------------
 
     def _begin_scan(self) -> None:
         if self._is_stopped or self._scan is not None or len(self.running) >= self._config.threads:
@@ -190,35 +179,35 @@ class LogCleaner:
         self.trouble.forget_unless(self._registry.logs)
         self._candidates = []
         self._max_dirty_ratio, self._max_delay_ms = 0.0, 0
-        self._scan = self._look_at_all()
-        self._go_on_looking()
+        self._scan = self._scan_logs()
+        self._continue_scan()
 
-    def _go_on_looking(self) -> None:
+    def _continue_scan(self) -> None:
         if self._is_stopped or self._scan is None:
             return
         for _ in self._scan:
-            self._call_soon(self._go_on_looking)
+            self._call_soon(self._continue_scan)
             return
         self._scan = None
         self._choose()
 
-    def _look_at_all(self) -> Iterator[None]:
-        """Find the candidates; yield where others may have their turn."""
+    def _scan_logs(self) -> Iterator[None]:
+        """Collect the candidates, yielding to the event loop between groups of logs."""
         room = 0
         for key, known in list(self._registry.logs.items()):
             room += 1
             if "compact" in known.config.cleanup_policy and self._registry.logs.get(key) is known:
                 room += LOGS_PASSED_PER_PIECE // LOGS_PER_PIECE
-                self._look_at(key, known)
+                self._examine(key, known)
             if room >= LOGS_PASSED_PER_PIECE:
                 room = 0
                 yield
 
-    def _look_at(self, key: TopicPartition, known: Log) -> None:
+    def _examine(self, key: TopicPartition, known: Log) -> None:
         if not known.directory.online or key in self.running or self.trouble.is_uncleanable(key, known):
             return
         if key in self._registry.moving:
-            return  # to another directory: what is copied is not to change
+            return  # its segments must not change while they are copied
         high_watermark = self._registry.retention_high_watermark(key)
         if high_watermark is None:
             return
@@ -230,7 +219,7 @@ class LogCleaner:
         try:
             found = selection.measure(known, checkpointed, high_watermark, self._clock.wall_ms())
         except OSError as error:
-            known.directory.failed(error, f"looking for what to clean in {known.name}")
+            known.directory.failed(error, f"measuring the dirty range of {known.name}")
             return
         except ApiError as error:
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
@@ -246,7 +235,7 @@ class LogCleaner:
             self._candidates.append((key, known, found))
 
     def _choose(self) -> None:
-        """Begin to clean the dirtiest."""
+        """Start runs for the dirtiest candidates, and schedule the next scan."""
         self._candidates.sort(key=_dirtiness, reverse=True)
         wait_ms = self._config.backoff_ms
         for key, known, found in self._candidates:
@@ -258,52 +247,52 @@ class LogCleaner:
                 key in self._registry.moving
                 or known.segments.active.base_offset < found.first_uncleanable_offset
             ):
-                continue  # it changed while others were looked at
+                continue  # it changed during the scan
             if self.trouble.may_try(key):
                 self._clean(key, known, found)
         self._candidates = []
         wait_ms = min(wait_ms, self.trouble.next_try_in_ms(wait_ms))
         self._timer += 1
-        self._call_later(max(1, wait_ms), partial(self._timer_rang, self._timer))
+        self._call_later(max(1, wait_ms), partial(self._on_timer, self._timer))
 
-    def _timer_rang(self, timer: int) -> None:
+    def _on_timer(self, timer: int) -> None:
         if timer == self._timer:
             self._begin_scan()
 
     # Cleaning ------------------------------------------------------------------------------------
 
     def _clean(self, key: TopicPartition, known: Log, found: LogToClean) -> None:
-        """Take hold of a log, and have it synced first."""
+        """Claim a log and flush it."""
         assert known.cleaning is None, f"{known.name} is being cleaned"
         run = CleaningRun(key, known, found, self._clock.monotonic_ms())
         self.running[key] = known.cleaning = run
         try:
             run.flush = known.begin_flush()
         except ApiError as error:
-            log.debug("%s", error)  # its directory failed, which was told
-            self._over(run)
+            log.debug("%s", error)  # the directory failure is already logged
+            self._finish(run)
             return
         if run.flush is None:
             self._begin(run)
         else:
-            self._run_blocking(run.flush.run, partial(self._is_flushed, run))
+            self._run_blocking(run.flush.run, partial(self._on_flushed, run))
 
-    def _is_flushed(self, run: CleaningRun, error: OSError | None) -> None:
+    def _on_flushed(self, run: CleaningRun, error: OSError | None) -> None:
         work, run.flush = run.flush, None
         if work is None:
-            return  # `abandon` was quicker
+            return  # already abandoned
         try:
             run.log.finish_flush(work, error)
         except ApiError as failure:
             log.debug("%s", failure)
             run.is_ended = True
         if run.is_ended or run.log.recovery_point < run.found.first_uncleanable_offset:
-            self._over(run)
+            self._finish(run)
         else:
             self._begin(run)
 
     def _begin(self, run: CleaningRun) -> None:
-        """Give a log that is synced to a cleaning."""
+        """Start compacting a flushed log."""
         known, found = run.log, run.found
         seed = int.from_bytes(self._entropy.random_bytes(8), "big")
         try:
@@ -312,14 +301,14 @@ class LogCleaner:
                 high_watermark=self._registry.retention_high_watermark(run.key),
             )  # fmt: skip
         except OSError as error:
-            known.directory.failed(error, f"looking at segments of {known.name}")
-            self._over(run)
+            known.directory.failed(error, f"reading the segments of {known.name}")
+            self._finish(run)
             return
         except ValueError as error:
             self.trouble.mark_uncleanable(run.key, known, str(error))
-            self._over(run)
+            self._finish(run)
             return
-        # How much is synced is on the disk before anything is swapped in: see `_is_cleaned`.
+        # The recovery point must be checkpointed before the swap; see `_on_cleaned`.
         self._registry.checkpoints.write_recovery_points()
         run.cleaning = self._make_cleaning(task)
         log.info(
@@ -330,54 +319,54 @@ class LogCleaner:
         if not self._is_reporting:
             self._is_reporting = True
             self._call_later(REPORT_INTERVAL_MS, self._report)
-        self._run_cleaning(run.work, partial(self._is_cleaned, run))
+        self._run_cleaning(run.work, partial(self._on_cleaned, run))
 
-    def _is_cleaned(self, run: CleaningRun, error: OSError | None) -> None:
-        """The helper is back: new segments lie beside the old ones, or it failed."""
+    def _on_cleaned(self, run: CleaningRun, error: OSError | None) -> None:
+        """Handle the end of the compaction process."""
         result = run.result
         if result is None:
             self._failed(run, FailureKind.CRASHED, str(error))
         elif result.failure is not None:
             self._failed(run, result.failure.kind, result.failure.message, result.failure.errno)
         else:
-            # Behind the checkpoint of recovery points, in its queue. Were the process killed before that is
-            # written, new segments would be there whose gaps the start after the next takes for losses.
-            self._run_blocking(lambda: None, lambda _: self._is_checkpointed(run, result))
+            # Queue behind the recovery point checkpoint. If the swap came first, recovery after a crash could
+            # mistake the new segments' gaps for data loss.
+            self._run_blocking(lambda: None, lambda _: self._on_checkpointed(run, result))
 
-    def _is_checkpointed(self, run: CleaningRun, result: CleaningResult) -> None:
+    def _on_checkpointed(self, run: CleaningRun, result: CleaningResult) -> None:
         if run.is_ended:
-            self._run_blocking(run.remove_files, lambda _: self._over(run))
+            self._run_blocking(run.remove_files, lambda _: self._finish(run))
         else:
             self._swap(run, result)
 
     def _swap(self, run: CleaningRun, result: CleaningResult) -> None:
         try:
             run.replacement = run.log.replacer.begin(result.groups)
-        except ValueError as error:  # a fault of ours: nothing takes segments away without ending the claim
-            log.error("what was cleaned does not fit: %s", error)
+        except ValueError as error:  # an internal error: removing segments always aborts the run
+            log.error("internal error: cannot swap in the compacted segments: %s", error)
             run.log.cleaning = None
-            self._run_blocking(run.remove_files, lambda _: self._over(run))
+            self._run_blocking(run.remove_files, lambda _: self._finish(run))
             return
         self._step(run)
 
     def _step(self, run: CleaningRun) -> None:
-        """Go on with putting new segments in their places."""
+        """Swap in the next segment."""
         if run.is_ended:
-            self._over(run)
+            self._finish(run)
             return
         assert run.replacement is not None
         try:
-            goes_on = run.log.replacer.step()
+            has_more = run.log.replacer.step()
         except ApiError as error:
             log.error("%s", error)
-            self._over(run)
+            self._finish(run)
             return
-        if goes_on:
-            self._run_blocking(run.replacement.run, partial(self._is_synced, run))
+        if has_more:
+            self._run_blocking(run.replacement.run, partial(self._on_synced, run))
         else:
             self._complete(run)
 
-    def _is_synced(self, run: CleaningRun, error: OSError | None) -> None:
+    def _on_synced(self, run: CleaningRun, error: OSError | None) -> None:
         if error is not None and not run.is_ended:
             run.log.directory.failed(error, f"replacing segments of {run.log.name}")
             run.is_ended = True
@@ -394,38 +383,38 @@ class LogCleaner:
         self.trouble.went_well(run.key)
         self._note_cleaned_to(run.key, run.log, result.cleaned_to_offset)
         log.info("%s", describe(run, result, self._clock.monotonic_ms()))
-        self._expire(run.key)  # what had to wait
-        self._over(run)
+        self._expire(run.key)  # retention was deferred during the run
+        self._finish(run)
 
     def _note_cleaned_to(self, key: TopicPartition, cleaned: Log, offset: int) -> None:
         self._registry.checkpoints.cleaned_to(key, cleaned.directory, offset)
 
-    # Trouble and ends ----------------------------------------------------------------------------
+    # Failures and completion ---------------------------------------------------------------------
 
     def _failed(self, run: CleaningRun, kind: FailureKind, message: str, errno: int = 0) -> None:
         if run.log.cleaning is run:
             run.log.cleaning = None
         if not run.is_ended and kind is not FailureKind.ABORTED:
             self.trouble.met(run.key, run.log, kind, message, errno)
-        self._over(run)
+        self._finish(run)
 
-    def _end(self, run: CleaningRun) -> None:
-        """End a run whatever stage it has reached; what it cannot undo, a start does."""
+    def _abort(self, run: CleaningRun) -> None:
+        """Abort a run at any stage. Startup removes whatever this cannot."""
         if run.log.cleaning is run:
             try:
                 run.log.end_cleaning()
             except ApiError as error:
                 log.error("%s", error)
 
-    def _over(self, run: CleaningRun) -> None:
-        """Nothing of a run is under way any more: its log, or another, may be cleaned."""
+    def _finish(self, run: CleaningRun) -> None:
+        """Finish a compaction run and schedule the next."""
         if run.log.cleaning is run:
             run.log.cleaning = None
         del self.running[run.key]
         self._call_soon(self._begin_scan)
 
     def _uncleanable_by_directory(self) -> dict[str, tuple[int, int]]:
-        """Return, for each directory, how many logs are left alone, and how many dirty bytes they hold."""
+        """Return the number of uncleanable logs and their dirty bytes, by directory."""
         counts = {directory.path: (0, 0) for directory in self._registry.directories}
         for key in self.trouble.uncleanable:
             known = self._registry.logs.get(key)
@@ -438,7 +427,7 @@ class LogCleaner:
         return counts
 
     def _report(self) -> None:
-        """Tell how far cleanings are that take long."""
+        """Log the progress of long runs."""
         self._is_reporting = False
         now_ms = self._clock.monotonic_ms()
         for run in self.running.values():

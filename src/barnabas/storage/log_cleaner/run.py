@@ -1,4 +1,4 @@
-"""One cleaning of one log, from its task to the swap, as the loop keeps it."""
+"""The event loop's state for one compaction run, from the flush to the swap."""
 
 from __future__ import annotations
 
@@ -16,17 +16,15 @@ if TYPE_CHECKING:
 
 
 class CleaningRun:
-    """A cleaning under way; the log's claim (`CleaningClaim`).
-
-    Args:
-        began_ms: monotonic time.
+    """A compaction run, which is also the log's CleaningClaim.
 
     Attributes:
-        flush: while the log is being synced.
-        cleaning: what does the work, once all is synced.
-        result: what came of the work, once the helper is back.
-        replacement: once new segments are on their way in.
-        is_ended: somebody changed the log, or the broker stops: nothing of it is wanted any more.
+        began_ms: monotonic time.
+        flush: set while the log is being synced.
+        cleaning: set once compaction starts.
+        result: set once it has ended.
+        replacement: set once the swap starts.
+        is_ended: the run was aborted, and its result must be discarded.
     """
 
     __slots__ = ("began_ms", "cleaning", "flush", "found", "is_ended", "key", "log", "replacement", "result")
@@ -43,16 +41,16 @@ class CleaningRun:
         self.is_ended = False
 
     def work(self) -> None:
-        """Run the cleaning; on a helper thread."""
+        """Run the compaction, on a worker thread."""
         assert self.cleaning is not None
         self.result = self.cleaning.run()
 
     def end(self) -> None:
-        """Stop at once; on the loop."""
+        """Abort the run, from the event loop."""
         self.is_ended = True
         if self.cleaning is not None:
             self.cleaning.abort()
 
     def remove_files(self) -> None:
-        """Unlink what a cleaning left that came too late; on a helper thread. A start removes the rest."""
+        """Unlink an aborted run's files, on a worker thread. Startup removes any that remain."""
         remove_cleaned_files(self.log.directory.disk, self.log.path)

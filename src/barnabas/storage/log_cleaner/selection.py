@@ -1,10 +1,7 @@
-"""How much of a log may be compacted, and which log needs it most: the rules of Apache Kafka's
-LogCleanerManager.
+"""Measures how much of a log can be compacted, by the rules of Kafka's LogCleanerManager.
 
-Everything here is a function of one log, its bounds and the time; who is being cleaned, held back or given up
-is `cleaner.py`'s to know. A log's part below the first dirty offset was cleaned before, the part from the
-first uncleanable offset on is left alone, and what lies between decides by its share of all that could be
-read.
+Offsets below the first dirty offset are clean, and those from the first uncleanable offset on are left alone.
+The dirty ratio is the share of the bytes in between. `cleaner.py` tracks running and failed logs.
 """
 
 import logging
@@ -18,11 +15,11 @@ log = logging.getLogger(__name__)
 
 
 class DirtyRange(NamedTuple):
-    """Which offsets of a log are to be cleaned next.
+    """The offsets to compact next.
 
     Attributes:
-        first_uncleanable_offset: exclusive, never below `first_dirty_offset`.
-        is_reset: the checkpointed offset lies outside of the log, so the log starts over.
+        first_uncleanable_offset: exclusive, and at least `first_dirty_offset`.
+        is_reset: the checkpointed offset is outside the log, so all of it is dirty.
     """
 
     first_dirty_offset: int
@@ -31,14 +28,12 @@ class DirtyRange(NamedTuple):
 
 
 class LogToClean(NamedTuple):
-    """One log as a candidate.
+    """A candidate for compaction.
 
     Attributes:
-        first_uncleanable_offset: the base offset of the first segment that is left alone.
-        clean_bytes, cleanable_bytes: of the segments below the first dirty offset, and from there to the
-            first uncleanable one; a segment that holds the first dirty offset counts in both, as in Kafka.
-        compaction_delay_ms: for how long records have been dirty beyond max.compaction.lag.ms; 0: they are
-            not.
+        first_uncleanable_offset: the base offset of the first segment to leave alone.
+        clean_bytes, cleanable_bytes: as in Kafka, the segment with the first dirty offset counts in both.
+        compaction_delay_ms: how far dirty records are past max.compaction.lag.ms, or 0.
         is_reset: see DirtyRange.
     """
 
@@ -51,12 +46,12 @@ class LogToClean(NamedTuple):
 
     @property
     def total_bytes(self) -> int:
-        """What a cleaning would read of the log."""
+        """The bytes that a run would read."""
         return self.clean_bytes + self.cleanable_bytes
 
     @property
     def cleanable_ratio(self) -> float:
-        """The dirty share; 0.0 for nothing at all."""
+        """The dirty ratio; 0.0 for an empty range."""
         return self.cleanable_bytes / self.total_bytes if self.total_bytes else 0.0
 
     def is_due(self, min_cleanable_dirty_ratio: float) -> bool:
@@ -67,20 +62,20 @@ class LogToClean(NamedTuple):
 
 
 def dirty_range(cleaned: Log, checkpointed: int | None, high_watermark: int, now_ms: int) -> DirtyRange:
-    """Return what is dirty and may be cleaned.
+    """Return the dirty range.
 
-    Nothing is cleaned beyond the last stable offset, in the active segment, or from the first segment on that
-    is younger than min.compaction.lag.ms.
+    It ends at the last stable offset, the active segment, or the first segment younger than
+    min.compaction.lag.ms.
 
     Args:
-        checkpointed: the first dirty offset as it was last known; None when the log was never cleaned.
+        checkpointed: the checkpointed first dirty offset, or None.
         now_ms: wall time.
     """
     start = cleaned.local_log_start_offset
     first_dirty, is_reset = start if checkpointed is None else checkpointed, False
     if first_dirty < start:
         if not cleaned.config.delete:
-            # Retention moves the start of those that are deleted from as well: nothing to tell of.
+            # With the delete policy, retention causes this routinely.
             log.warning(
                 "%s: the cleaner checkpoint %d is before its start; it is cleaned from %d",
                 cleaned.name, first_dirty, start,
@@ -134,18 +129,18 @@ def measure(cleaned: Log, checkpointed: int | None, high_watermark: int, now_ms:
 
 
 def _first_uncleanable_segment(cleaned: Log, offset: int) -> LogSegment:
-    """Return the segment that holds the first uncleanable offset: it is not cleaned at all."""
+    """Return the segment that contains the first uncleanable offset. None of it is compacted."""
     return cleaned.segments.floor(offset) or cleaned.segments.first
 
 
 def compaction_delay_ms(cleaned: Log, first_dirty_offset: int, now_ms: int) -> int:
-    """Return for how long dirty records have been older than max.compaction.lag.ms; 0 when none are.
+    """Return how far the oldest dirty segment is past max.compaction.lag.ms, or 0.
 
-    A segment is as old as its first batch; segments whose records have no timestamp count as new.
+    A segment's age is that of its first batch. One without timestamps counts as new.
     """
     lag_ms = cleaned.config.max_compaction_lag_ms
     if lag_ms == INT64_MAX:
-        return 0  # nothing is that old, and no segment need be looked into
+        return 0  # avoid reading the segments
     clean_until_ms = now_ms - lag_ms
     timestamps = [
         timestamp
@@ -157,7 +152,7 @@ def compaction_delay_ms(cleaned: Log, first_dirty_offset: int, now_ms: int) -> i
 
 
 def _sealed_from(cleaned: Log, offset: int) -> list[LogSegment]:
-    """Return the segments but the active one, from that which holds an offset on."""
+    """Return the sealed segments from the one that contains `offset`."""
     if offset > cleaned.segments.active.base_offset:
         return []
     return cleaned.segments.from_floor(offset)[:-1]

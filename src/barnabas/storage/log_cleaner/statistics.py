@@ -1,5 +1,4 @@
-"""What the log cleaner tells of itself: the figures of Apache Kafka's beans, and the words in the broker's
-log."""
+"""The log cleaner's metrics, which match Kafka's, and its summary log line."""
 
 from __future__ import annotations
 
@@ -11,12 +10,7 @@ from barnabas.storage.log_cleaner.run import CleaningRun
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningCleaning:
-    """A cleaning under way.
-
-    Attributes:
-        name: of the log.
-        bytes_done, bytes_expected: read, and to be read at most.
-    """
+    """The progress of one run. `bytes_expected` is an upper bound."""
 
     name: str
     elapsed_ms: int
@@ -25,7 +19,7 @@ class RunningCleaning:
 
     @classmethod
     def of(cls, run: CleaningRun, now_ms: int) -> RunningCleaning:
-        """Look at a run; `now_ms` is monotonic."""
+        """Capture a run's progress at monotonic `now_ms`."""
         done, expected = (0, run.found.total_bytes) if run.cleaning is None else run.cleaning.progress
         return cls(
             name=run.log.name,
@@ -36,23 +30,22 @@ class RunningCleaning:
 
     @property
     def share(self) -> float:
-        """How much of it is done, from 0.0 to 1.0."""
+        """The completed fraction."""
         return min(1.0, self.bytes_done / self.bytes_expected) if self.bytes_expected else 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleanerStatistics:
-    """The cleaner's figures.
+    """The cleaner's metrics.
 
     Attributes:
-        cleaned: cleanings that were completed since the start.
-        last: of the last cleanings, as many as may run at one time: what Kafka's threads tell.
-        load_factor: how full the table of keys may get.
-        max_dirty_ratio: of the dirtiest log, when the logs were last looked at.
-        max_compaction_delay_ms: the longest that one was dirty beyond max.compaction.lag.ms then.
-        time_since_last_run_ms: since the logs were looked at.
-        waiting_after_crash: cleanings whose process died and that wait to be begun again.
-        uncleanable: by directory, logs that are not cleaned since they are damaged, and their dirty bytes.
+        cleaned: runs completed since startup.
+        last: the most recent runs, one per cleaner thread.
+        load_factor: of the offset map.
+        max_dirty_ratio, max_compaction_delay_ms: the highest in the last scan.
+        time_since_last_run_ms: since the last scan.
+        waiting_after_crash: failed runs that wait for a retry.
+        uncleanable: the number of corrupt logs and their dirty bytes, by directory.
     """
 
     cleaned: int
@@ -66,7 +59,7 @@ class CleanerStatistics:
     uncleanable: dict[str, tuple[int, int]]
 
     def figures(self) -> dict[str, object]:
-        """Return Kafka's figures and what is under way, in plain values."""
+        """Return the metrics as plain values."""
         read = sum([one.bytes_read for one in self.last])
         written = sum([one.bytes_written for one in self.last])
         full = max([one.map_entries / max(1, one.map_entries_max) for one in self.last], default=0.0)
@@ -93,19 +86,17 @@ class CleanerStatistics:
 
 
 def describe(run: CleaningRun, result: CleaningResult, now_ms: int) -> str:
-    """Say in a line what a cleaning did; `now_ms` is monotonic."""
+    """Return the log line for a completed run. `now_ms` is monotonic."""
     did = result.statistics
     replaced = sum([len(group.replaced) for group in result.groups])
     text = (
         f"cleaned {run.log.name} from offset {run.found.first_dirty_offset} to {result.cleaned_to_offset} in "
         f"{(now_ms - run.began_ms) / 1000:.1f} s: {replaced} segments of "
         f"{did.bytes_read} bytes became {len(result.groups)} of {did.bytes_written}; "
-        f"{did.records_written} of {did.records_read} records stay, {did.map_entries} keys were compared"
+        f"{did.records_written} of {did.records_read} records were kept, {did.map_entries} keys were compared"
     )
     if did.throttled_ms:
-        text += (
-            f"; {did.throttled_ms / 1000:.1f} s were waited to stay below log.cleaner.io.max.bytes.per.second"
-        )
+        text += f"; {did.throttled_ms / 1000:.1f} s throttled by log.cleaner.io.max.bytes.per.second"
     if did.invalid_records:
         text += f"; {did.invalid_records} records without a key were dropped"
     return text

@@ -1,8 +1,7 @@
-"""From a live log to the task of cleaning it: everything a cleaning in another process has to be told.
+"""Builds the compaction task for a log.
 
-Plain values are taken at one moment of the loop. That they are older by the time they are used does no harm:
-what is cleaned is sealed, synced and below the last stable offset, and a producer that appends meanwhile only
-makes one more of its batches stay than needs to.
+The task's values may be stale when used, which is harmless. The segments are sealed, synced and below the
+last stable offset, and a producer that appends meanwhile only causes one extra batch to be kept.
 """
 
 from barnabas.storage.compaction.task import ActiveProducer, CleaningTask, SegmentToClean
@@ -22,16 +21,9 @@ def make_task(
     hash_seed: int,
     high_watermark: int | None = None,
 ) -> CleaningTask:
-    """Return the task of cleaning a log up to its first uncleanable offset.
+    """Return the task that compacts `found`, which has at least one segment. Raises OSError.
 
-    Args:
-        found: what there is to clean; at least one segment.
-        now_ms: wall time.
-        hash_seed: 64 random bits.
-        high_watermark: see CleaningTask.
-
-    Raises:
-        OSError: the disk refuses.
+    The keyword arguments are those of CleaningTask.
     """
     limit = found.first_uncleanable_offset
     sealed = [segment for segment in cleaned.segments if segment.base_offset < limit]
@@ -68,7 +60,7 @@ def _active_producers(cleaned: Log) -> tuple[ActiveProducer, ...]:
     states = cleaned.producers.producers.values()
     return tuple(
         [
-            # The last offset of one without batches is NO_DATA_OFFSET.
+            # A producer without batches has last_offset NO_DATA_OFFSET.
             ActiveProducer(state.producer_id, state.epoch, state.last_offset)
             for state in states
         ]
@@ -76,7 +68,7 @@ def _active_producers(cleaned: Log) -> tuple[ActiveProducer, ...]:
 
 
 def _aborted_beyond(cleaned: Log, start_offset: int, limit: int) -> tuple[AbortedTransaction, ...]:
-    """Return aborted transactions that reach below `limit` and end in a segment that is not cleaned."""
+    """Return the aborted transactions that start below `limit` and end in a later segment."""
     found: list[AbortedTransaction] = []
     for segment in cleaned.segments.at_or_above(limit):
         if segment.transaction_index.collect(start_offset, limit, found):

@@ -1,9 +1,7 @@
-"""What goes wrong with cleanings: logs that are left alone for good, and those that are tried again later.
+"""Handles failed compaction runs.
 
-A damaged log is told of once and never cleaned again before a restart, as in Apache Kafka. A process that
-died, or
-memory or room that lacked, is no fault of the log: it is tried again, later each time. Everything else that
-the disk says takes the directory offline, as any other error of it does.
+As in Kafka, a corrupt log is reported once and skipped until a restart. A crashed process, or a shortage of
+memory, descriptors or disk space, is retried with backoff. Any other I/O error takes the directory offline.
 """
 
 import errno as errnos
@@ -18,20 +16,20 @@ from barnabas.storage.topic_partition import TopicPartition
 log = logging.getLogger(__name__)
 
 RETRY_DELAYS_MS: Final = (1_000, 5_000, 15_000, 60_000)
-"""From a failure to the next try; the last one for all further failures."""
+"""The backoff after consecutive failures. The last value repeats."""
 
 NO_ROOM: Final = frozenset({errnos.ENOSPC, errnos.EDQUOT})
 NOT_THE_DISK: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOMEM, errnos.EAGAIN})
 
 
 class CleanerTrouble:
-    """Remembers which logs are not to be cleaned, or not yet.
+    """The logs that are skipped or waiting for a retry.
 
     Args:
         now_ms: reads the monotonic clock.
 
     Attributes:
-        uncleanable: logs that are left alone; one made anew under a name is not.
+        uncleanable: the skipped logs. A new log of the same name is not skipped.
     """
 
     __slots__ = ("_failures", "_now_ms", "_try_at_ms", "uncleanable")
@@ -44,35 +42,31 @@ class CleanerTrouble:
 
     @property
     def crashed(self) -> int:
-        """How many logs wait to be tried again."""
+        """The number of logs waiting for a retry."""
         return len(self._failures)
 
     def is_uncleanable(self, key: TopicPartition, known: Log) -> bool:
-        """Whether a log is left alone."""
+        """Whether a log is skipped."""
         return self.uncleanable.get(key) is known
 
     def may_try(self, key: TopicPartition) -> bool:
-        """Whether a log that failed before may be tried again by now."""
+        """Whether a log's backoff has elapsed."""
         return self._now_ms() >= self._try_at_ms.get(key, 0)
 
     def next_try_in_ms(self, otherwise_ms: int) -> int:
-        """Return until when the next log may be tried again; `otherwise_ms` when none waits."""
+        """Return the time until the next retry, or `otherwise_ms` if none is pending."""
         now_ms = self._now_ms()
         waits = [at_ms - now_ms for at_ms in self._try_at_ms.values() if at_ms > now_ms]
         return min(waits, default=otherwise_ms)
 
     def mark_uncleanable(self, key: TopicPartition, known: Log, why: str) -> None:
-        """Leave a log alone."""
+        """Skip a log until a restart."""
         if not self.is_uncleanable(key, known):
-            log.error("%s is not cleaned any more before a restart: %s", key, why)
+            log.error("%s will not be cleaned until the broker restarts: %s", key, why)
             self.uncleanable[key] = known
 
     def met(self, key: TopicPartition, known: Log, kind: FailureKind, message: str, errno: int) -> None:
-        """Take note of a cleaning that failed.
-
-        Args:
-            errno: what the disk said, when it was the disk.
-        """
+        """Handle a failed run."""
         if kind is FailureKind.CORRUPT:
             self.mark_uncleanable(key, known, message)
         elif kind is FailureKind.CRASHED or errno in NO_ROOM or errno in NOT_THE_DISK:
@@ -83,12 +77,12 @@ class CleanerTrouble:
     def _try_later(self, key: TopicPartition, message: str) -> None:
         failures = self._failures.get(key, 0)
         if not failures:
-            log.warning("%s could not be cleaned and is tried again: %s", key, message)
+            log.warning("%s could not be cleaned and will be retried: %s", key, message)
         self._failures[key] = failures + 1
         self._try_at_ms[key] = self._now_ms() + RETRY_DELAYS_MS[min(failures, len(RETRY_DELAYS_MS) - 1)]
 
     def went_well(self, key: TopicPartition) -> None:
-        """Take note of a cleaning that was completed."""
+        """Reset a log's backoff after a successful run."""
         self._failures.pop(key, None)
         self._try_at_ms.pop(key, None)
 

@@ -1,1 +1,1 @@
-"""Where new logs are made, and how logs move between log directories (KIP-113)."""
+"""Places new logs, and moves logs between log directories (KIP-113)."""

@@ -1,8 +1,7 @@
-"""One step of copying a log into another directory: files to remove, ranges and files to copy, files to sync.
+"""One step of copying a log to another directory: removals, copies and syncs.
 
-A step is put together on the loop, from what the log is then, and run by a helper thread, which sees open
-files and paths and nothing of the log. It tells apart which of the two disks refused: only that one's
-directory goes offline.
+The event loop builds a step and a worker thread runs it, using only paths and open files. Read and write
+errors are distinguished, so that only the failing disk's directory goes offline.
 """
 
 from collections.abc import Iterable
@@ -14,20 +13,18 @@ PIECE_BYTES = 256 * 1024
 
 
 class SourceReadError(OSError):
-    """What was to be copied could not be read; the target's disk is fine. The disk's error is its cause."""
+    """The source could not be read. The target's disk is fine."""
 
     def __init__(self, error: OSError) -> None:
         super().__init__(error.errno, error.strerror, error.filename)
 
 
 class CopyStep:
-    """What to do next in the target's directory; `release` must follow, on the loop.
+    """File operations in the target directory. Call `release` on the event loop afterwards.
 
     Attributes:
-        copied_bytes: of ranges; what counts against a quota.
-        missing: the file that ended before what was to be copied of it: the log was cut meanwhile. The step
-        was
-            not finished then.
+        copied_bytes: the size of the ranges, for throttling.
+        missing: the source file that ended early, as after a truncation. The step then stopped there.
     """
 
     __slots__ = (
@@ -59,38 +56,33 @@ class CopyStep:
         return not (self._removals or self._ranges or self._files or self._contents or self._syncs)
 
     def remove(self, paths: Iterable[str]) -> None:
-        """Unlink files, before all else; missing ones are fine."""
+        """Unlink files first. Missing ones are skipped."""
         self._removals.extend(paths)
 
     def copy_range(self, leased: LeasedFile, position: int, length: int, target: str) -> None:
-        """Copy bytes to the same position of another file, which is made when there is none."""
+        """Copy a range to the same position in `target`, creating that if needed."""
         leased.acquire()
         self._ranges.append((leased, position, length, target))
         self.copied_bytes += length
 
     def copy_file(self, source: str, target: str) -> None:
-        """Copy a file whole, behind the ranges; a missing source leaves no target."""
+        """Copy a whole file after the ranges. A missing source is skipped."""
         self._files.append((source, target))
 
     def write(self, target: str, content: bytes) -> None:
-        """Make a file of these bytes."""
+        """Write a file with this content."""
         self._contents.append((target, content))
 
     def sync(self, paths: Iterable[str]) -> None:
-        """Make files durable, at last; missing ones are fine."""
+        """Sync files after all writes. Missing ones are skipped."""
         self._syncs.update(dict.fromkeys(paths))
 
     def sync_dir(self, path: str) -> None:
-        """Make a directory's names durable, behind the files."""
+        """Sync a directory last."""
         self._sync_dirs.append(path)
 
     def run(self) -> None:
-        """Do it; may run on any thread.
-
-        Raises:
-            SourceReadError: the source cannot be read.
-            OSError: the target refuses.
-        """
+        """Run the step, on any thread. Raises SourceReadError for the source, and OSError for the target."""
         for path in self._removals:
             try:
                 self._disk.unlink(path)
@@ -117,7 +109,7 @@ class CopyStep:
             self._disk.sync_dir(path)
 
     def release(self) -> None:
-        """Let go of the files that are read; on the loop, once `run` is over or will not be run."""
+        """Release the source files, on the event loop once the step has run or is dropped."""
         ranges, self._ranges = self._ranges, []
         for leased, _, _, _ in ranges:
             leased.release()

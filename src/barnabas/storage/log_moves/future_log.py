@@ -1,13 +1,9 @@
-"""A log that is on its way into another directory: a copy of its files that follows it (KIP-113).
+"""The growing copy of a log that is moving to another directory (KIP-113).
 
-The copy is the log's files byte for byte, segment by segment from the oldest on, in a directory
-`<topic>-<partition>.<32 hex>-future`. What the log gets, drops or replaces meanwhile is found by looking at
-its segments anew before each step. Once nothing is left to copy, the log itself goes on in the other
-directory: what it knows of its batches, producers, epochs and open transactions is as true of the copy,
-so whoever holds the log, a parked fetch, a session, a coordinator, need not know of the move.
-
-Apache Kafka's future replica is a second log that fetches from the first. Rejected: each batch would be
-parsed and checked on the loop, and every holder of the log be told to hold another.
+The files are copied byte for byte, oldest segment first, into `<topic>-<partition>.<32 hex>-future`. Each
+step compares the copy with the current segments, to pick up appends, deletions and replacements. Finally the
+same Log object switches to the copy. Its state stays valid, so parked fetches, sessions and coordinators are
+unaffected.
 """
 
 import errno
@@ -22,34 +18,30 @@ from barnabas.storage.partition_metadata import write_topic_id
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, LogSegment, file_stem
 
 STEP_BYTES = 1024 * 1024
-"""What is copied at once, at most."""
+"""The most bytes copied per step."""
 
 REST_BYTES_MAX = 256 * 1024
-"""What may be left to copy when the log goes over, within one turn of the loop."""
+"""The most bytes left to copy in the final switch, which blocks the event loop."""
 
 UNSYNCED_BYTES_MAX = 1024 * 1024
 UNSYNCED_FILES_MAX = 16
-"""What may be left to sync then."""
+"""The most bytes and files left to sync in the final switch."""
 
 SYNC_EVERY_BYTES = 64 * 1024 * 1024
-"""A copy of many gigabytes is not to fill the page cache with what must be written."""
+"""Keeps a large copy from filling the page cache with dirty pages."""
 
 
 class FutureLog:
-    """The copy of one log.
-
-    Args:
-        directory: where the log goes.
-        path: of the copy, in that directory.
+    """The copy of one log, at `path` in the target `directory`.
 
     Attributes:
-        end_offset: the copy holds every record below it.
+        end_offset: the copy has every record below it.
     """
 
     __slots__ = (
         "_copied",
         "_cuts",
-        "_patience",
+        "_limit_doublings",
         "_reached",
         "_snapshots",
         "_unsynced",
@@ -66,29 +58,25 @@ class FutureLog:
         self.directory = directory
         self.path = path
         self.end_offset = source.segments.first.base_offset
-        self._copied: dict[LogSegment, int] = {}  # bytes of each that are copied
-        self._whole: set[LogSegment] = set()  # sealed, and all of them copied
+        self._copied: dict[LogSegment, int] = {}  # bytes copied per segment
+        self._whole: set[LogSegment] = set()  # sealed and fully copied
         self._snapshots: set[int] = set()
         self._unsynced: dict[str, None] = {}
         self._unsynced_bytes = 0
         self._cuts = source.durability.cuts
-        self._patience = 0
-        self._reached = self.end_offset  # by the step that is under way
+        self._limit_doublings = 0
+        self._reached = self.end_offset  # `end_offset` after the running step
 
     def __repr__(self) -> str:
         return f"FutureLog({self.path}, {self.size} bytes)"
 
     @property
     def size(self) -> int:
-        """Bytes of batches that are copied."""
+        """The bytes copied so far."""
         return sum(self._copied.values())
 
     def make(self) -> None:
-        """Make the copy's directory; what is left in it of an earlier try goes.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR, the directory is offline.
-        """
+        """Create the copy's directory, or empty an earlier one. Raises KAFKA_STORAGE_ERROR."""
         disk, source = self.directory.disk, self.source
         self.directory.check()
         try:
@@ -98,15 +86,12 @@ class FutureLog:
                 write_topic_id(disk, self.path, source.topic_id)
             disk.sync_dir(self.directory.path)
         except OSError as error:
-            raise self.directory.failed(error, f"making {self.path}") from error
+            raise self.directory.failed(error, f"creating {self.path}") from error
 
     def clear(self) -> None:
-        """Unlink what is copied: half of a file would look whole to whoever trusts a clean stop.
+        """Unlink the copied files, because a partial one would be trusted after a clean shutdown.
 
-        Whose copy it is stays said, or Apache Kafka would not start on it.
-
-        Raises:
-            OSError: the disk refuses.
+        partition.metadata stays, because Kafka would not start without it. Raises OSError.
         """
         for name in self.directory.disk.list_dir(self.path):
             if name != PARTITION_METADATA_FILE:
@@ -115,11 +100,7 @@ class FutureLog:
     # Steps -------------------------------------------------------------------------------------
 
     def next_step(self, bytes_max: int = STEP_BYTES) -> CopyStep | None:
-        """Return what to copy next, None when so little is left that `finish` may do it.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR, one of the directories is offline.
-        """
+        """Return the next step, or None if `finish` can do the rest. Raises KAFKA_STORAGE_ERROR."""
         self.source.directory.check()
         self.directory.check()
         step = CopyStep(self.directory.disk)
@@ -130,8 +111,8 @@ class FutureLog:
             raise self.source.directory.failed(error, f"moving {self.source.name}") from error
 
     def _fill(self, step: CopyStep, bytes_max: int) -> bool:
-        """Put into a step what is to be done next; return whether there is anything."""
-        self._drop_what_is_gone(step)
+        """Add the next operations to `step`, and return whether there are any."""
+        self._remove_stale_copies(step)
         if self._unsynced_bytes >= SYNC_EVERY_BYTES:
             self._sync(step)
         elif self._is_much_left() or not step.is_empty:
@@ -140,19 +121,15 @@ class FutureLog:
             self._unsynced_bytes > self._allowed(UNSYNCED_BYTES_MAX)
             or len(self._unsynced) > UNSYNCED_FILES_MAX
         ):
-            # A log that gets more in the time of a sync than may be left must go over all the same.
-            self._patience += 1
+            # Raise the limits each time, so that a log with fast appends still completes its move.
+            self._limit_doublings += 1
             self._sync(step)
         else:
             return False
         return True
 
     def step_is_done(self, step: CopyStep) -> None:
-        """Let go of a step that was run.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR, records were missing in the log's files.
-        """
+        """Complete a step. Raises KAFKA_STORAGE_ERROR if a source file was unexpectedly short."""
         step.release()
         self._check_complete(step)
         self.end_offset = self._reached
@@ -163,14 +140,10 @@ class FutureLog:
             raise self.failed(SourceReadError(error)) from error
 
     def finish(self) -> None:
-        """Copy the rest, here and now, and make all of the copy durable.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR, one of the directories is offline.
-        """
+        """Copy the rest and sync the whole copy before returning. Raises KAFKA_STORAGE_ERROR."""
         source, step = self.source, CopyStep(self.directory.disk)
         try:
-            self._drop_what_is_gone(step)
+            self._remove_stale_copies(step)
             source.segments.active.write_indexes(even_if_empty=True)
             for segment in source.segments:
                 if segment not in self._whole:
@@ -195,25 +168,25 @@ class FutureLog:
         self.end_offset = source.log_end_offset
 
     def failed(self, error: OSError) -> ApiError:
-        """Take the directory offline that made a step fail; return what to raise."""
+        """Take the directory that caused a step's error offline, and return the error to raise."""
         directory = self.source.directory if isinstance(error, SourceReadError) else self.directory
         return directory.failed(error, f"moving {self.source.name} to {self.directory.path}")
 
-    # What a step holds ---------------------------------------------------------------------------
+    # Building a step -----------------------------------------------------------------------------
 
     def _allowed(self, bytes_max: int) -> int:
-        return bytes_max << min(self._patience, 8)
+        return bytes_max << min(self._limit_doublings, 8)
 
-    def _rest_bytes(self) -> int:
+    def _remaining_bytes(self) -> int:
         copied = self._copied
         return sum(segment.size - copied.get(segment, 0) for segment in self.source.segments)
 
     def _is_much_left(self) -> bool:
-        halves = len(self.source.segments) - len(self._whole)
-        return self._rest_bytes() > self._allowed(REST_BYTES_MAX) or halves > UNSYNCED_FILES_MAX // 4
+        incomplete = len(self.source.segments) - len(self._whole)
+        return self._remaining_bytes() > self._allowed(REST_BYTES_MAX) or incomplete > UNSYNCED_FILES_MAX // 4
 
-    def _drop_what_is_gone(self, step: CopyStep) -> None:
-        """Forget segments that the log has no more; after a truncation, which is rare, all of them."""
+    def _remove_stale_copies(self, step: CopyStep) -> None:
+        """Remove the copies of deleted segments. After a truncation, which is rare, remove all."""
         source = self.source
         if source.durability.cuts != self._cuts:
             self._cuts = source.durability.cuts

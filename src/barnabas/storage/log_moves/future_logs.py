@@ -1,16 +1,15 @@
-"""Moves of logs between log directories while they are served (KIP-113, AlterReplicaLogDirs).
+"""Moves logs between log directories while they stay online (KIP-113, AlterReplicaLogDirs).
 
-Each move is a FutureLog that helper threads fill, step by step, few moves at a time and within a quota. When
-nearly nothing is left the log goes over, in one turn of the loop:
+Worker threads fill each FutureLog in steps, a few moves at a time and within a quota. When little is left,
+the log switches over in one event loop iteration:
 
-1. the rest is copied and all of the copy synced;
-2. the metadata say that the partition lies in the other directory (KIP-858);
-3. the old directory is renamed to `-delete`, the copy's to the partition's own name, each for certain;
-4. the log goes on there, and the old files go as those of a deleted log do.
+1. The rest is copied, and the copy is synced.
+2. The metadata assigns the partition to the new directory (KIP-858).
+3. The old directory is renamed to `-delete` and the copy to the partition's name, each durably.
+4. The log continues in the copy, and the old files are deleted after the usual delay.
 
-A crash before 2 leaves a copy that is no use, and the move begins anew with the next start; a stop leaves it
-empty for the same end. After 2 the next start finishes what is left of 3 (`settle`). So there is exactly one
-log that is the partition's, whenever the power fails.
+After a crash or shutdown before step 2, the next startup restarts the move. After step 2, it completes step 3
+(`settle`). So exactly one copy is the partition's log at any time.
 """
 
 from __future__ import annotations
@@ -41,17 +40,17 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 Assign = Callable[[Log, LogDirectory], None]
-"""Tells the metadata, durably, where a log lies; raises ApiError."""
+"""Durably records a log's directory in the metadata. Raises ApiError."""
 
 STEP_BYTES_MIN = 64 * 1024
-"""Under a quota, a step copies a quarter of a second's worth, but at least this."""
+"""A throttled step copies a quarter of a second's quota, but at least this much."""
 
 
 class Move:
-    """A log on its way.
+    """One move.
 
     Attributes:
-        is_over: it is done or given up; a helper that is still at it changes nothing any more.
+        is_over: completed or cancelled. The result of a running step is discarded.
     """
 
     __slots__ = ("future", "is_over", "key")
@@ -63,23 +62,19 @@ class Move:
 
 
 class FutureLogs:
-    """The moves of a broker. For the loop's thread.
+    """The moves of a broker. Used only on the event loop.
 
     Args:
-        logs: whose logs move.
-        config_for: the effective LogConfig of a topic, by name.
-        run_blocking: where steps run.
-        call_later: runs a call on the loop after some milliseconds.
-        assign: see Assign.
+        config_for: returns a topic's effective LogConfig.
+        run_blocking: runs the copy steps.
 
     Attributes:
-        threads_max: moves that copy at once; the others wait for their turn.
-        quota: bounds what all of them copy.
-        moves: by partition, in the order they were asked for; not to be changed.
-        moved: how many are done.
+        threads_max: the most moves that copy at once; the others are queued.
+        quota: limits their total rate.
+        moves: in request order. Read-only.
+        moved: the number completed.
         pause_cleaning: called with the partition before its log is copied.
-        resume_cleaning: called with the partition, and with the directories it left and went to, or None when
-            it stays.
+        resume_cleaning: called with the partition and (origin, target), or None if it did not move.
     """
 
     def __init__(
@@ -115,20 +110,20 @@ class FutureLogs:
         self._running = 0
         self._is_stopping = False
 
-    # What is asked for ---------------------------------------------------------------------------
+    # Requests ------------------------------------------------------------------------------------
 
     def move(self, log: Log, target: LogDirectory) -> None:
-        """Have a log lie in a directory: begin a move, change where one goes, or with its own call it off.
+        """Start or redirect a move to `target`, or cancel it if the log is already there.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; a directory is offline, which may hold an earlier copy.
+            ApiError: KAFKA_STORAGE_ERROR if any directory is offline, since it may have an earlier copy.
         """
         key = TopicPartition(log.topic, log.partition)
-        under_way = self.moves.get(key)
-        if under_way is not None and under_way.future.directory is not target:
-            self._give_up(under_way, "another directory was requested")
-            under_way = None
-        if log.directory is target or under_way is not None:
+        running = self.moves.get(key)
+        if running is not None and running.future.directory is not target:
+            self._cancel(running, "another directory was requested")
+            running = None
+        if log.directory is target or running is not None:
             return
         for directory in self._logs.directories:
             directory.check()
@@ -136,30 +131,30 @@ class FutureLogs:
         self._begin(key, FutureLog(log, target, f"{target.path}/{name}"))
 
     def _begin(self, key: TopicPartition, future: FutureLog) -> None:
-        # Should they have it in the other directory, half a copy would pass for the log after a crash.
+        # If the metadata named the target, a partial copy would become the log after a crash.
         self._assign(future.source, future.source.directory)
         self.pause_cleaning(key)
         future.make()
-        _log.info("%s begins to move from %s to %s", key, future.source.directory.path, future.directory.path)
+        _log.info("moving %s from %s to %s", key, future.source.directory.path, future.directory.path)
         move = self.moves[key] = Move(key, future)
         future.directory.log_count += 1
         self._waiting.append(move)
         self._start_waiting()
 
     def forget(self, key: TopicPartition) -> None:
-        """Its log is deleted: the copy goes, too."""
+        """Cancel the move of a log that is being deleted."""
         move = self.moves.get(key)
         if move is not None:
-            self._give_up(move, "the log is deleted")
+            self._cancel(move, "the log is deleted")
 
     def directory_failed(self, directory: LogDirectory) -> None:
-        """Give up what comes from or goes to a directory that is offline; what is on its disk stays."""
+        """Cancel the moves from or to an offline directory, leaving its files."""
         for move in list(self.moves.values()):
             if directory in (move.future.directory, move.future.source.directory):
-                self._give_up(move, f"{directory.path} is offline")
+                self._cancel(move, f"{directory.path} is offline")
 
     def stop(self) -> None:
-        """Begin no step any more, and leave no half copies: a clean stop says that all there is is whole."""
+        """Stop all moves and empty their copies, because a clean shutdown implies complete files."""
         self._is_stopping = True
         for move in self.moves.values():
             move.is_over = True
@@ -171,11 +166,11 @@ class FutureLogs:
         self.moves.clear()
 
     def futures_in(self, directory: LogDirectory) -> dict[TopicPartition, FutureLog]:
-        """Return the copies that grow in a directory."""
+        """Return the future logs in a directory."""
         return {key: move.future for key, move in self.moves.items() if move.future.directory is directory}
 
     def statistics(self) -> dict[str, int]:
-        """Figures for metrics."""
+        """Return the move metrics."""
         futures = [move.future for move in self.moves.values()]
         lags = [future.source.log_end_offset - future.end_offset for future in futures]
         return {"moving": len(futures), "moved": self.moved, "moving_lag_max": max(lags, default=0)}
@@ -187,52 +182,52 @@ class FutureLogs:
             move = self._waiting.popleft()
             if not move.is_over:
                 self._running += 1
-                self._call_later(0, lambda move=move: self._go_on(move))  # type: ignore[misc]
+                self._call_later(0, lambda move=move: self._continue(move))  # type: ignore[misc]
 
-    def _go_on(self, move: Move) -> None:
+    def _continue(self, move: Move) -> None:
         if move.is_over or self._is_stopping:
-            self._has_ended()
+            self._release_slot()
             return
         delay_ms = min(self.quota.wait_ms(self._clock.monotonic_ms()), RECHECK_MS)
         if delay_ms:
-            self._call_later(delay_ms, lambda: self._go_on(move))
+            self._call_later(delay_ms, lambda: self._continue(move))
             return
         try:
             step = move.future.next_step(int(min(STEP_BYTES, max(STEP_BYTES_MIN, self.quota.rate / 4))))
         except ApiError as error:
-            self._give_up(move, str(error))
+            self._cancel(move, str(error))
             step = None
         if self.moves.get(move.key) is not move:
-            self._has_ended()  # given up just now
+            self._release_slot()  # just cancelled
         elif step is None:
-            self._go_over(move)
-            self._has_ended()
+            self._switch_over(move)
+            self._release_slot()
         else:
             self.quota.take(step.copied_bytes, self._clock.monotonic_ms())
-            self._run_blocking(step.run, lambda error: self._is_run(move, step, error))
+            self._run_blocking(step.run, lambda error: self._on_step_done(move, step, error))
 
-    def _is_run(self, move: Move, step: CopyStep, error: OSError | None) -> None:
+    def _on_step_done(self, move: Move, step: CopyStep, error: OSError | None) -> None:
         if move.is_over:
             step.release()
-            self._remove_copy(move)  # the helper may have made files in it after it was given up
+            self._remove_copy(move)  # the worker thread may have created files after the cancellation
         elif error is None:
             try:
                 move.future.step_is_done(step)
             except ApiError as failure:
-                self._give_up(move, str(failure))
+                self._cancel(move, str(failure))
         else:
             step.release()
             move.future.failed(error)
-        self._go_on(move)
+        self._continue(move)
 
-    def _has_ended(self) -> None:
+    def _release_slot(self) -> None:
         self._running -= 1
         self._start_waiting()
 
-    def _give_up(self, move: Move, why: str) -> None:
+    def _cancel(self, move: Move, why: str) -> None:
         if move.is_over:
             return
-        _log.warning("%s does not move to %s: %s", move.key, move.future.directory.path, why)
+        _log.warning("cancelled the move of %s to %s: %s", move.key, move.future.directory.path, why)
         self._end(move)
         self.resume_cleaning(move.key, None)
         self._remove_copy(move)
@@ -243,7 +238,7 @@ class FutureLogs:
         del self.moves[move.key]
 
     def _remove_copy(self, move: Move) -> None:
-        """Rename the copy out of the way, to be unlinked later."""
+        """Rename the copy to `-delete` and queue its deletion."""
         future = move.future
         directory, disk = future.directory, future.directory.disk
         if not directory.online or not disk.is_dir(future.path):
@@ -256,9 +251,9 @@ class FutureLogs:
             return
         self._deletions.add(gone, self._clock.monotonic_ms())
 
-    # Going over ----------------------------------------------------------------------------------
+    # Switching over ------------------------------------------------------------------------------
 
-    def _go_over(self, move: Move) -> None:
+    def _switch_over(self, move: Move) -> None:
         future = move.future
         log, origin, target = future.source, future.source.directory, future.directory
         try:
@@ -266,7 +261,7 @@ class FutureLogs:
             self._write_log_start(log, target)
             self._assign(log, target)
         except ApiError as error:
-            self._give_up(move, str(error))
+            self._cancel(move, str(error))
             return
         self._end(move)
         old_path, new_path = log.path, f"{target.path}/{move.key}"
@@ -274,14 +269,14 @@ class FutureLogs:
         try:
             _rename(origin, old_path, gone)
         except ApiError as error:
-            # Its partition is offline now; the copy is whole and the metadata's, so a start goes on with it.
+            # The partition is now offline. The copy is complete and assigned, so the next startup uses it.
             _log.error("%s could not leave %s: %s", move.key, origin.path, error)
             self.resume_cleaning(move.key, None)
             return
         try:
             _rename(target, future.path, new_path)
         except ApiError as error:
-            self._go_back(move, gone, old_path, error)
+            self._roll_back(move, gone, old_path, error)
             return
         self.moved += 1
         log.continue_in(target, new_path)
@@ -294,7 +289,7 @@ class FutureLogs:
         _log.info("%s has moved from %s to %s", move.key, origin.path, target.path)
 
     def _write_log_start(self, log: Log, target: LogDirectory) -> None:
-        """Have a log start that the segments alone do not tell on the disk before the log is there."""
+        """Checkpoint the log start offset in the target first, unless the segments imply it."""
         if log.log_start_offset > log.segments.first.base_offset or log.config.remote_storage_enable:
             also = {TopicPartition(log.topic, log.partition): log.log_start_offset}
             try:
@@ -302,26 +297,25 @@ class FutureLogs:
             except OSError as error:
                 raise target.failed(error, f"writing {checkpoint_file.LOG_START_OFFSET_FILE}") from error
 
-    def _go_back(self, move: Move, gone: str, old_path: str, why: ApiError) -> None:
-        """The target refused the last step, and is offline: all goes on where it was."""
+    def _roll_back(self, move: Move, gone: str, old_path: str, why: ApiError) -> None:
+        """Restore the original log after the target failed in the last step."""
         log = move.future.source
         try:
             _rename(log.directory, gone, old_path)
             self._assign(log, log.directory)
         except ApiError as error:
             _log.error("%s cannot stay in %s: %s", move.key, log.directory.path, error)
-        _log.warning("%s does not move: %s", move.key, why)
+        _log.warning("the move of %s failed: %s", move.key, why)
         self.resume_cleaning(move.key, None)
 
-    # Start ---------------------------------------------------------------------------------------
+    # Startup -------------------------------------------------------------------------------------
 
     def settle(self, assigned: Callable[[TopicPartition], str | None]) -> None:
-        """Finish or begin anew what was under way when the last run ended; call once, when logs are loaded.
+        """Complete or restart interrupted moves. Call once, after the logs are loaded.
 
         Args:
-            assigned: the path of the directory that the metadata have a partition in, "" for none of these;
-            None
-                for a partition that is not this broker's.
+            assigned: returns the path of a partition's directory in the metadata; "" if it is none of these,
+                and None if the partition is not on this broker.
         """
         for directory in self._logs.directories:
             if directory.online:
@@ -347,31 +341,31 @@ class FutureLogs:
                 stray = stray_name(key, self._entropy.random_bytes(16).hex())
                 _rename(directory, path, f"{directory.path}/{stray}")
             elif where == directory.path and (log is None or log.directory is not directory):
-                self._finish_going_over(key, directory, path, log)
+                self._complete_switch(key, directory, path, log)
             elif log is not None and log.directory is not directory and key not in self.moves:
                 self._begin(key, FutureLog(log, directory, path))
             elif log is not None:
-                _log.warning("%s is a copy of no use and is deleted", path)
+                _log.warning("deleting the obsolete future log %s", path)
                 gone = f"{directory.path}/{delete_name(key, self._entropy.random_bytes(16).hex())}"
                 _rename(directory, path, gone)
                 self._deletions.add(gone, self._clock.monotonic_ms())
             else:
-                _log.warning("%s is left as it is: its log is in a directory that is offline", path)
+                _log.warning("keeping %s: its log is in a directory that is offline", path)
 
-    def _finish_going_over(
+    def _complete_switch(
         self, key: TopicPartition, directory: LogDirectory, path: str, before: Log | None
     ) -> None:
-        """The metadata have the partition here, so the copy is whole: it becomes the log."""
+        """Make the copy the log. It is complete, because the metadata assigns the partition here."""
         starts = directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE)
         config = self._config_for(key.topic)
         copy = self._logs.open_in(directory, key, path, config, log_start_offset=starts.get(key, 0))
         if before is not None and copy.log_end_offset < before.log_end_offset:
-            # Nothing we or Apache Kafka leave looks like this; records are worth more than what is assigned.
-            _log.error("%s has fewer records than %r, which stays the log", path, before)
+            # Neither this broker nor Kafka leaves this state. Keep the records and override the assignment.
+            _log.error("%s has fewer records than %r; keeping the original", path, before)
             copy.abandon()
             self._begin(key, FutureLog(before, directory, path))
             return
-        _log.warning("%s had not quite moved to %s; that is finished now", key, directory.path)
+        _log.warning("completing the interrupted move of %s to %s", key, directory.path)
         self._logs.delete(*key)
         copy.move_directory(f"{directory.path}/{key}")
         self._logs.add(key, copy)
@@ -383,11 +377,7 @@ class FutureLogs:
 
 
 def _rename(directory: LogDirectory, source: str, target: str) -> None:
-    """Rename within a log directory, durably.
-
-    Raises:
-        ApiError: KAFKA_STORAGE_ERROR; the directory is offline.
-    """
+    """Rename durably within a log directory. Raises KAFKA_STORAGE_ERROR."""
     try:
         directory.disk.rename(source, target)
         directory.disk.sync_dir(directory.path)

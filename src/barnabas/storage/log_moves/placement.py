@@ -1,7 +1,7 @@
-"""In which log directory a new log is made: where it was asked for (KIP-113), else where the fewest are.
+"""Chooses the directory of a new log: the requested one (KIP-113), or the one with the fewest logs.
 
-Logs are counted, not bytes, as Apache Kafka does: a new log is empty, and nobody knows what it will come to.
-Copies of logs that are on their way to a directory count as logs of it.
+As in Kafka, logs are counted rather than bytes, since a new log's eventual size is unknown. Future logs count
+for their target directory.
 """
 
 from collections.abc import Sequence
@@ -10,15 +10,11 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 
 PREFERRED_MAX = 100_000
-"""Partitions that are not made yet whose directory is remembered; whoever asks for more is not heard."""
+"""The most directory requests remembered for partitions that do not exist yet. Further ones are ignored."""
 
 
 class LogPlacement:
-    """Chooses directories for logs that are made.
-
-    Args:
-        directories: all of them, also those that failed.
-    """
+    """Chooses among `directories`, some of which may be offline."""
 
     __slots__ = ("_directories", "_preferred")
 
@@ -27,15 +23,16 @@ class LogPlacement:
         self._preferred: dict[TopicPartition, LogDirectory] = {}
 
     def prefer(self, key: TopicPartition, directory: LogDirectory) -> None:
-        """Have a log that is not there yet be made in a directory."""
+        """Request a directory for a log that does not exist yet."""
         if len(self._preferred) < PREFERRED_MAX or key in self._preferred:
             self._preferred[key] = directory
 
     def candidates(self, key: TopicPartition) -> list[LogDirectory]:
-        """Return the directories that work, the one to try first at the front."""
+        """Return the online directories to try, in order."""
         preferred = self._preferred.pop(key, None)
         if preferred is not None:
             return [preferred] if preferred.online else []
         online = [directory for directory in self._directories if directory.online]
-        # A cordoned one still is better than none (KIP-1066): the metadata have the partition already.
+        # A cordoned directory is the last resort (KIP-1066), because the partition is already in the
+        # metadata.
         return sorted(online, key=lambda directory: (directory.cordoned, directory.log_count))

@@ -1,1 +1,1 @@
-"""What a log knows of its producers, and how that comes back after a restart (KIP-98)."""
+"""A log's producer state, and how it is restored after a restart (KIP-98)."""

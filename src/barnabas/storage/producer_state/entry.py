@@ -1,4 +1,4 @@
-"""What a log remembers of one producer."""
+"""The state of one producer in one log."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.snapshots import SnapshotEntry
 
 BATCHES_REMEMBERED = 5
-"""Duplicates are recognised that far back; producers keep at most five requests in flight."""
+"""Duplicates are detected this far back. A producer has at most five requests in flight."""
 NO_EPOCH = -1
 NO_SEQUENCE = -1
 SEQUENCE_MAX = 2**31 - 1
@@ -36,8 +36,8 @@ class ProducerState:
     """One producer.
 
     Attributes:
-        batches: its last five at most, oldest first.
-        txn_first_offset: where its open transaction began, None without one.
+        batches: its most recent batches, oldest first.
+        txn_first_offset: the start of its open transaction, or None.
     """
 
     __slots__ = ("batches", "coordinator_epoch", "epoch", "last_timestamp", "producer_id", "txn_first_offset")
@@ -59,7 +59,7 @@ class ProducerState:
         return self.batches[-1].last_offset if self.batches else -1
 
     def raise_epoch(self, epoch: int) -> None:
-        """Take over another epoch; its sequences start anew."""
+        """Switch to `epoch`. A new epoch restarts the sequence numbers."""
         if epoch != self.epoch:
             self.batches.clear()
             self.epoch = epoch

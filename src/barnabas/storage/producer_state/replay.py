@@ -1,7 +1,7 @@
-"""Applying a log's batches to its producer state again: after a restart, after a truncation.
+"""Rebuilds producer state from the log, after a restart or truncation.
 
-State is the newest usable snapshot plus the batches behind it, so a clean stop, which leaves a snapshot
-at the log's end, reads nothing.
+The state is the newest usable snapshot plus the later batches. A clean shutdown leaves a snapshot at the log
+end, so no batches are read after one.
 """
 
 from collections.abc import Iterator
@@ -27,12 +27,12 @@ def apply_head(
     *,
     indexed: bool = True,
 ) -> None:
-    """Apply one batch of a producer to the state, and an aborted transaction to the segment's index.
+    """Apply a batch to the producer state. An abort marker also goes into the transaction index.
 
     Args:
-        base_position: what the head's position counts from.
-        marker: what the batch says, when it ends a transaction.
-        indexed: False when the index knows what the batch tells.
+        base_position: added to `head.position`.
+        marker: the batch's content, if it ends a transaction.
+        indexed: False leaves the transaction index alone, because it already has the entry.
     """
     if not head.attributes & CONTROL_BIT:
         start = LogOffsetMetadata(head.base_offset, segment.base_offset, base_position + head.position)
@@ -68,11 +68,11 @@ def rebuild_producers(
     clean: bool = False,
     snapshot: bool = True,
 ) -> None:
-    """Bring producer state to `end_offset`: the newest usable snapshot, then the batches behind it.
+    """Restore the producer state as of `end_offset`.
 
     Args:
-        clean: after a clean stop a log without any snapshot had no producers; nothing is read.
-        snapshot: leave snapshots at the last segments' bases and at the end, as Kafka does.
+        clean: after a clean shutdown, a log without snapshots had no producers, so nothing is read.
+        snapshot: write snapshots at the last segments' base offsets and at the end, as Kafka does.
 
     Raises:
         ApiError: CORRUPT_MESSAGE.
@@ -83,7 +83,7 @@ def rebuild_producers(
             producers.map_end_offset = offset
             producers.take_snapshot()
         return
-    # What deleted records left behind in the first segment's snapshot counts: their producers may come again.
+    # Keep the first segment's snapshot even below the log start, because its producers may return.
     first_offset = min(log_start_offset, segments.first.base_offset) if len(segments) else log_start_offset
     producers.reload(first_offset, end_offset, now_ms)
     bases = set(segments.base_offsets[-2:])

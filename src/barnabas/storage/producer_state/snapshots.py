@@ -1,10 +1,11 @@
-"""Producer state on disk: `<offset>.snapshot` (KIP-98).
+"""Producer snapshot files: `<offset>.snapshot` (KIP-98).
 
-Version i16, CRC-32C over everything behind it, count i32, then 46 bytes per producer. Only a producer's
-last batch is kept. A corrupt file is refused as a whole and an older one is used.
+The format is a version (i16), a CRC-32C of the rest, a count (i32), and 46 bytes per producer. A corrupt file
+is rejected whole, and an older one is used.
 
-That is enough for Apache Kafka, which appends one request of a connection at a time. We overlap them, so
-`<offset>.batches` has all remembered batches in the same encoding, oldest first. Kafka ignores that file.
+A snapshot has only each producer's last batch. That suffices for Kafka, which appends one request per
+connection at a time. This broker overlaps them, so `<offset>.batches` has all recent batches in the same
+encoding, oldest first. Kafka ignores that file.
 """
 
 from collections.abc import Iterable
@@ -24,13 +25,13 @@ NO_OFFSET = -1
 
 
 class SnapshotEntry(NamedTuple):
-    """What a snapshot keeps of a producer.
+    """One producer in a snapshot.
 
     Attributes:
-        last_sequence, last_offset, offset_delta: of its last batch; -1, -1, 0 when only a marker is known.
-        timestamp: largest of that batch, or of the marker.
-        coordinator_epoch: of the last marker, -1 without one.
-        txn_first_offset: where its open transaction began, -1 without one.
+        last_sequence, last_offset, offset_delta: of its last batch; -1, -1, 0 if it has only a marker.
+        timestamp: the max timestamp of that batch or marker.
+        coordinator_epoch: of its last marker, or -1.
+        txn_first_offset: the start of its open transaction, or -1.
     """
 
     producer_id: int
@@ -44,7 +45,7 @@ class SnapshotEntry(NamedTuple):
 
 
 class SnapshotError(ValueError):
-    """A producer snapshot that is none."""
+    """The producer snapshot is corrupt."""
 
 
 def encode(entries: Iterable[SnapshotEntry]) -> bytes:

@@ -1,10 +1,9 @@
-"""What a log knows of its producers: idempotence (KIP-98, P4), open transactions, snapshots.
+"""A log's producer state: sequence numbers (KIP-98, P4), open transactions and snapshots.
 
-The state is a function of the log: batches and markers are applied in order, whether they were just
-appended or are read again after a restart. Checking a batch changes nothing, so a refused or failed
-append leaves no trace. Sequence numbers are checked for clients only; a coordinator's and a leader's
-batches are taken as they come. Expiry is by time since the last batch (producer.id.expiration.ms) and never
-takes a producer with an open transaction.
+The state is a function of the log: batches and markers are applied in order, both on append and on replay.
+Checking a batch changes nothing, so a rejected or failed append leaves no trace. Only clients' sequence
+numbers are checked. A producer expires `producer.id.expiration.ms` after its last batch, unless it has an
+open transaction.
 """
 
 import logging
@@ -31,7 +30,7 @@ log = logging.getLogger(__name__)
 
 
 class AppendOrigin(Enum):
-    """Who appends; decides what is checked."""
+    """The source of an append, which determines the checks."""
 
     CLIENT = "client"
     COORDINATOR = "coordinator"
@@ -55,11 +54,11 @@ class CompletedTransaction(NamedTuple):
 
 
 class VerificationState:
-    """A transaction that is being verified with its coordinator before its first batch here (KIP-890).
+    """A transaction that its coordinator is verifying before its first batch in this log (KIP-890).
 
     Attributes:
-        starts_at_zero: whether a producer that is not known here must begin with sequence 0: those that get a
-            new epoch with every transaction do.
+        starts_at_zero: an unknown producer must start at sequence 0, because each of its transactions has a
+            new epoch.
     """
 
     __slots__ = ("epoch", "lowest_sequence", "starts_at_zero")
@@ -82,10 +81,10 @@ class OpenTransaction:
 
 
 def parse_marker(batch: Buffer) -> EndTransactionMarker | None:
-    """Return what a control batch says, or None when it ends no transaction or was emptied by compaction.
+    """Return a control batch's marker, or None if it ends no transaction or compaction emptied it.
 
     Raises:
-        ApiError: CORRUPT_MESSAGE, the record does not parse.
+        ApiError: CORRUPT_MESSAGE.
     """
     try:
         records = parse_records(batch, 0, parse_header(batch, 0))
@@ -101,11 +100,11 @@ class ProducerStates:
     """The producers of one log.
 
     Args:
-        disk, directory: where the snapshots lie.
-        expiration_ms: producer.id.expiration.ms, 86400000 unless set.
+        disk, directory: where the snapshots are stored.
+        expiration_ms: producer.id.expiration.ms.
 
     Attributes:
-        admit: called before a client's first batch here; raises ApiError to refuse it.
+        admit: called before a client's first batch in this log; raises ApiError to reject it.
     """
 
     __slots__ = (
@@ -119,9 +118,7 @@ class ProducerStates:
         self.expiration_ms = expiration_ms
         self.admit: Callable[[], None] | None = None
         self._producers: dict[int, ProducerState] = {}
-        self._open: dict[
-            int, OpenTransaction
-        ] = {}  # by first offset; offsets ascend, so insertion order is order
+        self._open: dict[int, OpenTransaction] = {}  # by first offset, ascending
         self._completed: dict[int, OpenTransaction] = {}  # markers not yet below the high watermark
         self._verifications: dict[int, VerificationState] = {}
         self._snapshots: set[int] = set()
@@ -129,11 +126,11 @@ class ProducerStates:
         self.map_end_offset = 0
         """The offset up to which batches were applied."""
 
-    # Looking -----------------------------------------------------------------------------------
+    # Queries -------------------------------------------------------------------------------------
 
     @property
     def producers(self) -> dict[int, ProducerState]:
-        """By producer id; not to be changed."""
+        """By producer id. Read-only."""
         return self._producers
 
     @property
@@ -142,11 +139,11 @@ class ProducerStates:
 
     @property
     def snapshot_offsets(self) -> set[int]:
-        """The offsets snapshots exist for; not to be changed."""
+        """The offsets that have a snapshot. Read-only."""
         return self._snapshots
 
     def first_unstable(self) -> LogOffsetMetadata | None:
-        """Return where the first transaction begins that is open or whose marker is not below the HW (F5)."""
+        """Return the start of the first transaction that has no marker below the high watermark (F5)."""
         first: LogOffsetMetadata | None = None
         for transactions in (self._open, self._completed):
             if transactions:
@@ -156,7 +153,7 @@ class ProducerStates:
         return first
 
     def oldest_open_timestamp(self) -> int | None:
-        """Return when, by its records, the producer of the earliest open transaction last wrote here."""
+        """Return the last timestamp of the producer with the oldest open transaction, or None."""
         if not self._open:
             return None
         producer = self._producers.get(self._open[min(self._open)].producer_id)
@@ -177,10 +174,10 @@ class ProducerStates:
     def start_verification(
         self, producer_id: int, sequence: int, epoch: int, *, starts_at_zero: bool = False
     ) -> VerificationState:
-        """Note that a transaction's first batch waits for its coordinator; hand the result to `check`."""
+        """Record that a transaction's first batch awaits its coordinator. Pass the result to `check`."""
         state = self._verifications.get(producer_id)
         if state is None or epoch > state.epoch:
-            # A later epoch is another transaction; the same guard object would let the older one in.
+            # A later epoch is another transaction. Sharing the guard would admit the older one.
             state = VerificationState(epoch, sequence, starts_at_zero=starts_at_zero)
             self._verifications[producer_id] = state
         elif epoch == state.epoch and sequence < state.lowest_sequence:
@@ -202,11 +199,12 @@ class ProducerStates:
         return state.find_duplicate(head) if state is not None else None
 
     def check(self, head: BatchHead, origin: AppendOrigin, verification: VerificationState | None) -> None:
-        """Refuse a data batch that must not be appended; nothing is changed (P4).
+        """Validate a data batch without changing any state (P4).
 
         Args:
-            verification: what `start_verification` gave, for a transaction's first batch. It is worth nothing
-                when the transaction has ended since; without it a batch is refused only while one is awaited.
+            verification: from `start_verification`, for a transaction's first batch. It is invalid once the
+                transaction has ended. Without one, the batch is rejected only while a verification is
+                pending.
 
         Raises:
             ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE; see `admit`.
@@ -263,7 +261,7 @@ class ProducerStates:
         )
 
     def check_marker(self, head: BatchHead, marker: EndTransactionMarker, origin: AppendOrigin) -> None:
-        """Refuse a marker of a fenced producer or coordinator; followers take what the leader took.
+        """Reject a marker from a fenced producer or coordinator. Followers accept every marker.
 
         Raises:
             ApiError: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED.
@@ -286,11 +284,7 @@ class ProducerStates:
     # Applying ----------------------------------------------------------------------------------
 
     def apply_batch(self, head: BatchHead, place: LogOffsetMetadata) -> None:
-        """Take in a data batch that is in the log now.
-
-        Args:
-            place: where it begins.
-        """
+        """Apply an appended data batch that starts at `place`."""
         state = self._producers.get(head.producer_id)
         if state is None:
             state = self._producers[head.producer_id] = ProducerState(head.producer_id)
@@ -307,9 +301,9 @@ class ProducerStates:
                 self._open[head.base_offset] = OpenTransaction(head.producer_id, place)
 
     def apply_marker(self, head: BatchHead, marker: EndTransactionMarker) -> CompletedTransaction | None:
-        """Take in a marker; return the transaction it ends, None when that had no records here.
+        """Apply a marker and return its transaction, or None if that has no records in this log.
 
-        `complete` must follow once its aborted entry is made.
+        Call `complete` next, after adding any entry to the transaction index.
         """
         state = self._producers.get(head.producer_id)
         if state is None:
@@ -336,7 +330,7 @@ class ProducerStates:
             self._completed[completed.first_offset] = transaction
 
     def high_watermark_advanced(self, high_watermark: int) -> None:
-        """Forget completed transactions whose marker lies below the high watermark."""
+        """Forget completed transactions whose marker is below the high watermark."""
         if self._completed:
             for first_offset, transaction in list(self._completed.items()):
                 assert transaction.last_offset is not None
@@ -344,7 +338,7 @@ class ProducerStates:
                     del self._completed[first_offset]
 
     def remove_expired(self, now_ms: int) -> None:
-        """Forget producers without an open transaction that were silent for too long."""
+        """Remove the expired producers. One with an open transaction never expires."""
         gone = [pid for pid, state in self._producers.items() if self._expired(state, now_ms)]
         for producer_id in gone:
             del self._producers[producer_id]
@@ -353,7 +347,7 @@ class ProducerStates:
         return state.txn_first_offset is None and now_ms - state.last_timestamp >= self.expiration_ms
 
     def clear(self, end_offset: int) -> None:
-        """Forget everything; batches are applied again from `end_offset`."""
+        """Remove all state, to replay from `end_offset`."""
         self._producers.clear()
         self._open.clear()
         self._completed.clear()
@@ -378,11 +372,11 @@ class ProducerStates:
         self._directory = directory
 
     def found_snapshots(self, offsets: Iterable[int]) -> None:
-        """Note the snapshots that the directory holds."""
+        """Register the snapshots found in the directory."""
         self._snapshots = set(offsets)
 
     def take_snapshot(self) -> None:
-        """Write the state as of `map_end_offset`, not synced, unless it is not new."""
+        """Write a snapshot at `map_end_offset` without syncing, unless the last one is as new."""
         if self.map_end_offset <= self._last_snapshot_offset:
             return
         # Sorted, so that equal states give equal files.
@@ -424,9 +418,9 @@ class ProducerStates:
             self.drop_snapshot(offset)
 
     def reload(self, first_offset: int, log_end_offset: int, now_ms: int) -> None:
-        """Go back to the newest usable snapshot in [first_offset, log_end_offset], or to nothing.
+        """Load the newest usable snapshot in [first_offset, log_end_offset], or start empty.
 
-        Snapshots outside are deleted; `map_end_offset` tells from where batches must be applied again.
+        Snapshots outside the range are deleted. Replay continues from `map_end_offset`.
         """
         for offset in sorted(self._snapshots):
             if not first_offset <= offset <= log_end_offset:
@@ -437,7 +431,7 @@ class ProducerStates:
             try:
                 entries = self._read(self.path(offset))
             except snapshots.SnapshotError as error:
-                log.warning("%s is dropped: %s", self.path(offset), error)
+                log.warning("deleting the producer snapshot %s: %s", self.path(offset), error)
                 self.drop_snapshot(offset)
                 continue
             for entry in entries:
@@ -481,7 +475,7 @@ class ProducerStates:
             self._open[state.txn_first_offset] = OpenTransaction(entry.producer_id, place)
 
     def log_start_advanced(self, log_start_offset: int) -> None:
-        """Forget what only concerned records that were deleted."""
+        """Drop the state that concerns only deleted records."""
         self.high_watermark_advanced(log_start_offset)
         self.map_end_offset = max(self.map_end_offset, log_start_offset)
 
@@ -493,7 +487,7 @@ def check_producer(
     origin: AppendOrigin,
     verification: VerificationState | None,
 ) -> BatchMetadata | None:
-    """Refuse what a producer may not append (P4); return the batch that this one repeats, or None.
+    """Validate a batch or marker (P4), and return the earlier batch if this is a duplicate.
 
     Raises:
         ApiError: see ProducerStates.check and check_marker.

@@ -102,7 +102,7 @@ def told_of_cut(caplog: pytest.LogCaptureFixture) -> str:
         (2 * SIZE, b"\x01" * 100, "no batch header"),
         (SIZE, bytes(4096), "zeros at byte"),
         (SIZE + 30, b"\x7f", "a wrong checksum"),
-        (SIZE, (7).to_bytes(8, "big"), "offset 7 where 9 is the lowest that fits"),
+        (SIZE, (7).to_bytes(8, "big"), "offset 7 where at least 9 was expected"),
         (SIZE + 8, (2**31 - 1).to_bytes(4, "big"), "claims 2147483659 bytes"),
         (SIZE + 8, (-1).to_bytes(4, "big", signed=True), "no batch header"),
         (SIZE + 23, (-1).to_bytes(4, "big", signed=True), "a last offset delta of -1"),
@@ -130,7 +130,7 @@ def test_a_batch_that_reaches_into_the_next_segment_is_none(caplog: pytest.LogCa
     damage(harness, name(4), 3 * SIZE, (8).to_bytes(8, "big"))
     assert killed(harness, log).log.log_end_offset == 7
     told = told_of_cut(caplog)
-    assert "a batch up to offset 8, where 7 is the last that fits" in told
+    assert "a batch up to offset 8, where at most 7 was expected" in told
     assert f"and all of segment 8 ({2 * SIZE} bytes)" in told
 
 

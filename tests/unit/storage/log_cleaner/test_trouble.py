@@ -23,7 +23,7 @@ def test_a_damaged_log_is_told_of_once_and_left_alone_while_others_go_on(
     machine.sleep(5 * BACKOFF_MS)
     assert machine.cleaned_topics.count("bad") == 1
     assert "good" in machine.cleaned_topics
-    assert caplog.text.count("is not cleaned any more") == 1
+    assert caplog.text.count("will not be cleaned") == 1
     figures = machine.cleaner.statistics().figures()
     sealed = sum(segment.size for segment in list(log.segments)[:-1])
     assert figures["uncleanable"] == [["/a", 1, sealed]]
@@ -59,7 +59,7 @@ def test_what_is_no_fault_of_the_log_is_tried_again_later_and_told_once(
         machine.work()
         tries += 1
     assert machine.cleaner.statistics().figures()["dead_thread_count"] == 1
-    assert caplog.text.count("could not be cleaned and is tried again") == 1
+    assert caplog.text.count("could not be cleaned and will be retried") == 1
     del machine.failures["t"]
     machine.sleep(RETRY_DELAYS_MS[-1])
     machine.work()
