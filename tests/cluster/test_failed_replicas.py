@@ -117,7 +117,7 @@ def test_r23_a_follower_that_cannot_reach_its_leader_says_so(stage, caplog):
 
 def test_r23_an_error_that_is_normal_for_a_moment_is_reported_when_it_lasts(stage, caplog):
     stage.replica(1).leader_epoch += 1
-    stage.replica(1).log.watch.tell()
+    stage.replica(1).log.watch.notify()
     stage.run_for(LAG_MS * 6 // 10)
     assert state_for_tools(stage, 3) == E.NONE
     stage.run_for(2 * LAG_MS)

@@ -226,6 +226,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "net.reactor": {"Reactor": {".compat.net": "hold_back let_go"}},
     "net.request_budget": {"Sender": {"": "let_go=resume"}, "RequestBudget": {".compat.net": "is_waiting"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
+    "storage.change_watch": {"ChangeWatch": {"": "tell=notify"}},
     "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
     "storage.log": {
         "Log": {

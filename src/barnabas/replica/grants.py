@@ -1,6 +1,6 @@
 """Python's decisions about a partition, which the C extension repeats for each request.
 
-A grant is issued when the fast path first needs it. `ChangeWatch.tell` revokes it: any change of the
+A grant is issued when the fast path first needs it. `ChangeWatch.notify` revokes it: any change of the
 partition's state, leader, ISR or segments, and any append that Python makes. The extension itself checks that
 the log's configuration is the same object and that its directory is online.
 

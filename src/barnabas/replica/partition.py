@@ -122,7 +122,7 @@ class Partition:
     def become(self, to: PartitionState) -> None:
         """Change the state, as TRANSITIONS allows."""
         assert to in TRANSITIONS[self.state], f"{self} cannot become {to.name}"
-        self.log.watch.tell()
+        self.log.watch.notify()
         self.state = to
 
     def apply_leadership(
@@ -141,7 +141,7 @@ class Partition:
         """
         if partition_epoch < self.partition_epoch:
             return False
-        self.log.watch.tell()
+        self.log.watch.notify()
         if partition_epoch > self.partition_epoch:
             self.replica_set.proposed = ()  # the controller can no longer accept it
         is_new_epoch = leader_epoch > self.leader_epoch

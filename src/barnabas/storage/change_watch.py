@@ -44,7 +44,7 @@ class ChangeWatch:
         if self._watchers is not None:
             self._watchers.pop(watcher, None)
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Revoke the grant and notify the watchers: an offset, bound, epoch or state may change."""
         self.grant = None
         self.advanced()

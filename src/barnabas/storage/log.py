@@ -494,7 +494,7 @@ class Log:
     ) -> int:
         """Roll if due, write the batches, and return their position in the active segment."""
         self.directory.check()
-        self.watch.tell()
+        self.watch.notify()
         self.is_idle = False
         try:
             if not self.topic_id_durable:
@@ -613,7 +613,7 @@ class Log:
                 raise self.directory.failed(error, f"rolling {self.name}") from error
 
     def _roll(self, first_offset: int) -> LogSegment:
-        self.watch.tell()
+        self.watch.notify()
         self.is_idle = False
         end = self.log_end_offset
         base_offset = max(first_offset, end)
@@ -662,7 +662,7 @@ class Log:
         self.directory.check()
         if offset > self.log_start_offset:
             assert offset <= self.log_end_offset, f"{self.name} ends before {offset}"
-            self.watch.tell()
+            self.watch.notify()
             self.log_start_offset = offset
             self.leader_epochs.truncate_from_start(offset)
             self.producers.log_start_advanced(offset)

@@ -85,7 +85,7 @@ class SegmentReplacer:
 
     def _swap_in(self, new: NewSegment) -> None:
         log = self._log
-        log.watch.tell()
+        log.watch.notify()
         for base_offset in new.replaced:
             old = log.segments.floor(base_offset)
             assert old is not None

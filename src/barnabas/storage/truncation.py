@@ -81,7 +81,7 @@ class LogTruncation:
 
     def _truncate(self, last: LogSegment, offset: int) -> None:
         log = self._log
-        log.watch.tell()
+        log.watch.notify()
         found = last.find(offset)
         end = offset if found is None else min(offset, last.base_offset_at(found[0]))
         log.durability.lower(end)
@@ -120,7 +120,7 @@ class LogTruncation:
         log.directory.check()
         log.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name
         log.end_cleaning()
-        log.watch.tell()
+        log.watch.notify()
         log.is_idle = False
         log.durability.lower(new_start_offset)
         log.durability.names_unsynced = log.durability.is_cut_unsynced = True
@@ -186,7 +186,7 @@ class LogTruncation:
                     log.producers.drop_snapshot(offset)
                 return
             # The segment comes last. After a crash without it, or with the old one too, the log is empty.
-            log.watch.tell()
+            log.watch.notify()
             log.durability.lower(offset)
             log.durability.names_unsynced = log.durability.is_cut_unsynced = True
             log.delete_segment(log.segments.active, with_snapshot=True)

@@ -68,5 +68,5 @@ def test_a_watcher_that_left_is_not_told() -> None:
     watch.discard(told)
     watch.add(told)
     watch.discard(told)
-    watch.tell()
+    watch.notify()
     assert told.times == 0
