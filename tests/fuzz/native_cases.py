@@ -15,6 +15,7 @@ import sysconfig
 import tempfile
 from functools import partial
 from pathlib import Path
+from unittest import mock
 
 from barnabas import native
 from barnabas.base.errors import DecodeError
@@ -148,10 +149,15 @@ def commit_cases(rng):
     yield native.extension.encode_records, encode_records_in_python, (fields * rng.choice((0, 1, 2, 70)),)
 
 
+def decode_header_in_python(frame):
+    with mock.patch.object(frames, "extension", None):
+        return frames.decode_request_header(frame)
+
+
 def header_cases(rng):
     client_id = rng.choice((None, "", "client", "é" * 70))
     header = frames.encode_request_header(rng.randrange(4), rng.randrange(20), rng.getrandbits(31), client_id)
-    yield frames.decode_request_header, frames._decode_any_header, (corrupted(header + b"body", rng),)
+    yield frames.decode_request_header, decode_header_in_python, (corrupted(header + b"body", rng),)
 
 
 def duration_cases(rng):

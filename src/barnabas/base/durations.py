@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 BUCKETS: Final = 128
@@ -15,6 +16,7 @@ BUCKETS: Final = 128
 _LAST: Final = BUCKETS - 1
 
 
+@lru_cache(maxsize=1024)
 def bucket_of(duration_us: int) -> int:
     """Return the bucket of a duration; negative ones, which no clock should give, count as zero."""
     if duration_us < 4:

@@ -98,6 +98,8 @@ def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
 
 def write_varint(value: int) -> bytes:
     """Return the unsigned varint of a value below 2**32."""
+    if 0x80 <= value < 0x4000:  # the length of a small batch
+        return bytes((value & 0x7F | 0x80, value >> 7))
     made = bytearray()
     while value > 0x7F:
         made.append(value & 0x7F | 0x80)
@@ -242,11 +244,13 @@ def pieces(parts: list[Any], cuts: Sequence[int], prefix: bytes) -> list[Buffer 
             part.release()
             parts[stop] = b""
             continue
-        joined.append(b"".join(parts[start:stop]))
+        if before := b"".join(parts[start:stop]):
+            joined.append(before)
         joined.append(part)
         start = stop + 1
-    joined.append(b"".join(parts[start:]))
-    return [part for part in joined if len(part)]
+    if rest := b"".join(parts[start:]):
+        joined.append(rest)
+    return joined
 
 
 FAULTS = (Fault, struct.error, IndexError, UnicodeDecodeError)

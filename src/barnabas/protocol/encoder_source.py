@@ -107,7 +107,7 @@ class EncoderSource:
         self._flush()
         if type_name != "string":
             writer.emit(
-                f"if len({value}) >= PART_BYTES_MIN or {value}.__class__ is FileSlice:",
+                f"if {value}.__class__ is FileSlice or len({value}) >= PART_BYTES_MIN:",
                 "    cuts.append(len(parts))",
             )
         writer.emit(f"w({value})")

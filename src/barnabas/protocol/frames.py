@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from barnabas.base.errors import DecodeError
 from barnabas.base.limits import HEADER_TAGS_MAX
-from barnabas.native import accelerated
+from barnabas.native import extension
 from barnabas.protocol.api_keys import FLEXIBLE_FROM, ApiKey
 from barnabas.protocol.codec_runtime import FAULTS, Buffer, Fault, fault_reason, read_varint
 from barnabas.protocol.structures import Message
@@ -24,7 +24,6 @@ _read_fixed = _FIXED.unpack_from
 _CORRELATION_ID = struct.Struct(">i")
 _CORRELATION_ID_AND_NO_TAGS = struct.Struct(">ix")
 _NO_CLIENT_ID = -1
-_decode_usual_header: Callable[..., "RequestHeader | None"] = accelerated("decode_header", lambda *_: None)
 
 
 class RequestHeader(NamedTuple):
@@ -51,10 +50,10 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
     Raises:
         DecodeError: truncated, malformed, or an API key without a known header.
     """
-    return _decode_usual_header(FLEXIBLE_FROM, RequestHeader, frame) or _decode_any_header(frame)
-
-
-def _decode_any_header(frame: memoryview) -> RequestHeader:
+    if extension is not None:
+        header: RequestHeader | None = extension.decode_header(FLEXIBLE_FROM, RequestHeader, frame)
+        if header is not None:
+            return header
     try:
         api_key, api_version, correlation_id, length = _read_fixed(frame, 0)
         position = _FIXED_BYTES
