@@ -166,8 +166,8 @@ class FetchService:
         while (done := len(outcome.results)) < len(requests):
             if is_large:
                 yield None
-                if not getattr(owner, "is_open", True):
-                    break
+            if not getattr(owner, "is_open", True):  # it may close between a wait's end and this step
+                break
             try:
                 results, outcome.records_bytes, found = self.reader.read(
                     params,

@@ -1,6 +1,7 @@
 """F44 in the look-up: no fetch waits for the disk on the loop, whatever of a log is not in memory."""
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -88,6 +89,18 @@ def test_f44_a_connection_that_left_is_not_answered() -> None:
     assert answers == []
     assert broker.stalls == []
     assert broker.manager.connection_gone("connection") == 0
+
+
+def test_f31_a_fetch_is_dropped_if_its_connection_closes_right_after_the_disk_read() -> None:
+    broker, connection = ColdBroker(), Mock(is_open=True)
+    broker.manager.steps.call_soon = broker.soon.append  # as in the broker, steps resume in a later iteration
+    answers = broker.fetch(ask(60), owner=connection)
+    assert broker.help_out() > 0
+    connection.is_open = False
+    broker.manager.connection_gone(connection)
+    while broker.settle() + broker.help_out():
+        pass
+    assert (broker.parked, answers) == (0, [])
 
 
 def test_f44_a_partition_deleted_meanwhile_is_answered_as_such() -> None:
