@@ -389,6 +389,7 @@ class Connection:
         """Continue the work that was scheduled for this iteration."""
         self._is_scheduled = False
         if self._has_unread_input():
+            self._watch(READ_INTEREST)  # a pause may have ended
             self.receive()
         else:
             self._process()

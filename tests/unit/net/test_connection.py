@@ -556,3 +556,15 @@ def test_f31_an_earlier_fin_is_noticed_when_the_request_parks(requests: list[byt
     bench.transport.incoming.append(b"")
     bench.poll(bench.loop.interest)
     assert bench.handler.closed == 1
+
+
+def test_the_socket_is_polled_again_after_a_pause_that_ends_with_buffered_input() -> None:
+    bench, stream = Bench(echo), framed(b"a large request")
+    bench.arrive(stream[:6])
+    bench.connection.pause()
+    bench.transport.incoming.append(stream[6:10])
+    bench.transport.has_unread = True
+    bench.connection.resume()
+    bench.loop.turn()
+    assert bench.connection.bytes_received == 10
+    assert bench.loop.interest == READ_INTEREST
