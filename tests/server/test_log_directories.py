@@ -294,7 +294,7 @@ def test_f43_a_broker_without_its_metadata_log_stops_with_a_word(
     (tmp_path / "a").rename(tmp_path / "away")
     assert running.wait() is False
     peer.close()
-    assert "the broker stops: the directory of the metadata log" in caplog.text
+    assert "shutting down: the directory of the metadata log" in caplog.text
     assert not (tmp_path / "away" / ".kafka_cleanshutdown").exists()
 
 

@@ -94,9 +94,9 @@ def serve_fetch(
     if context.log_entry is not None:
         respond = context.log_entry.telling(respond)
     connection = context.connection
-    fetches.fetch(params, fetch.readable, respond, connection, when_parked=connection.end_with_peer)
+    fetches.fetch(params, fetch.readable, respond, connection)
     if params.cold_tries:  # no long poll yet, and a client that has closed its sending half still reads
-        connection.outlives_peer = True
+        connection.outlives_peer, params.when_parked = True, connection.end_with_peer
 
 
 def fetch_params(

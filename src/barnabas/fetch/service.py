@@ -92,7 +92,6 @@ class FetchService:
         partitions: Requested,
         respond: Respond,
         owner: Hashable | None = None,
-        when_parked: Callable[[], None] | None = None,
     ) -> None:
         """Read, then respond now (F15) or when the wait ends (F27, F30).
 
@@ -101,9 +100,8 @@ class FetchService:
             respond: called exactly once, possibly before this returns; never after `connection_gone(owner)`.
                 It owns the slices of the outcome.
             owner: the connection.
-            when_parked: called if a long poll begins.
         """
-        self._replicas.steps.run(self._serve(params, partitions, respond, owner, when_parked=when_parked))
+        self._replicas.steps.run(self._serve(params, partitions, respond, owner))
 
     def _serve(
         self,
@@ -114,7 +112,6 @@ class FetchService:
         *,
         reason: FetchReason | None = None,
         parked_us: int = -1,
-        when_parked: Callable[[], None] | None = None,
     ) -> Steps[None]:
         """Read, then respond or park. A woken fetch brings the `reason` that ended its wait."""
         session, requests, marks = None, partitions, 0
@@ -141,8 +138,8 @@ class FetchService:
                 outcome.release()
                 watched = tuple([self._partitions.by_name[one.topic, one.partition] for one in requests])
                 positions = tuple([result.offset_metadata for result in outcome.results])
-                if when_parked is not None:
-                    when_parked()
+                if params.when_parked is not None:
+                    params.when_parked()
                 self.park(params, session, requests, watched, positions, respond, owner)
                 if session is not None and session.marks != marks:  # it changed while the read was paused
                     session.notify()

@@ -3,7 +3,7 @@
 The classes are not frozen: they are created for every request, and freezing would triple that cost.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -87,6 +87,7 @@ class FetchParams:
         cold_tries: how often the read has been deferred for a cold page (F44).
         may_wait: whether a lookup may block on the disk; set by the reader.
         checked: the results of CRC checks that worker threads ran for this fetch.
+        when_parked: called if the fetch parks after a wait for the disk.
     """
 
     __slots__ = (
@@ -102,6 +103,7 @@ class FetchParams:
         "min_bytes",
         "replica_epoch",
         "replica_id",
+        "when_parked",
     )
 
     def __init__(  # noqa: PLR0917 - keywords cost a third more, for every request
@@ -124,6 +126,7 @@ class FetchParams:
         self.cold_tries = 0
         self.checked: dict[tuple[LeasedFile, int], CheckedSlice] | None = None
         self.may_wait = True
+        self.when_parked: Callable[[], None] | None = None
         self.is_from_follower = replica_id >= 0
         self.fetch_only_leader = replica_id >= 0 or (
             client_metadata is None and replica_id != FUTURE_LOCAL_REPLICA_ID
