@@ -140,7 +140,7 @@ class Node:
         eventually(lambda: process.poll() is not None, f"node {self.node_id} to exit")
         self.process = None
         reasons = re.findall(
-            r"(?:^barnabas|the broker stops): (.+)",
+            r"(?:^barnabas|shutting down): (.+)",
             self._current_log().decode(errors="replace"),
             re.MULTILINE,
         )
