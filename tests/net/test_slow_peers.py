@@ -234,3 +234,12 @@ def test_f44_a_client_that_half_closes_gets_the_fetch_that_waited_for_the_disk(
             for _ in range(fetches):
                 assert len(wire.receive().responses[0].partitions[0].records) > 900_000
             assert wire.hung_up()
+
+
+def test_a_client_that_half_closes_gets_the_metadata_that_took_several_iterations(tmp_path: Path) -> None:
+    names = [m.MetadataRequestMetadataRequestTopic(name=f"t{number}") for number in range(15_000)]
+    with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as wire:
+        wire.send(m.MetadataRequest(topics=names, allow_auto_topic_creation=False), 9)
+        wire.sock.shutdown(socket.SHUT_WR)
+        assert len(wire.receive().topics) == len(names)
+        assert wire.hung_up()

@@ -63,7 +63,8 @@ class BrokerSide:
         """Return an answer's times from the request log, which is written once the answer is out."""
         deadline = time.monotonic() + LOG_TIMEOUT_S
         while time.monotonic() < deadline:
-            for line in self._request_log.read_text().splitlines() if self._request_log.exists() else ():
+            text = self._request_log.read_text() if self._request_log.exists() else ""
+            for line in text.split("\n")[:-1]:  # the last may still be being written
                 entry = json.loads(line)
                 header = entry["requestHeader"]
                 if (header["clientId"], header["correlationId"]) == (answer.client_id, answer.correlation_id):

@@ -377,6 +377,8 @@ class Connection:
                 self.receive()  # its last requests are still served
         elif mask & EPOLLOUT:
             self._process()
+        elif self.requests_in_flight and self.outlives_peer:
+            self._defer_end_of_stream()
         elif mask & EPOLLIN:
             self.receive()
         elif is_abandoned:
@@ -420,12 +422,16 @@ class Connection:
             if transport.has_unread:
                 self._schedule()
         elif self.requests_in_flight and self.outlives_peer and self._interest & EPOLLIN:
-            self._peer_events = 0
-            self._watch(0)
+            self._defer_end_of_stream()
         else:
             where = "" if self._reader is None else " in the middle of a request"
             self.close(f"the peer closed the connection{where}")
         return count
+
+    def _defer_end_of_stream(self) -> None:
+        """Read no further until the request in flight is complete. TLS cannot send once it has read a FIN."""
+        self._peer_events = 0
+        self._watch(0 if self._output.queue is None else self._interest & EPOLLOUT)
 
     def _receive_rest(self, reader: FrameReader) -> None:
         """Continue an incomplete frame: a large one in its own memory, a small one through the loop's."""

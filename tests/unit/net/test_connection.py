@@ -568,3 +568,16 @@ def test_the_socket_is_polled_again_after_a_pause_that_ends_with_buffered_input(
     bench.loop.turn()
     assert bench.connection.bytes_received == 10
     assert bench.loop.interest == READ_INTEREST
+
+
+def test_a_fin_is_not_read_before_the_response_that_outlives_it() -> None:
+    bench = Bench()
+    bench.connection.outlives_peer = True
+    bench.arrive(framed(b"1"))
+    bench.transport.incoming.append(b"")
+    bench.poll(EPOLLIN | EPOLLRDHUP)
+    assert (list(bench.transport.incoming), bench.loop.interest) == ([b""], 0)
+    bench.connection.respond([b"1"])
+    bench.run()
+    bench.poll(bench.loop.interest)
+    assert (bench.answers, bench.handler.closed) == ([b"1"], 1)

@@ -53,6 +53,7 @@ _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
     """Describe the brokers, and all topics or the ones asked for."""
+    context.connection.outlives_peer = True  # no long poll, though a busy loop may pause it
     context.run(request, _respond(context, request))
 
 
