@@ -149,15 +149,16 @@ def commit_cases(rng):
     yield native.extension.encode_records, encode_records_in_python, (fields * rng.choice((0, 1, 2, 70)),)
 
 
-def decode_header_in_python(frame):
-    with mock.patch.object(frames, "extension", None):
+def decode_header(extension, frame):
+    with mock.patch.object(frames, "extension", extension):
         return frames.decode_request_header(frame)
 
 
 def header_cases(rng):
     client_id = rng.choice((None, "", "client", "é" * 70))
     header = frames.encode_request_header(rng.randrange(4), rng.randrange(20), rng.getrandbits(31), client_id)
-    yield frames.decode_request_header, decode_header_in_python, (corrupted(header + b"body", rng),)
+    frame = corrupted(header + b"body", rng)
+    yield partial(decode_header, native.extension), partial(decode_header, None), (frame,)
 
 
 def duration_cases(rng):
@@ -168,7 +169,8 @@ def duration_cases(rng):
 
     moments = [rng.getrandbits(rng.randrange(1, 45)) for _ in range(4)]
     moments[1] = rng.choice((moments[1], -1))
-    yield partial(counted, request_times.count), partial(counted, request_times.count_request), moments
+    in_c, reference = native.extension.count_request, request_times.count_request
+    yield partial(counted, in_c), partial(counted, reference), moments
 
 
 def compare(rounds, seed):
