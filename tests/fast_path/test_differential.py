@@ -4,7 +4,8 @@ import pytest
 
 from tests.fast_path.traffic import compare
 
-SEEDS = [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 200))]
+QUICK = (*range(6), 52)  # 52 replicates a valid batch and then a corrupt header
+SEEDS = [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.slow) for seed in range(200)]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

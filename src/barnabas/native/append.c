@@ -1,14 +1,14 @@
 /* What leaders and followers do alike for an appended batch. The reference is Log._index_batch in storage/log.py. */
 #include "fast_path.h"
 
-enum { MAGIC = 2, LOG_OVERHEAD_BYTES = 12, CRC_END = 21 };
+enum { LOG_OVERHEAD_BYTES = 12, CRC_END = 21 };
 
 bool read_batch(Cursor *in, Batch *batch) {
     Reader r = {*in, false, false};
     batch->base_offset = get_int(&r, 8);
     batch->size = LOG_OVERHEAD_BYTES + get_int(&r, 4);
     batch->leader_epoch = get_int(&r, 4);
-    int64_t magic = get_int(&r, 1);
+    batch->magic = get_int(&r, 1);
     batch->crc = (uint32_t)get_int(&r, 4);
     batch->attributes = get_int(&r, 2);
     batch->last_delta = get_int(&r, 4);
@@ -19,7 +19,7 @@ bool read_batch(Cursor *in, Batch *batch) {
     batch->base_sequence = get_int(&r, 4);
     batch->count = get_int(&r, 4);
     get_bytes(&r, batch->size - BATCH_HEADER_BYTES);
-    if (r.failed || magic != MAGIC || batch->last_delta < 0) return false;
+    if (r.failed || batch->magic != MAGIC || batch->last_delta < 0) return false;
     batch->bytes = (Cursor){in->at, r.in.at};
     *in = r.in;
     return true;

@@ -3,7 +3,7 @@
 #include "objects.h"
 #include "wire.h"
 
-enum { BATCH_HEADER_BYTES = 61, BATCH_PREFIX_BYTES = 16, FIRST_WITH_TOPIC_IDS = 13 };
+enum { MAGIC = 2, BATCH_HEADER_BYTES = 61, BATCH_PREFIX_BYTES = 16, FIRST_WITH_TOPIC_IDS = 13 };
 
 /* grants.c */
 
@@ -42,8 +42,8 @@ bool read_cached(PyObject *segment, int64_t position, void *into, int64_t size);
 
 typedef struct {
     Cursor bytes;
-    int64_t size, base_offset, leader_epoch, crc, attributes, last_delta, base_timestamp, max_timestamp, producer_id,
-        producer_epoch, base_sequence, count;
+    int64_t size, base_offset, leader_epoch, magic, crc, attributes, last_delta, base_timestamp, max_timestamp,
+        producer_id, producer_epoch, base_sequence, count;
 } Batch;
 
 /* Reads the next batch of magic 2. False if no whole one follows. */

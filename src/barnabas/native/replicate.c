@@ -3,12 +3,20 @@
 
 enum { TRANSACTIONAL_OR_CONTROL = 0x30 };
 
+/* Whether the bytes that read_batch refused are only the beginning of a batch, and not a corrupt one. */
+static bool is_partial(Cursor rest, const Batch *batch) {
+    int64_t size = rest.end - rest.at;
+    return size < BATCH_HEADER_BYTES ||
+           (batch->size > size && batch->magic == MAGIC && batch->last_delta >= 0 && batch->base_offset >= 0);
+}
+
 /* Checks the whole batches at the start of `write->body`, and cuts off the partial one that may follow. */
 static bool check_batches(PyObject *grants, Write *write) {
     PyObject *grant = write->grant;
     int64_t next_offset = field_of(SLOT(SLOT(grant, log), log_end_offset_metadata), 0), position = write->position;
     Cursor in = write->body;
-    for (Batch batch; read_batch(&in, &batch); position += batch.size) {
+    Batch batch;
+    for (; read_batch(&in, &batch); position += batch.size) {
         if (batch.leader_epoch != INT(grant, leader_epoch) || batch.attributes & TRANSACTIONAL_OR_CONTROL ||
             batch.base_offset < next_offset || !fits_segment(grant, &batch, position) ||
             (batch.producer_id >= 0 && !producer_of(grant, &batch)) || !has_valid_crc(grants, &batch))
@@ -16,7 +24,7 @@ static bool check_batches(PyObject *grants, Write *write) {
         next_offset = batch.base_offset + batch.last_delta + 1;
     }
     write->body.end = in.at;
-    return in.at > write->body.at && !PyErr_Occurred();
+    return in.at > write->body.at && is_partial(in, &batch) && !PyErr_Occurred();
 }
 
 static int64_t append_batches(PyObject *grants, PyObject *grant, Cursor records) {
