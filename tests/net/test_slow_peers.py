@@ -223,11 +223,12 @@ def test_f44_a_client_that_half_closes_gets_the_fetch_that_waited_for_the_disk(
             for _ in range(6):
                 append(wire, TOPIC, 0, bytes(900_000))
         broker.restart()
-        for path in tmp_path.rglob(f"{TOPIC}-0/0*"):
+        for path in tmp_path.rglob(f"{TOPIC}-0/0*") if hasattr(os, "posix_fadvise") else ():
             with path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         with Wire(broker.port) as wire:
-            wire.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the FIN arrives with the requests
+            if hasattr(socket, "TCP_CORK"):  # the FIN then arrives with the requests
+                wire.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
             for _ in range(fetches):
                 wire.send(fetch_request(TOPIC, 1, max_bytes=1), 11)
             wire.sock.shutdown(socket.SHUT_WR)
