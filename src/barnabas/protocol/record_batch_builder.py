@@ -6,15 +6,14 @@ Java, so that an uncompressed batch of the same records is the same bytes.
 """
 
 from collections.abc import Sequence
+from struct import Struct
 
 from barnabas.native import accelerated
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, compress
 from barnabas.protocol.record_batch import (
-    ATTRIBUTES_POSITION,
     CONTROL_BIT,
     DELETE_HORIZON_BIT,
-    HEADER,
     HEADER_BYTES,
     LOG_OVERHEAD_BYTES,
     MAGIC,
@@ -30,6 +29,8 @@ from barnabas.protocol.records import encode_record
 from barnabas.system.disk import Buffer
 
 _OFFSET_DELTA_MAX = 0x7FFFFFFF
+_THROUGH_CRC = Struct(">qiibI")
+_AFTER_CRC = Struct(">hiqqqhii")
 
 
 def encode_records_in_python(pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]:
@@ -38,6 +39,38 @@ def encode_records_in_python(pairs: Sequence[tuple[bytes, bytes | None]], /) -> 
 
 
 _encode_records = accelerated("encode_records", encode_records_in_python)
+
+
+def build_batch(
+    pairs: Sequence[tuple[bytes, bytes | None]],
+    timestamp: int,
+    codec: Codec,
+    producer: tuple[int, int] | None,
+) -> bytes:
+    """Return a batch of keys and values with one timestamp, as BatchBuilder would, in a fraction of the time.
+
+    Args:
+        producer: the producer id and epoch of a transactional batch, whose base sequence is 0.
+    """
+    records, count = b"".join(_encode_records(pairs)), len(pairs)
+    if codec:
+        records = compress(codec, records, None)
+    head: tuple[int, ...]
+    if producer is None:
+        head = (codec, count - 1, timestamp, timestamp, NO_PRODUCER_ID, NO_PRODUCER_EPOCH, NO_SEQUENCE, count)
+    elif producer[0] == NO_PRODUCER_ID:
+        raise ValueError("a transactional batch needs a producer id")
+    else:
+        head = (codec | TRANSACTIONAL_BIT, count - 1, timestamp, timestamp, *producer, 0, count)
+    return _with_header(0, NO_PARTITION_LEADER_EPOCH, head, records)
+
+
+def _with_header(base_offset: int, leader_epoch: int, head: tuple[int, ...], records: Buffer) -> bytes:
+    """Return a whole batch; `head` has the header's fields from the attributes on."""
+    after_crc = _AFTER_CRC.pack(*head)
+    crc = crc32c(records, crc32c(after_crc, 0))
+    length = HEADER_BYTES - LOG_OVERHEAD_BYTES + len(records)
+    return _THROUGH_CRC.pack(base_offset, length, leader_epoch, MAGIC, crc) + after_crc + records
 
 
 class BatchBuilder:
@@ -152,14 +185,6 @@ class BatchBuilder:
         self._max_timestamp = max(self._max_timestamp, timestamp)
         return offset
 
-    def fill(self, timestamp: int, pairs: Sequence[tuple[bytes, bytes | None]]) -> None:
-        """Give an empty builder a record for each key and value, as `append` would."""
-        assert self._base_timestamp is None
-        self._parts = _encode_records(pairs)
-        self.records_bytes = sum(map(len, self._parts))
-        self._last_offset += len(pairs)
-        self._base_timestamp = self._max_timestamp = timestamp
-
     def build(self, *, last_offset: int | None = None) -> bytes:
         """Return the batch.
 
@@ -185,12 +210,4 @@ class BatchBuilder:
             self.base_sequence,
             len(self._parts),
         )
-        prefix = (
-            self.base_offset,
-            HEADER_BYTES - LOG_OVERHEAD_BYTES + len(records),
-            self.partition_leader_epoch,
-            MAGIC,
-        )
-        header = HEADER.pack(*prefix, 0, *head)
-        crc = crc32c(records, crc32c(header[ATTRIBUTES_POSITION:], 0))
-        return HEADER.pack(*prefix, crc, *head) + records
+        return _with_header(self.base_offset, self.partition_leader_epoch, head, records)

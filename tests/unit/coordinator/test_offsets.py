@@ -14,7 +14,7 @@ from barnabas.coordinator.offsets.commits import commit_offsets, commit_transact
 from barnabas.coordinator.offsets.committed import CommittedOffset, PendingOffsets
 from barnabas.coordinator.offsets.fetches import AnswerRoom, fetch_offsets
 from barnabas.coordinator.runtime.appender import TransactionEnd
-from barnabas.coordinator.runtime.outcome import Outcome
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.protocol import messages
 from tests.support.coordinator_setup import Answers, Groups
 
@@ -157,6 +157,26 @@ def test_null_metadata_is_empty_metadata() -> None:
     groups = Groups()
     commit(groups, {0: 1}, metadata=None)
     assert groups.shard(G).offsets.committed.get(G, T, 0).metadata == ""  # type: ignore[union-attr]
+
+
+def test_a_commits_records_have_every_field() -> None:
+    groups = Groups()
+    commit(groups, {0: 1})
+    outcome = commit_offsets(groups.shard(G).offsets, commit_request({3: 7}, metadata="m"), 9, 1234)
+    key = messages.OffsetCommitKey(group=G, topic=T, partition=3)
+    value = messages.OffsetCommitValue(offset=7, metadata="m", commit_timestamp=1234, topic_id=T_ID)
+    assert outcome.records == [CoordinatorRecord(key, value, 4)]
+
+
+def test_the_state_size_is_the_same_after_a_restart() -> None:
+    groups = Groups()
+    for producer_id, metadata in enumerate(["", "", "a", "b", "c" * 100, "d" * 100]):
+        commit(groups, {0: 1, 1: 1}, topic_id=NULL_UUID, metadata=metadata)
+        txn_commit(groups, 2, producer_id=producer_id)
+        live = groups.coordinator._runtime.state_limit.used_bytes
+        groups.restart()
+        groups.shard(G)
+        assert groups.coordinator._runtime.state_limit.used_bytes == live > 0
 
 
 def test_a_commit_keeps_the_topics_id() -> None:

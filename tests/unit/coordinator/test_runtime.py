@@ -9,7 +9,8 @@ from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.runtime.shard_timers import RETRY_DELAY_MS
 from barnabas.protocol import messages
 from barnabas.protocol.compression import Codec
-from barnabas.protocol.record_batch import iter_batches, parse_records
+from barnabas.protocol.record_batch import TimestampType, crc_matches, iter_batches, parse_records
+from barnabas.storage import log_config
 from barnabas.storage.log_config import LogConfig
 from tests.support.replica_setup import LOCAL_ID, Broker
 from tests.support.runtime_setup import (
@@ -177,6 +178,30 @@ def test_a_batch_above_max_message_bytes_changes_nothing() -> None:
     assert [error.code for error in told] == [ErrorCode.UNKNOWN_SERVER_ERROR]
     assert toy.shard("a").values == {}
     assert toy.put("a", "1").reply == "1"
+
+
+@pytest.mark.parametrize(
+    ("config", "codec", "timestamp_type"),
+    [
+        (LogConfig(), Codec.NONE, TimestampType.CREATE_TIME),
+        (LogConfig(compression_type="gzip"), Codec.GZIP, TimestampType.CREATE_TIME),
+        (
+            LogConfig(message_timestamp_type=log_config.TimestampType.LOG_APPEND_TIME),
+            Codec.NONE,
+            TimestampType.LOG_APPEND_TIME,
+        ),
+    ],
+)
+def test_topic_configs_apply_to_a_coordinators_batches(config, codec, timestamp_type) -> None:
+    broker = Broker(partitions=0)
+    broker.configs[OFFSETS_TOPIC] = config
+    broker.create(OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS)
+    toy = ToyCoordinator(broker)
+    toy.put("a", "1")
+    data = toy.log("a").read(0, toy.log("a").log_end_offset_metadata, 1 << 20).records.read()
+    ((_, header),) = iter_batches(data)
+    assert (header.codec, header.timestamp_type) == (codec, timestamp_type)
+    assert crc_matches(data, 0, header)
 
 
 def test_what_need_not_be_one_batch_may_be_several() -> None:

@@ -22,7 +22,7 @@ from barnabas.protocol.record_batch import (
     stamp_max_timestamp,
     stamp_offset_and_epoch,
 )
-from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.protocol.record_batch_builder import BatchBuilder, build_batch
 from barnabas.protocol.records import Record, decode_records, encode_record
 from tests.support.batch_records import BASE_TIMESTAMP, build, golden_records
 
@@ -223,3 +223,22 @@ def test_timestamps_wrap_as_javas_do() -> None:
     section = encode_record(1 << 62, 0, None, None)
     (record,) = decode_records(section, records_count=1, base_offset=0, base_timestamp=1 << 62)
     assert record.timestamp == -(1 << 63)
+
+
+@pytest.mark.parametrize("codec", list(Codec))
+@pytest.mark.parametrize("producer", [None, (7, 3)])
+def test_build_batch_returns_what_the_builder_does(codec, producer):
+    pairs = [(b"k" * size, b"v" * size or None) for size in range(70)]
+    builder = BatchBuilder(codec=codec)
+    if producer:
+        builder = BatchBuilder(
+            codec=codec, producer_id=7, producer_epoch=3, base_sequence=0, is_transactional=True
+        )
+    for key, value in pairs:
+        builder.append(timestamp=BASE_TIMESTAMP, key=key, value=value)
+    assert build_batch(pairs, BASE_TIMESTAMP, codec, producer) == builder.build()
+
+
+def test_build_batch_refuses_a_transaction_without_a_producer_id():
+    with pytest.raises(ValueError, match="needs a producer id"):
+        build_batch([(b"k", b"v")], BASE_TIMESTAMP, Codec.NONE, (-1, 0))

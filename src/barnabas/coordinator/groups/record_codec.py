@@ -47,7 +47,7 @@ class GroupRecordCodec(RecordCodec):
         Raises:
             ValueError: a field does not fit its version.
         """
-        if record.value_version == VALUE_VERSION and record.key.__class__ is self._offset_commit_key:
+        if record.value_version == VALUE_VERSION and type(record.key) is self._offset_commit_key:
             encoded = _encode_offset_commit(record.key, record.value)
             if encoded is not None:
                 return encoded

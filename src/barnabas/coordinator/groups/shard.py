@@ -23,8 +23,7 @@ from barnabas.metadata.image import MetadataDelta
 if TYPE_CHECKING:
     from barnabas.coordinator.share.membership import ShareMembership
 
-_LEGACY_OFFSET_COMMIT = 0
-_OFFSET_COMMIT = 1
+_OFFSET_COMMITS = (1, 0)
 _GROUP_METADATA = 2
 _CONSUMER_GROUP_METADATA = 3
 _CONSUMER_GROUP_RECORDS = (3, 4, 5, 6, 7, 8, 16)
@@ -94,7 +93,7 @@ class GroupShard:
             UnknownRecordError: of a streams group.
         """
         record_type = record.key.api_key
-        if record_type in (_OFFSET_COMMIT, _LEGACY_OFFSET_COMMIT):
+        if record_type in _OFFSET_COMMITS:
             self.offsets.replay(record.key, record.value, offset, producer_id)
             return
         assert record_type is not None

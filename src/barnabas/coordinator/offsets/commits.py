@@ -7,9 +7,9 @@ claim to be a member: replaying the record then makes a group that holds nothing
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.model.group import OffsetCommitCheck
@@ -33,10 +33,12 @@ _LATEST_MS: Final = 2**63 - 1
 _FIRST_WITH_GROUP_ID_NOT_FOUND: Final = 9
 _FIRST_TXN_WITH_GROUP_ERRORS: Final = 6
 
+_Result = TypeVar("_Result")
+
 if TYPE_CHECKING:
-    RequestPartition = (
-        messages.OffsetCommitRequestOffsetCommitRequestPartition
-        | messages.TxnOffsetCommitRequestTxnOffsetCommitRequestPartition
+    RequestTopic = (
+        messages.OffsetCommitRequestOffsetCommitRequestTopic
+        | messages.TxnOffsetCommitRequestTxnOffsetCommitRequestTopic
     )
 
 
@@ -77,27 +79,30 @@ def commit_offsets(
         offsets.context.config_of(group_id).offset_metadata_max_bytes,
         check,
     )
-    topics = []
-    for topic in request.topics:
-        answered = [
-            _partition_result(partition.partition_index, commit.add(topic.name, topic.topic_id, partition))
-            for partition in topic.partitions
-        ]
-        topics.append(
-            messages.OffsetCommitResponseOffsetCommitResponseTopic(
-                name=topic.name, topic_id=topic.topic_id, partitions=answered
-            )
+    topics = [
+        messages.OffsetCommitResponseOffsetCommitResponseTopic(
+            name=topic.name, topic_id=topic.topic_id, partitions=commit.add(topic, _partition_result)
         )
+        for topic in request.topics
+    ]
     offsets.commits += len(commit.records)
     return Outcome(records=commit.records, response=messages.OffsetCommitResponse(topics=topics))
 
 
 @lru_cache(maxsize=1024)
 def _partition_result(
-    index: int, error: ErrorCode
+    index: int, error: ErrorCode = _NONE
 ) -> messages.OffsetCommitResponseOffsetCommitResponsePartition:
     """Return a response entry. Responses share it, so it must not be modified."""
     return messages.OffsetCommitResponseOffsetCommitResponsePartition(partition_index=index, error_code=error)
+
+
+def _transactional_result(
+    index: int, error: ErrorCode = _NONE
+) -> messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition:
+    return messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition(
+        partition_index=index, error_code=error
+    )
 
 
 def commit_transactional_offsets(
@@ -131,13 +136,7 @@ def commit_transactional_offsets(
         )
         response = messages.TxnOffsetCommitResponse()
         for topic in request.topics:
-            answered = [
-                messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition(
-                    partition_index=partition.partition_index,
-                    error_code=commit.add(topic.name, topic.topic_id, partition),
-                )
-                for partition in topic.partitions
-            ]
+            answered = commit.add(topic, _transactional_result)
             response.topics.append(
                 messages.TxnOffsetCommitResponseTxnOffsetCommitResponseTopic(
                     name=topic.name, topic_id=topic.topic_id, partitions=answered
@@ -176,31 +175,49 @@ class _Commit:
         self._check = check
         self.records: list[CoordinatorRecord] = []
 
-    def add(self, topic: str, topic_id: bytes, partition: RequestPartition) -> ErrorCode:
-        """Add the record of one partition, or return why it may not be committed.
+    def add(self, topic: RequestTopic, result: Callable[..., _Result]) -> list[_Result]:
+        """Add a record for each partition that may be committed; return every partition's response entry.
+
+        Args:
+            result: returns the entry for a partition index and, if it was refused, an error code.
 
         Raises:
-            ApiError: the whole commit fails with this partition: STALE_MEMBER_EPOCH.
+            ApiError: the whole commit fails with one partition: STALE_MEMBER_EPOCH.
         """
-        metadata = partition.committed_metadata or ""
-        if len(metadata) * 2 > self._metadata_max and _java_length(metadata) > self._metadata_max:
-            return _METADATA_TOO_LARGE
-        if self._check is not None:
-            self._check(topic, topic_id, partition.partition_index)
-        key = messages.OffsetCommitKey(group=self._group_id, topic=topic, partition=partition.partition_index)
-        value = messages.OffsetCommitValue(
-            offset=partition.committed_offset,
-            leader_epoch=partition.committed_leader_epoch,
-            metadata=metadata,
-            commit_timestamp=self._now_ms,
-            expire_timestamp=self._expire_timestamp_ms,
-            topic_id=topic_id,
-        )
+        name, topic_id, check = topic.name, topic.topic_id, self._check
         version = VALUE_VERSION
         if self._expire_timestamp_ms != NO_EXPIRE_TIMESTAMP:
             version = _VALUE_VERSION_WITH_EXPIRY
-        self.records.append(CoordinatorRecord(key, value, version))
-        return _NONE
+        new, key_class, value_class = object.__new__, messages.OffsetCommitKey, messages.OffsetCommitValue
+        results = []
+        for partition in topic.partitions:
+            index = partition.partition_index
+            metadata = partition.committed_metadata or ""
+            if len(metadata) * 2 > self._metadata_max and _java_length(metadata) > self._metadata_max:
+                results.append(result(index, _METADATA_TOO_LARGE))
+                continue
+            if check is not None:
+                check(name, topic_id, index)
+            # Filled in as the decoders do it: their constructors take three times as long.
+            key = new(key_class)
+            key.group = self._group_id
+            key.topic = name
+            key.partition = index
+            value = new(value_class)
+            value.offset = partition.committed_offset
+            value.leader_epoch = partition.committed_leader_epoch
+            value.metadata = metadata
+            value.commit_timestamp = self._now_ms
+            value.expire_timestamp = self._expire_timestamp_ms
+            value.topic_id = topic_id
+            key.unknown_tags = value.unknown_tags = None
+            record = new(CoordinatorRecord)
+            record.key = key
+            record.value = value
+            record.value_version = version
+            self.records.append(record)
+            results.append(result(index))
+        return results
 
 
 def _java_length(text: str) -> int:

@@ -38,6 +38,10 @@ class CommittedOffset:
     )
 
     def __init__(self, value: messages.OffsetCommitValue, record_offset: int) -> None:
+        self.update(value, record_offset)
+
+    def update(self, value: messages.OffsetCommitValue, record_offset: int) -> None:
+        """Take every field from a commit."""
         self.record_offset = record_offset
         self.committed_offset = value.offset
         self.leader_epoch = value.leader_epoch

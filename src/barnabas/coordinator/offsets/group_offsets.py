@@ -73,21 +73,23 @@ class GroupOffsets:
             key, value: of record types 0 or 1.
             producer_id: of an open transaction, or -1.
         """
-        group_id, topic, partition = key.group, key.topic, key.partition
         if value is None:
-            self.committed.remove(group_id, topic, partition)
-            self.pending.drop(group_id, topic, partition)
+            self.committed.remove(key.group, key.topic, key.partition)
+            self.pending.drop(key.group, key.topic, key.partition)
             return
-        if group_id not in self.groups:
-            self._get_or_create(group_id)
+        if key.group not in self.groups:
+            self._get_or_create(key.group)
         if key.api_key == _LEGACY:
             value = messages.OffsetCommitValue(
                 offset=value.offset, metadata=value.metadata, commit_timestamp=value.commit_timestamp
             )
-        if producer_id == NO_PRODUCER_ID:
-            self.committed.put(group_id, topic, partition, CommittedOffset(value, offset))
-        else:
-            self.pending.add(producer_id, group_id, topic, partition, CommittedOffset(value, offset))
+        if producer_id != NO_PRODUCER_ID:
+            self.pending.add(producer_id, key.group, key.topic, key.partition, CommittedOffset(value, offset))
+            return
+        try:
+            self.committed.by_group[key.group][key.topic][key.partition].update(value, offset)
+        except KeyError:
+            self.committed.put(key.group, key.topic, key.partition, CommittedOffset(value, offset))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
         """Let a transaction's offsets count, unless a later record said otherwise; or drop them."""

@@ -18,9 +18,11 @@ from barnabas.coordinator.runtime.hosted_shard import AnyHosted, Committed, Shar
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
+from barnabas.protocol.compression import Codec
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
-from barnabas.protocol.record_batch import NO_PRODUCER_EPOCH, NO_SEQUENCE
-from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.protocol.record_batch import HEADER, TimestampType
+from barnabas.protocol.record_batch_builder import build_batch
+from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.producer_state.states import AppendOrigin
@@ -71,8 +73,8 @@ class Appender:
         room = max(COORDINATOR_WRITE_BYTES_MAX, hosted.partition.log.config.max_message_bytes)
         try:
             for record in outcome.records:
-                key, value = self._codec.encode(record)
-                encoded.append((key, value))
+                key, value = pair = self._codec.encode(record)
+                encoded.append(pair)
                 room -= len(key) + len(value or b"")
                 if room < 0 and outcome.is_atomic:
                     break
@@ -150,14 +152,8 @@ class Appender:
         outcome: Outcome[Any],
         ended: Committed,
     ) -> None:
-        def replay(base_offset: int) -> ApiError | None:
-            self.records += len(records)
-            producer_id = NO_PRODUCER_ID if outcome.producer is None else outcome.producer[0]
-            for record, (key, value) in zip(records, encoded, strict=True):
-                hosted.size.add(record, key, value, producer_id)
-            return self._replay(hosted, records, base_offset, outcome)
-
-        self._append(hosted, self._batch(encoded, outcome.producer), replay, ended)
+        batch = build_batch(encoded, self._clock.wall_ms(), self._config.codec, outcome.producer)
+        self._append(hosted, batch, lambda base: self._replay(hosted, records, encoded, outcome, base), ended)
 
     def _append(
         self,
@@ -178,9 +174,9 @@ class Appender:
         def respond(outcome: AppendOutcome) -> None:
             result = outcome.results[0]
             error = None
-            if result.error_code != ErrorCode.NONE:
+            if result.error_code:
                 error = ApiError(told_error(result.error_code), result.error_message)
-            if any(waiting is follows for waiting in hosted.uncommitted):
+            if hosted.uncommitted and any(waiting is follows for waiting in hosted.uncommitted):
                 _commit(hosted, follows, error)
             else:
                 told.append(error)
@@ -189,7 +185,7 @@ class Appender:
         self._replicas.append(
             acks=-1,
             timeout_ms=self._config.commit_timeout_ms,
-            partitions=[AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)],
+            partitions=[_append_request(partition, batch, self._config.codec)],
             respond=respond,
             origin=AppendOrigin.COORDINATOR,
         )
@@ -205,33 +201,22 @@ class Appender:
         else:
             hosted.uncommitted.append(follows)
 
-    def _batch(
-        self, encoded: Sequence[tuple[bytes, bytes | None]], producer: tuple[int, int] | None
-    ) -> bytes:
-        producer_id, producer_epoch = producer or (NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
-        builder = BatchBuilder(
-            codec=self._config.codec,
-            producer_id=producer_id,
-            producer_epoch=producer_epoch,
-            base_sequence=NO_SEQUENCE if producer is None else 0,
-            is_transactional=producer is not None,
-        )
-        builder.fill(self._clock.wall_ms(), encoded)
-        return builder.build()
-
     def _replay(
         self,
         hosted: AnyHosted,
         records: Sequence[CoordinatorRecord],
-        base_offset: int,
+        encoded: Sequence[tuple[bytes, bytes | None]],
         outcome: Outcome[Any],
+        base_offset: int,
     ) -> ApiError | None:
+        self.records += len(records)
         producer_id = NO_PRODUCER_ID if outcome.producer is None else outcome.producer[0]
-        replay = hosted.shard.replay
+        hosted.size.add_all(records, encoded, producer_id)
+        shard = hosted.shard
         failed = None
         for offset, record in enumerate(records, base_offset):
             try:
-                replay(record, offset, producer_id)
+                shard.replay(record, offset, producer_id)
             except Exception:
                 # It is in the log: a restart passes over it and goes on, and so does this.
                 _log.exception("%s: the record at offset %d could not be replayed", hosted, offset)
@@ -243,6 +228,19 @@ class Appender:
                 _log.exception("%s: internal error in a callback after a replay", hosted)
                 failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
         return failed
+
+
+def _append_request(partition: Partition, batch: bytes, codec: Codec) -> AppendPartition:
+    """Return the append of a batch built here. It skips validation unless a topic config could affect it."""
+    request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
+    rules = partition.validation_rules()
+    if (
+        len(batch) <= rules.max_message_bytes
+        and rules.timestamp_type is TimestampType.CREATE_TIME
+        and not (codec or rules.codec)
+    ):
+        request.validated = HEADER.unpack_from(batch), (memoryview(batch),)
+    return request
 
 
 def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None) -> None:

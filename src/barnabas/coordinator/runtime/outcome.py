@@ -37,7 +37,7 @@ class CoordinatorRecord:
     value_version: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)  # one per request; not frozen for the same reason
 class Outcome(Generic[Response]):
     """What to append and what to answer.
 

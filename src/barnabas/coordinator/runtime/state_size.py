@@ -6,7 +6,7 @@ tombstone: a group can then repeat a rebalance however full the coordinator is. 
 
 import logging
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -68,6 +68,22 @@ class StateSize:
             is_new = is_new and _owner(record) not in self._key_counts
             growth += -before if value is None else max(0, _size(record, key, value) - before)
         return self._limit.refusal(is_new=is_new) if growth > 0 or is_transactional else None
+
+    def add_all(
+        self,
+        records: Sequence[CoordinatorRecord],
+        encoded: Iterable[tuple[bytes, bytes | None]],
+        producer_id: int,
+    ) -> None:
+        """Count a batch. Most records replace a short value of the same size, which changes nothing."""
+        sizes = self._by_key if producer_id == NO_PRODUCER_ID else {}
+        for index, (key, value) in enumerate(encoded):
+            if (
+                value is None
+                or (value_bytes := len(value)) > _FLAT_BYTES_MAX
+                or sizes.get(hash(key)) != _RECORD_BYTES + len(key) + value_bytes
+            ):
+                self.add(records[index], key, value, producer_id)
 
     def add(self, record: CoordinatorRecord, key: Buffer, value: Buffer | None, producer_id: int) -> None:
         """Count a record that is replayed."""
