@@ -210,9 +210,9 @@ def _row(finding: Finding) -> list[str | int | None]:
     loss = finding.loss
     lost = ""
     if not loss.is_nothing:
-        offsets = (
-            f"offsets {loss.first_offset}-{loss.last_offset}" if loss.last_offset >= 0 else "unknown offsets"
-        )
+        offsets = "unknown offsets" if loss.records else "no offsets"
+        if loss.records > 0:
+            offsets = f"offsets {loss.first_offset}-{loss.last_offset}"
         lost = f"{offsets}, {size_text(loss.size_bytes)}" if loss.size_bytes else offsets
     offset = "" if finding.offset is None else f"offset {finding.offset}: "
     return [

@@ -341,7 +341,7 @@ class SegmentScan:
                 loss=Loss(
                     first_offset=self.next_offset,
                     last_offset=last,
-                    records=max(0, last - self.next_offset + 1) if last >= 0 else -1,
+                    records=max(0, last - self.next_offset + 1) if following is not None else -1,
                     size_bytes=end - position,
                 ),
             )

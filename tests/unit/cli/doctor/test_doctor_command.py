@@ -103,6 +103,18 @@ def test_a_sound_directory_is_left_as_it_is(data: Path) -> None:
     assert {name: body for name, body in content(data).items() if name != ".lock"} == before
 
 
+@pytest.mark.parametrize(("segment", "number"), [(0, 0), (0, 3), (1, 0)])
+def test_junk_between_consecutive_batches_loses_no_offsets(data: Path, segment: int, number: int) -> None:
+    path = sorted((data / "t-0").glob("*.log"))[segment]
+    whole = path.read_bytes()
+    position, _ = list(iter_batches(whole))[number]
+    path.write_bytes(whole[:position] + b"\xff" * 100 + whole[position:])
+    text = CliRunner().invoke(root, ["doctor", str(data), "-j", "1"], env={"COLUMNS": "400"}).stdout
+    assert "no offsets, 100 B" in text
+    losses = [row["loss"] for row in doctor(data)[1] if row.get("severity") == "damage"]
+    assert [(loss["records"], loss["bytes"]) for loss in losses] == [(0, 100)]
+
+
 def test_a_directory_that_is_in_use_is_refused(data: Path) -> None:
     lock = OsDisk().lock(f"{data}/.lock")
     assert lock is not None
