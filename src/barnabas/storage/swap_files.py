@@ -1,11 +1,13 @@
-"""Completes or rolls back the deletions and segment swaps that a crash interrupted."""
+"""Completes or rolls back the deletions, segment swaps and restores that a crash interrupted."""
 
 from collections.abc import Callable
 
 from barnabas.storage.batch_scan import read_heads
+from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
+from barnabas.storage.producer_state import snapshots
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES
 from barnabas.storage.segment_files import DELETED_SUFFIX
-from barnabas.system.disk import Disk
+from barnabas.system.disk import TEMPORARY_SUFFIX, Disk
 
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
@@ -18,6 +20,17 @@ OFFSET_DIGITS = 20
 def is_offset(stem: str) -> bool:
     """Whether a file name without its suffix is a segment's or snapshot's offset."""
     return len(stem) == OFFSET_DIGITS and stem.isascii() and stem.isdigit()
+
+
+def is_left_by_restore(name: str) -> bool:
+    """Whether this is the temporary name of a file that a restore from tiered storage writes."""
+    if not name.endswith(TEMPORARY_SUFFIX):
+        return False
+    final = name.removesuffix(TEMPORARY_SUFFIX)
+    return final == LEADER_EPOCH_FILE or (
+        is_offset(final[:OFFSET_DIGITS])
+        and final[OFFSET_DIGITS:] in (snapshots.SUFFIX, snapshots.BATCHES_SUFFIX)
+    )
 
 
 def finish_swaps(

@@ -8,6 +8,7 @@ sync on a worker thread; if it has not, the next step or append syncs inline.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
@@ -16,7 +17,7 @@ from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.replay import rebuild_producers, replay_in_steps
 from barnabas.storage.segment import LogSegment
-from barnabas.system.disk import FileReplacements
+from barnabas.system.disk import TEMPORARY_SUFFIX, FileReplacements
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 if TYPE_CHECKING:
@@ -182,8 +183,8 @@ class LogTruncation:
                 files.add(log.producers.batches_path(offset), batches)
             files.add(log.producers.path(offset), snapshot)
             if not (yield from replace_durably(directory.disk, path, files, is_unchanged)):
-                if log.path == path and offset not in log.producers.snapshot_offsets:
-                    log.producers.drop_snapshot(offset)
+                if log.path == path:
+                    self._abandon_restore(offset)
                 return
             # The segment comes last. After a crash without it, or with the old one too, the log is empty.
             log.watch.notify()
@@ -197,6 +198,15 @@ class LogTruncation:
             self._rebuild_producers()
         except OSError as error:
             raise directory.failed(error, f"restarting {log.name}") from error
+
+    def _abandon_restore(self, offset: int) -> None:
+        """Delete the producer state that it wrote. The temporary epoch file may have another writer now."""
+        log = self._log
+        if offset not in log.producers.snapshot_offsets:
+            log.producers.drop_snapshot(offset)
+        for path in log.producers.paths(offset):
+            with suppress(FileNotFoundError):
+                log.directory.disk.unlink(path + TEMPORARY_SUFFIX)
 
     def _start_segment(self, base_offset: int) -> None:
         log = self._log

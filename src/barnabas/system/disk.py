@@ -23,7 +23,7 @@ Buffer = bytes | bytearray | memoryview
 
 _IOV_MAX = 1024
 _FILE_MODE = 0o644
-_TEMPORARY_SUFFIX = ".tmp"
+TEMPORARY_SUFFIX = ".tmp"
 
 T = TypeVar("T")
 
@@ -391,18 +391,18 @@ class FileReplacements:
 
     def add(self, path: str, content: bytes) -> None:
         """Write `path`.tmp, not synced."""
-        _write_whole(self._disk, path + _TEMPORARY_SUFFIX, content, sync=False)
+        _write_whole(self._disk, path + TEMPORARY_SUFFIX, content, sync=False)
         self._paths.append(path)
 
     @property
     def temporary_paths(self) -> list[str]:
         """The files to sync before `rename_all`."""
-        return [path + _TEMPORARY_SUFFIX for path in self._paths]
+        return [path + TEMPORARY_SUFFIX for path in self._paths]
 
     def rename_all(self) -> int:
         """Put the new files into their places and return how many there were."""
         for path in self._paths:
-            self._disk.rename(path + _TEMPORARY_SUFFIX, path)
+            self._disk.rename(path + TEMPORARY_SUFFIX, path)
         count = len(self._paths)
         self._paths.clear()
         return count
@@ -419,7 +419,7 @@ def write_file_durably(disk: Disk, path: str, content: bytes) -> None:
 
 def replace_file(disk: Disk, path: str, content: bytes) -> None:
     """As `write_file_durably`, but the new content is certain only once the directory is synced."""
-    temporary = path + _TEMPORARY_SUFFIX
+    temporary = path + TEMPORARY_SUFFIX
     _write_whole(disk, temporary, content, sync=True)
     disk.rename(temporary, path)
 

@@ -329,7 +329,9 @@ def test_a_power_failure_leaves_a_restore_complete_or_not_begun(world, seed):
     for number, copy in enumerate([*copies, *(deepcopy(disk) for _ in range(20))]):
         copy.on_operation = None
         copy.crash(random.Random(f"{seed} {number}"))
-        log = LogHarness(copy, config=follower.log.config).open()
+        restarted = LogHarness(copy, config=follower.log.config)
+        log = restarted.open()
+        assert not [name for name in restarted.names() if name.endswith(".tmp")]
         ends.add(log.log_end_offset)
         if log.log_end_offset == 10:
             assert log.leader_epochs.entries == [(0, 0)]
@@ -338,6 +340,16 @@ def test_a_power_failure_leaves_a_restore_complete_or_not_begun(world, seed):
         else:
             assert 10 not in log.producers.snapshot_offsets
     assert ends == {0, 2, 10}
+
+
+def test_startup_keeps_temporary_files_that_no_restore_writes(world):
+    storage = Node(world).storage
+    path = storage.open().path
+    others = {"notes.tmp", "10.snapshot.tmp", f"{10:020}.log.tmp", f"{10:020}.snapshot.tmp.bak"}
+    for name in *others, f"{10:020}.snapshot.tmp":
+        storage.disk.open(f"{path}/{name}", create=True).close()
+    storage.open()
+    assert {name for name in storage.names() if ".tmp" in name} == others
 
 
 def test_a_restore_gives_way_to_a_new_leader_at_any_step(world):
@@ -352,7 +364,7 @@ def test_a_restore_gives_way_to_a_new_leader_at_any_step(world):
         end = follower.log.log_end_offset
         world.run()
         assert (follower.log.log_end_offset, follower.task.error) == (end, None)
-        assert not [name for name in follower.storage.names() if name.endswith(".snapshot")]
+        assert not [name for name in follower.storage.names() if ".snapshot" in name or ".batches" in name]
         follower.storage.disk.crash(world.random)
         assert follower.storage.open().leader_epochs.entries[-1] == (1, end - 1)
 

@@ -32,7 +32,7 @@ from barnabas.storage.segment import (
     TRANSACTION_INDEX_SUFFIX,
 )
 from barnabas.storage.segment_files import DELETED_SUFFIX
-from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX, is_offset
+from barnabas.storage.swap_files import CLEANED_SUFFIX, SWAP_SUFFIX, is_left_by_restore, is_offset
 from barnabas.system.disk import Disk
 
 EVERYTHING = 2**63 - 1
@@ -116,6 +116,8 @@ def _sort_out(disk: Disk, question: PartitionQuestion, report: PartitionReport) 
             continue
         elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
             left += 1
+        elif is_left_by_restore(name):
+            report.add(_leftover(question, name, "is left from an interrupted write; startup deletes it"))
         elif suffix in SEGMENT_SUFFIXES:
             report.add(
                 Finding(

@@ -53,7 +53,13 @@ from barnabas.storage.segment import (
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_factory import SegmentFactory
 from barnabas.storage.segments import Segments
-from barnabas.storage.swap_files import LEFT_BY_SWAPS, OFFSET_DIGITS, finish_swaps, is_offset
+from barnabas.storage.swap_files import (
+    LEFT_BY_SWAPS,
+    OFFSET_DIGITS,
+    finish_swaps,
+    is_left_by_restore,
+    is_offset,
+)
 
 log = logging.getLogger(__name__)
 
@@ -252,7 +258,7 @@ class OpeningLog:
         return True
 
     def _find_segments(self, names: Sequence[str]) -> None:
-        """Register the segments, and delete orphaned indexes."""
+        """Register the segments, and delete orphaned indexes and what an interrupted restore left."""
         present = set(names)
         for name in names:
             stem, dot, suffix = name.partition(".")
@@ -263,6 +269,8 @@ class OpeningLog:
                 and stem + snapshots.SUFFIX not in present
             ):
                 self._disk.unlink(f"{self._path}/{name}")  # Apache Kafka deletes only the snapshot
+            elif is_left_by_restore(name):
+                self._disk.unlink(f"{self._path}/{name}")
             if suffix not in SEGMENT_SUFFIXES or not is_offset(stem):
                 continue
             if suffix != LOG_SUFFIX:
