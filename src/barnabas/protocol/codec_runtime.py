@@ -20,6 +20,7 @@ Codec = Callable[..., Any]
 STRING_BYTES_MAX = 0x7FFF
 """Kafka refuses longer strings in either encoding."""
 
+_TWO_BYTES = struct.Struct("BB")
 _JOINED_MAX = 16_384
 _INT32_MAX = 0x7FFF_FFFF
 PART_BYTES_MIN = 16 * 1024
@@ -71,6 +72,9 @@ def read_varint(buffer: memoryview, position: int) -> tuple[int, int]:
         Fault: longer than 5 bytes or above 2**31 - 1.
         IndexError: the buffer ends inside it.
     """
+    value = buffer[position]
+    if value < 0x80:
+        return value, position + 1
     value = shift = 0
     while True:
         byte = buffer[position]
@@ -92,6 +96,8 @@ def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
     Args:
         position: behind the first byte, which the caller has looked at.
     """
+    if buffer[position] < 0x80:  # two bytes, as for a small batch
+        return (buffer[position - 1] & 0x7F | buffer[position] << 7) - 1, position + 1
     value, position = read_varint(buffer, position - 1)
     return value - 1, position
 
@@ -99,7 +105,7 @@ def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
 def write_varint(value: int) -> bytes:
     """Return the unsigned varint of a value below 2**32."""
     if 0x80 <= value < 0x4000:  # the length of a small batch
-        return bytes((value & 0x7F | 0x80, value >> 7))
+        return _TWO_BYTES.pack(value & 0x7F | 0x80, value >> 7)
     made = bytearray()
     while value > 0x7F:
         made.append(value & 0x7F | 0x80)
@@ -231,7 +237,7 @@ def pieces(parts: list[Any], cuts: Sequence[int], prefix: bytes) -> list[Buffer 
 
     An empty FileSlice is released and left out.
     """
-    parts[:0] = (prefix,)
+    parts.insert(0, prefix)
     if not cuts:
         return [b"".join(parts) if len(parts) <= _JOINED_MAX else _join_many(parts)]
     joined: list[Buffer | FileSlice] = []

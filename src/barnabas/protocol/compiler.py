@@ -43,7 +43,7 @@ from barnabas.protocol.codec_runtime import (
 )
 from barnabas.protocol.native_decoder import native_decoder
 from barnabas.protocol.schema import MessageHead, MessageSpec
-from barnabas.protocol.structures import UNSET, Message, Struct
+from barnabas.protocol.structures import UNSET, Message, Struct, lazy_field
 from barnabas.system.region import FileSlice
 
 if TYPE_CHECKING:
@@ -79,6 +79,7 @@ def make_classes(head: MessageHead) -> dict[str, type[Struct]]:
         "Message": Message,
         "Struct": Struct,
         "UNSET": UNSET,
+        "lazy_field": lazy_field,
         "new": object.__new__,
     }
     ready = start_codecs.CLASSES.get(head.name)
@@ -97,6 +98,7 @@ def make_classes(head: MessageHead) -> dict[str, type[Struct]]:
     }
     for name, value in classes.items():
         value.__qualname__ = name
+        value.__slots__ = tuple([slot.removeprefix("_") for slot in value.__slots__])  # see `lazy_field`
     made: Any = classes[head.name]
     made.api_key = head.key
     made.valid_versions = head.versions

@@ -22,11 +22,14 @@ from barnabas.protocol.source_writer import (
     untagged_fields,
 )
 
+_TEXT = 'b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""'
+
 
 class DecoderSource:
     """Writes one decoder; `writer` holds the result."""
 
     def __init__(self, message: MessageSpec, version: int) -> None:
+        self.message = message
         self.version = version
         self.flexible = version in message.head.flexible
         self.writer = writer = SourceWriter()
@@ -49,7 +52,7 @@ class DecoderSource:
         self._flush()
         writer.emit(f"{target} = new({struct.class_name})")
         for field in absent_fields(struct, self.version):
-            writer.emit(f"{target}.{field.attribute} = {default_source(field)}")
+            self._default(field, target)
         for field in untagged_fields(struct, self.version):
             with writer.field(field.attribute):
                 self._value(field, f"{target}.{field.attribute}")
@@ -58,6 +61,12 @@ class DecoderSource:
             self._tags(tagged_fields(struct, self.version), target)
         else:
             writer.emit(f"{target}.unknown_tags = None")
+
+    def _default(self, field: FieldSpec, target: str) -> None:
+        slot = self.message.lazy_slot(field)
+        self.writer.emit(
+            f"{target}.{slot} = UNSET" if slot else f"{target}.{field.attribute} = {default_source(field)}"
+        )
 
     def _value(self, field: FieldSpec, target: str) -> None:
         """Read one field; a primitive of constant size only joins the run."""
@@ -102,7 +111,7 @@ class DecoderSource:
         lines = [
             f"if n < 0 or n > e - p{bound}:",
             "    bad_length(n, e - p)",
-            f"{target} = " + ('str(b[p : p + n], "utf-8", "replace")' if is_text else "b[p : p + n]"),
+            f"{target} = " + (_TEXT if is_text else "b[p : p + n]"),
             "p += n",
         ]
         if nullable:
@@ -123,7 +132,12 @@ class DecoderSource:
             writer.emit(f"{target} = {inner}")
 
     def _elements(self, field: FieldSpec, target: str) -> None:
-        """Check the count n and read so many elements into a new list."""
+        """Read n elements into a new list. Most lists of a request are empty, and need no check."""
+        with self.writer.block("if n:"):
+            self._present_elements(field, target)
+        self.writer.emit("else:", f"    {target} = []")
+
+    def _present_elements(self, field: FieldSpec, target: str) -> None:
         writer = self.writer
         size = element_minimum(field, self.version, self.flexible)
         writer.emit(
@@ -153,7 +167,7 @@ class DecoderSource:
     def _tags(self, known: list[FieldSpec], target: str) -> None:
         writer = self.writer
         for field in known:
-            writer.emit(f"{target}.{field.attribute} = {default_source(field)}")
+            self._default(field, target)
         with writer.field("tagged fields"):
             if not known:
                 writer.emit(
@@ -164,20 +178,15 @@ class DecoderSource:
                     "    p += 1",
                 )
                 return
-            writer.emit(
-                f"{target}.unknown_tags = None",
-                "n = b[p]",
-                "p += 1",
-                "if n > 127:",
-                "    n, p = read_varint(b, p - 1)",
-            )
-            with writer.block("if n:"):
+            with writer.block("if b[p]:"):
                 self._known_tags(known, target)
+            writer.emit("else:", f"    {target}.unknown_tags = None", "    p += 1")
 
     def _known_tags(self, known: list[FieldSpec], target: str) -> None:
         writer = self.writer
         unknown, tag, stop = writer.fresh("u"), writer.fresh("t"), writer.fresh("q")
         writer.emit(
+            "n, p = read_varint(b, p)",
             "g -= n",
             "if n * 2 > e - p or g < 0:",
             "    bad_count(n, e - p, g)",

@@ -5,7 +5,7 @@ through uncopied; `cuts` tells where they stand in the list. Adjacent constant-s
 precompiled Struct. A tagged field is written behind a placeholder that is replaced by its number and size
 once these are known.
 
-Names in generated code: w appends to parts, o0 o1 .. structs and elements, v1 v2 .. values, a1 a2 .. lists,
+Names in generated code: o0 o1 .. structs and elements, v1 v2 .. values, a1 a2 .. lists,
 n length, and for tagged fields u1 .. unknown ones, k1 .. how many of them are written, c1 .. count,
 i1 .. index of a placeholder.
 """
@@ -18,11 +18,12 @@ class EncoderSource:
     """Writes one encoder; `writer` holds the result."""
 
     def __init__(self, message: MessageSpec, version: int) -> None:
+        self.message = message
         self.version = version
         self.flexible = version in message.head.flexible
         self.writer = writer = SourceWriter()
         with writer.block("def encode(o0):"):
-            writer.emit("parts = []", "cuts = []", "w = parts.append")
+            writer.emit("parts = []", "cuts = []")
             with writer.block("try:"):
                 self._struct(message.root, "o0")
                 self._flush()
@@ -33,7 +34,9 @@ class EncoderSource:
         """Write the gathered run."""
         run = self.writer.take_run()
         if run is not None:
-            self.writer.emit(f"w({run.struct_name}_pack({', '.join(run.expressions)}))", path=run.path)
+            self.writer.emit(
+                f"parts.append({run.struct_name}_pack({', '.join(run.expressions)}))", path=run.path
+            )
 
     def _struct(self, struct: StructSpec, source: str) -> None:
         writer = self.writer
@@ -41,9 +44,7 @@ class EncoderSource:
             if not field.ignorable:
                 with writer.field(field.attribute):
                     self._flush()
-                    writer.emit(
-                        f"if {differs(field, f'{source}.{field.attribute}')}:", "    not_in_version()"
-                    )
+                    writer.emit(f"if {self._is_set(field, source)}:", "    not_in_version()")
         for field in untagged_fields(struct, self.version):
             with writer.field(field.attribute):
                 self._value(field, f"{source}.{field.attribute}")
@@ -53,6 +54,12 @@ class EncoderSource:
         else:
             self._flush()
             writer.emit(f"if {source}.unknown_tags:", "    no_tags()")
+
+    def _is_set(self, field: FieldSpec, source: str) -> str:
+        """Return `differs` for a field of the struct `source`, without creating a lazy default."""
+        if slot := self.message.lazy_slot(field):
+            return f"({source}.{slot} is not UNSET and {differs(field, f'{source}.{slot}')})"
+        return differs(field, f"{source}.{field.attribute}")
 
     def _value(self, field: FieldSpec, source: str) -> None:
         """Write one field; a primitive of constant size only joins the run."""
@@ -77,13 +84,14 @@ class EncoderSource:
         self.writer.emit(f"{value} = {source}", f"if len({value}) != 16:", "    bad_uuid()")
         self.writer.add_fixed("16s", value)
 
-    def _count(self, expression: str, compact: bool, characters: str) -> None:
-        """Write a length or count."""
-        if not compact:
-            self.writer.add_fixed(characters, expression)
-            return
-        self._flush()
-        self.writer.emit(f"n = {expression} + 1", "w(VARINTS[n] if n < 128 else write_varint(n))")
+    def _count(self, compact: bool, characters: str) -> None:
+        """Write the length or count n, together with the run before it."""
+        if compact:
+            self._flush()
+            self.writer.emit("parts.append(VARINTS[n + 1] if n < 127 else write_varint(n + 1))")
+        else:
+            self.writer.add_fixed(characters, "n")
+            self._flush()
 
     def _blob(self, type_name: str, source: str, nullable: bool, compact: bool) -> None:
         writer = self.writer
@@ -92,7 +100,7 @@ class EncoderSource:
         if nullable:
             self._flush()
             null = b"\0" if compact else b"\xff" * (2 if type_name == "string" else 4)
-            writer.emit(f"if {value} is None:", f"    w({null!r})")
+            writer.emit(f"if {value} is None:", f"    parts.append({null!r})")
             with writer.block("else:"):
                 self._present_blob(type_name, value, compact)
         else:
@@ -101,16 +109,16 @@ class EncoderSource:
     def _present_blob(self, type_name: str, value: str, compact: bool) -> None:
         writer = self.writer
         if type_name == "string":
-            writer.emit(f"{value} = {value}.encode()")
-            writer.emit(f"if len({value}) > 32767:", f"    long_string({value})")
-        self._count(f"len({value})", compact, "h" if type_name == "string" else "i")
-        self._flush()
-        if type_name != "string":
+            writer.emit(f"{value} = {value}.encode()", f"n = len({value})")
+            writer.emit("if n > 32767:", f"    long_string({value})")
+            self._count(compact, "h")
+        else:
+            writer.emit(f"n = len({value})")
+            self._count(compact, "i")
             writer.emit(
-                f"if {value}.__class__ is FileSlice or len({value}) >= PART_BYTES_MIN:",
-                "    cuts.append(len(parts))",
+                f"if n >= PART_BYTES_MIN or type({value}) is FileSlice:", "    cuts.append(len(parts))"
             )
-        writer.emit(f"w({value})")
+        writer.emit(f"parts.append({value})")
 
     def _single_struct(self, struct: StructSpec, source: str, null: bytes | None) -> None:
         writer = self.writer
@@ -118,7 +126,7 @@ class EncoderSource:
         writer.emit(f"{inner} = {source}")
         if null is not None:
             self._flush()
-            writer.emit(f"if {inner} is None:", f"    w({null!r})")
+            writer.emit(f"if {inner} is None:", f"    parts.append({null!r})")
             with writer.block("else:"):
                 writer.add_fixed("b", "1")
                 self._struct(struct, inner)
@@ -133,7 +141,7 @@ class EncoderSource:
         if nullable:
             self._flush()
             null = b"\0" if compact else b"\xff" * 4
-            writer.emit(f"if {items} is None:", f"    w({null!r})")
+            writer.emit(f"if {items} is None:", f"    parts.append({null!r})")
             with writer.block("else:"):
                 self._elements(field, items, compact)
         else:
@@ -141,10 +149,10 @@ class EncoderSource:
 
     def _elements(self, field: FieldSpec, items: str, compact: bool) -> None:
         writer = self.writer
-        self._count(f"len({items})", compact, "i")
-        self._flush()
+        writer.emit(f"n = len({items})")
+        self._count(compact, "i")
         if field.type in FIXED_TYPES and field.type != "uuid":
-            writer.emit(f'w(pack(f">{{len({items})}}{FIXED_TYPES[field.type]}", *{items}))')
+            writer.emit(f'parts.append(pack(f">{{n}}{FIXED_TYPES[field.type]}", *{items}))')
             return
         item = writer.fresh("o")
         with writer.block(f"for {item} in {items}:"):
@@ -161,9 +169,14 @@ class EncoderSource:
         tags = f"{source}.unknown_tags"
         if not known:
             with writer.field("tagged fields"):
-                writer.emit(f"if {tags}:", f"    write_only_tags(w, {tags})", "else:", "    w(b'\\0')")
+                writer.emit(
+                    f"if {tags}:",
+                    f"    write_only_tags(parts.append, {tags})",
+                    "else:",
+                    "    parts.append(b'\\0')",
+                )
             return
-        conditions = [differs(field, f"{source}.{field.attribute}") for field in known]
+        conditions = [self._is_set(field, source) for field in known]
         with writer.block(f"if {' or '.join([tags, *conditions])}:"):
             unknown, written, count, head = (writer.fresh(name) for name in "ukci")
             writer.emit(
@@ -171,25 +184,25 @@ class EncoderSource:
                 f"{written} = 0",
                 f"{count} = len({unknown})",
                 f"{head} = len(parts)",
-                "w(b'')",
+                "parts.append(b'')",
             )
             for field, condition in zip(known, conditions, strict=True):
                 with writer.field(field.attribute), writer.block(f"if {condition}:"):
                     place = writer.fresh("i")
                     writer.emit(
-                        f"{written} = write_unknown_tags(w, {unknown}, {written}, {field.tag})",
+                        f"{written} = write_unknown_tags(parts.append, {unknown}, {written}, {field.tag})",
                         f"{count} += 1",
                         f"{place} = len(parts)",
-                        "w(b'')",
+                        "parts.append(b'')",
                     )
                     self._value(field, f"{source}.{field.attribute}")
                     self._flush()
                     writer.emit(f"parts[{place}] = tag_head({field.tag}, parts, {place})")
             writer.emit(
-                f"write_unknown_tags(w, {unknown}, {written}, NO_TAG)",
+                f"write_unknown_tags(parts.append, {unknown}, {written}, NO_TAG)",
                 f"parts[{head}] = write_varint({count})",
             )
-        writer.emit("else:", "    w(b'\\0')")
+        writer.emit("else:", "    parts.append(b'\\0')")
 
 
 def differs(field: FieldSpec, source: str) -> str:

@@ -10,28 +10,32 @@ from barnabas.protocol.schema import FieldSpec, MessageSpec, StructSpec
 from barnabas.protocol.source_writer import SourceWriter, default_source
 
 
-def _class_lines(struct_spec: StructSpec, base: str) -> list[str]:
-    slots = [field.attribute for field in struct_spec.fields] + ["unknown_tags"]
-    lines = [f"class {struct_spec.class_name}({base}):", f"    __slots__ = {tuple(slots)!r}"]
-    parameters = []
-    assignments = []
+def _class_lines(message: MessageSpec, struct_spec: StructSpec) -> list[str]:
+    """Return a struct's class. Keyword-only defaults are slower, so only the type stub has them."""
+    slots, parameters, assignments, lazy = [], [], [], []
     for field in struct_spec.fields:
-        name = field.attribute
+        name = value = field.attribute
+        slot = message.lazy_slot(field)
         fresh = _needs_fresh_default(field)
+        if slot:
+            lazy.append(f"    {name} = lazy_field({slot!r}, lambda: {default_source(field)})")
+        elif fresh:
+            value = f"{default_source(field)} if {name} is UNSET else {name}"
+        slots.append(slot or name)
         parameters.append(f"{name}={'UNSET' if fresh else default_source(field)}")
-        value = f"{default_source(field)} if {name} is UNSET else {name}" if fresh else name
-        assignments.append(f"        self.{name} = {value}")
-    parameters.append("unknown_tags=None")
-    assignments.append("        self.unknown_tags = unknown_tags")
-    lines.append(f"    def __init__(self, *, {', '.join(parameters)}):")
-    return lines + assignments
+        assignments.append(f"        self.{slot or name} = {value}")
+    return [
+        f"class {struct_spec.class_name}({'Message' if struct_spec is message.root else 'Struct'}):",
+        f"    __slots__ = {(*slots, 'unknown_tags')!r}",
+        *lazy,
+        f"    def __init__(self, {', '.join([*parameters, 'unknown_tags=None'])}):",
+        *assignments,
+        "        self.unknown_tags = unknown_tags",
+    ]
 
 
 def _default_lines(struct_spec: StructSpec) -> list[str]:
-    """Return a function that makes a struct of defaults in a third of the time its constructor takes.
-
-    Each partition of a fetch response starts with three of them.
-    """
+    """Return a function that makes a struct of defaults in a third of the time its constructor takes."""
     lines = [f"def default_{struct_spec.class_name}():", f"    made = new({struct_spec.class_name})"]
     lines += [f"    made.{field.attribute} = {default_source(field)}" for field in struct_spec.fields]
     return [*lines, "    made.unknown_tags = None", "    return made", ""]
@@ -45,7 +49,7 @@ def class_source(message: MessageSpec) -> list[str]:
     """Return the source of a message's classes, as the lines of a function that returns them by name."""
     lines: list[str] = []
     for spec in message.structs:
-        lines += [*_class_lines(spec, "Message" if spec is message.root else "Struct"), ""]
+        lines += [*_class_lines(message, spec), ""]
     # Only structs that are single fields have defaults made for them.
     singles = [f.struct for s in message.structs for f in s.fields if f.struct is not None and not f.is_array]
     for spec in {single.class_name: single for single in singles}.values():

@@ -12,6 +12,7 @@ from barnabas import native
 from barnabas.protocol import schema
 from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.schema import FieldSpec, StructSpec
+from barnabas.protocol.structures import UNSET
 
 MESSAGES = ("FetchRequest", "FetchResponse", "OffsetCommitRequest", "ProduceRequest")
 
@@ -48,8 +49,12 @@ def native_decoder(name: str, version: int, names: Mapping[str, Any], generated:
                     (_CONSTANT, None),
                 )
                 continue
-            is_read = is_sent and version in field.versions and version not in field.tagged
-            layout += attribute, value(field) if is_read else default(field)
+            if is_sent and version in field.versions and version not in field.tagged:
+                layout += attribute, value(field)
+            elif slot := message.lazy_slot(field):
+                layout += sys.intern(slot), (_CONSTANT, UNSET)
+            else:
+                layout += attribute, default(field)
         return _STRUCT, (*layout, *tags)
 
     def value(field: FieldSpec) -> _Step:

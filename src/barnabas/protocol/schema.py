@@ -121,6 +121,14 @@ class MessageSpec:
     root: StructSpec
     structs: tuple[StructSpec, ...]
 
+    def lazy_slot(self, field: FieldSpec) -> str | None:
+        """Return the slot of a field whose default is created on first read, or None for any other field.
+
+        These are the tagged structs of responses. Each partition has some, and they are rarely sent.
+        """
+        is_struct = field.struct is not None and not field.is_array and field.default is not None
+        return f"_{field.attribute}" if is_struct and field.tagged and self.head.kind == "response" else None
+
 
 class CatalogueError(ValueError):
     """The catalogue's own text is wrong; names the file and line."""

@@ -5,6 +5,7 @@ see `compiler`. Attributes live in slots. dataclasses would offer the same surfa
 costs 20 times as much as these, and several hundred exist.
 """
 
+from collections.abc import Callable
 from typing import Any, ClassVar, Self, final
 
 from barnabas.base.limits import REQUEST_OBJECTS_MAX
@@ -31,6 +32,17 @@ UNSET = Unset()
 """Marks a constructor argument that was not given where the default must be made afresh."""
 
 
+def lazy_field(slot: str, make_default: Callable[[], object]) -> property:
+    """Return a field that is stored in `slot`, which holds UNSET until the field is set or first read."""
+
+    def get(struct: object) -> object:
+        if getattr(struct, slot) is UNSET:
+            setattr(struct, slot, make_default())
+        return getattr(struct, slot)
+
+    return property(get, lambda struct, value: setattr(struct, slot, value))
+
+
 def _short(value: object) -> str:
     if isinstance(value, bytes | bytearray | memoryview):
         if len(value) > _REPR_BYTES_MAX:
@@ -48,7 +60,7 @@ class Struct:
     """A message or a struct nested in one.
 
     Compares by value with its own kind; mutable, hence not hashable. `unknown_tags` holds tagged fields
-    that this catalogue does not know, as (tag, bytes), in the order they came.
+    that this catalogue does not know, as (tag, bytes), in the order they came. `__slots__` names the fields.
     """
 
     __slots__: tuple[str, ...] = ()

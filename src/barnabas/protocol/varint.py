@@ -46,13 +46,18 @@ def decode_varint(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
     if position < end:
         raw = buffer[position]
         if raw < 0x80:
-            return (raw >> 1) ^ -(raw & 1), position + 1
+            return _ONE_BYTE_SIGNED[raw], position + 1
+        if position + 1 < end and buffer[position + 1] < 0x80:  # the size of most records
+            raw = raw & 0x7F | buffer[position + 1] << 7
+            return (raw >> 1) ^ -(raw & 1), position + 2
     raw, position = _decode(buffer, position, end, _INT32_BITS)
     return (raw >> 1) ^ -(raw & 1), position
 
 
 def decode_varlong(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
     """Read a zigzag varint of 64 bits, at most ten bytes, as `decode_uvarint` does."""
+    if position < end and buffer[position] < 0x80:
+        return _ONE_BYTE_SIGNED[buffer[position]], position + 1
     raw, position = _decode(buffer, position, end, _INT64_BITS)
     return (raw >> 1) ^ -(raw & 1), position
 
@@ -83,3 +88,4 @@ def varint_bytes(value: int) -> int:
 
 
 _ONE_BYTE = tuple(bytes((value,)) for value in range(0x80))
+_ONE_BYTE_SIGNED = tuple((raw >> 1) ^ -(raw & 1) for raw in range(0x80))

@@ -1,5 +1,6 @@
 """Encoding and decoding of messages: Kafka's rules, one by one, and every version there and back."""
 
+import copy
 import linecache
 import random
 import subprocess
@@ -94,6 +95,27 @@ def test_default_lists_and_structs_are_not_shared() -> None:
     assert messages.FetchRequest().topics == []
     messages.FetchRequest().replica_state.replica_id = 5
     assert messages.FetchRequest().replica_state.replica_id == -1
+
+
+def test_a_tagged_struct_of_a_response_is_created_on_first_read() -> None:
+    def response(partition):
+        topic = messages.FetchResponseFetchableTopicResponse(partitions=[partition])
+        return messages.FetchResponse(responses=[topic])
+
+    partition = messages.FetchResponsePartitionData()
+    untouched = response(partition).encode(17)
+    assert "current_leader" in partition.__slots__
+    assert partition.current_leader == messages.FetchResponseLeaderIdAndEpoch()
+    assert response(partition).encode(17) == untouched
+
+    decoded = messages.FetchResponse.decode(untouched, 17)
+    decoded.responses[0].partitions[0].current_leader.leader_id = 5
+    again = messages.FetchResponse.decode(decoded.encode(17), 17)
+    assert again.responses[0].partitions[0].current_leader.leader_id == 5
+    assert messages.FetchResponse.decode(untouched, 17).encode(17) == untouched
+    assert copy.deepcopy(partition) == partition
+    with pytest.raises(ValueError, match=r"current_leader: .*lacks"):
+        decoded.encode(11)
 
 
 def test_messages_compare_by_value() -> None:
