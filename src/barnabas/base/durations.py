@@ -6,23 +6,12 @@ reset. Unlike a sample of durations, they keep the slowest; unlike prometheus_cl
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Final
 
 BUCKETS: Final = 128
-
-_LAST: Final = BUCKETS - 1
-
-
-@lru_cache(maxsize=1024)
-def bucket_of(duration_us: int) -> int:
-    """Return the bucket of a duration; negative ones, which no clock should give, count as zero."""
-    if duration_us < 4:
-        return max(duration_us, 0)
-    exponent = duration_us.bit_length() - 3
-    return min(4 * exponent + (duration_us >> exponent), _LAST)
 
 
 def bucket_end_us(bucket: int) -> int:
@@ -31,6 +20,14 @@ def bucket_end_us(bucket: int) -> int:
         return bucket + 1
     exponent = bucket // 4 - 1
     return (bucket % 4 + 5) << exponent
+
+
+_ENDS_US: Final = [bucket_end_us(bucket) for bucket in range(BUCKETS - 1)]  # the last bucket has no end
+
+
+def bucket_of(duration_us: int) -> int:
+    """Return the bucket of a duration; negative ones, which no clock should give, count as zero."""
+    return bisect_right(_ENDS_US, duration_us)
 
 
 class DurationHistogram:
