@@ -1,4 +1,7 @@
-"""Builds and sends Fetch responses. Records stay file slices, so none is copied here (F40)."""
+"""Builds and sends Fetch responses. Records stay file slices, so none is copied here (F40).
+
+Fields are assigned one by one, which takes half the time of keyword arguments.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,8 @@ def write_response(  # noqa: PLR0917 - a released signature
         if parts is not None:  # otherwise a result needs a tagged field
             context.respond_parts(parts)
             return
-    response = messages.FetchResponse(session_id=session_id)
+    response = messages.FetchResponse()
+    response.session_id = session_id
     leaders: dict[int, None] = {}
     for result in results:
         if result.leader_id >= 0:
@@ -100,43 +104,30 @@ def _append(
     ):
         topics[-1].partitions.append(data)
     else:
-        topics.append(
-            messages.FetchResponseFetchableTopicResponse(
-                topic=partition.topic, topic_id=partition.topic_id, partitions=[data]
-            )
-        )
-
-
-@cache
-def _defaults() -> messages.FetchResponsePartitionData:
-    """Return the entry whose sub-structures all others share. Built late, to keep startup short."""
-    return messages.FetchResponsePartitionData()
+        topic = messages.FetchResponseFetchableTopicResponse()
+        topic.topic, topic.topic_id, topic.partitions = partition.topic, partition.topic_id, [data]
+        topics.append(topic)
 
 
 def _partition_data(
     index: int, result: FetchPartitionResult, version: int
 ) -> messages.FetchResponsePartitionData:
-    aborted, defaults = result.aborted_transactions, _defaults()
-    data = messages.FetchResponsePartitionData(
-        partition_index=index,
-        error_code=result.error_code,
-        high_watermark=result.high_watermark,
-        last_stable_offset=result.last_stable_offset,
-        log_start_offset=result.log_start_offset,
-        aborted_transactions=None
-        if aborted is None
-        else [
+    data = messages.FetchResponsePartitionData()
+    data.partition_index = index
+    data.error_code = result.error_code
+    data.high_watermark = result.high_watermark
+    data.last_stable_offset = result.last_stable_offset
+    data.log_start_offset = result.log_start_offset
+    data.preferred_read_replica = result.preferred_read_replica
+    data.records = b"" if result.records is None else result.records
+    data.aborted_transactions = None
+    if result.aborted_transactions is not None:
+        data.aborted_transactions = [
             messages.FetchResponseAbortedTransaction(
-                producer_id=entry.producer_id, first_offset=entry.first_offset
+                producer_id=one.producer_id, first_offset=one.first_offset
             )
-            for entry in aborted
-        ],
-        preferred_read_replica=result.preferred_read_replica,
-        records=b"" if result.records is None else result.records,
-        diverging_epoch=defaults.diverging_epoch,
-        current_leader=defaults.current_leader,
-        snapshot_id=defaults.snapshot_id,
-    )
+            for one in result.aborted_transactions
+        ]
     if version <= _LAST_WITHOUT_STORAGE_ERROR and result.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
         data.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
     if result.diverging_epoch is not None:

@@ -26,6 +26,7 @@ from barnabas.replica.fetch import (
     FetchPartition,
     FetchPartitionResult,
     FetchReason,
+    release_records,
 )
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_traffic import count_out
@@ -43,6 +44,47 @@ _PARTITIONS_PER_STEP = 256
 
 Respond = Callable[[FetchOutcome], None]
 Requested = Sequence[FetchPartition] | SessionPartitions
+
+
+class _Fetch:
+    """One pass over a fetch's partitions, and what it has read so far.
+
+    Attributes:
+        requests: the partitions to read. Of a session, those that have changed.
+        marks, removals: counts of the session's changes and of removed partitions when the pass began.
+        urgent: a reason besides bytes to respond at once.
+        reason, parked_us: why a woken fetch's wait ended, and when it began. None and -1 on the first read.
+    """
+
+    __slots__ = (
+        "marks", "owner", "params", "parked_us", "reason", "records_bytes", "removals", "requests", "respond",
+        "results", "session", "urgent",
+    )  # fmt: skip
+
+    session: SessionPartitions | None
+    requests: Sequence[FetchPartition]
+
+    def __init__(
+        self,
+        params: FetchParams,
+        partitions: Requested,
+        respond: Respond,
+        owner: Hashable | None,
+        removals: int,
+    ) -> None:
+        self.params = params
+        self.respond = respond
+        self.owner = owner
+        self.removals = removals
+        if isinstance(partitions, SessionPartitions):
+            self.session, self.requests, self.marks = partitions, partitions.to_read(), partitions.marks
+        else:
+            self.session, self.requests, self.marks = None, partitions, 0
+        self.results: list[FetchPartitionResult] = []
+        self.records_bytes = 0
+        self.urgent: FetchReason | None = None
+        self.reason: FetchReason | None = None
+        self.parked_us = -1
 
 
 class FetchService:
@@ -101,102 +143,109 @@ class FetchService:
                 It owns the slices of the outcome.
             owner: the connection.
         """
-        self._replicas.steps.run(self._serve(params, partitions, respond, owner))
+        self._serve(_Fetch(params, partitions, respond, owner, self._partitions.removals))
 
-    def _serve(
-        self,
-        params: FetchParams,
-        partitions: Requested,
-        respond: Respond,
-        owner: Hashable | None = None,
-        *,
-        reason: FetchReason | None = None,
-        parked_us: int = -1,
-    ) -> Steps[None]:
-        """Read, then respond or park. A woken fetch brings the `reason` that ended its wait."""
-        session, requests, marks = None, partitions, 0
-        if isinstance(requests, SessionPartitions):
-            session, requests = requests, requests.to_read()
-            marks = session.marks
-        removals = self._partitions.removals
-        outcome = FetchOutcome(requests, [], reason or FetchReason.ERROR, 0, parked_us)
-        try:
-            urgent = yield from self._read(params, outcome, owner, is_first=reason is None)
-        except Exception:
-            outcome.release()
-            if reason is not None or params.cold_tries or len(requests) > INLINE_FETCH_PARTITIONS_MAX:
-                self._fail(params, outcome, respond)  # the dispatcher is no longer on the stack to do it
-            raise
-        if len(outcome.results) < len(requests):  # the connection has closed
-            outcome.release()
+    def _serve(self, fetch: _Fetch) -> None:
+        """Read, then respond or park. A fetch that is large or needs the disk continues in steps."""
+        if len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX:
+            self._replicas.steps.run(self._serve_in_steps(fetch))
             return
+        try:
+            self._read(fetch, fetch.requests)
+        except ColdReadError as cold:
+            self._replicas.steps.run(
+                self._serve_in_steps(fetch, self._wait_for_disk(fetch, cold, fetch.owner))
+            )
+            return
+        except Exception:
+            if fetch.reason is not None:  # a first read raises to the dispatcher, which responds
+                self._fail(fetch)
+            raise
+        self._respond_or_park(fetch)
+
+    def _read(self, fetch: _Fetch, requests: Sequence[FetchPartition]) -> None:
+        """Read the next partitions of a fetch."""
+        results, fetch.records_bytes, urgent = self.reader.read(
+            fetch.params, requests, is_first=fetch.reason is None, records_bytes=fetch.records_bytes
+        )
+        fetch.results += results
+        fetch.urgent = fetch.urgent or urgent
+
+    def _respond_or_park(self, fetch: _Fetch) -> None:
+        """Park a fetch that has too little after its first read, and respond to any other."""
+        params, reason = fetch.params, fetch.reason
         if reason is None:
-            if self.reader.remote_wait_ms and not outcome.records_bytes:
-                self.reader.wait_for_downloads(params, outcome.results)
-            reason = reason_to_respond_now(params, len(partitions), outcome.records_bytes, urgent)
-            if reason is None and self._partitions.removals == removals:
-                outcome.release()
-                watched = tuple([self._partitions.by_name[one.topic, one.partition] for one in requests])
-                positions = tuple([result.offset_metadata for result in outcome.results])
-                if params.when_parked is not None:
-                    params.when_parked()
-                self.park(params, session, requests, watched, positions, respond, owner)
-                if session is not None and session.marks != marks:  # it changed while the read was paused
-                    session.notify()
+            if self.reader.remote_wait_ms and not fetch.records_bytes:
+                self.reader.wait_for_downloads(params, fetch.results)
+            asked = len(fetch.requests if fetch.session is None else fetch.session)
+            reason = reason_to_respond_now(params, asked, fetch.records_bytes, fetch.urgent)
+            if reason is None and self._partitions.removals == fetch.removals:
+                self._park_after_read(fetch)
                 return
-            outcome.reason = reason or FetchReason.CASE_C_UNKNOWN_PARTITION
-            self._replicas.fetch_reasons[outcome.reason] += 1
-        self._respond(params, outcome, respond)
+            reason = reason or FetchReason.CASE_C_UNKNOWN_PARTITION
+            self._replicas.fetch_reasons[reason] += 1
+        self._respond(fetch, reason)
 
-    def _read(
-        self, params: FetchParams, outcome: FetchOutcome, owner: Hashable | None, *, is_first: bool
-    ) -> Steps[FetchReason | None]:
-        """Fill in the outcome's results, and return any reason besides bytes to respond at once.
+    def _park_after_read(self, fetch: _Fetch) -> None:
+        params, session, requests = fetch.params, fetch.session, fetch.requests
+        release_records(fetch.results)
+        watched = tuple([self._partitions.by_name[one.topic, one.partition] for one in requests])
+        positions = tuple([result.offset_metadata for result in fetch.results])
+        if params.when_parked is not None:
+            params.when_parked()
+        self.park(params, session, requests, watched, positions, fetch.respond, fetch.owner)
+        if session is not None and session.marks != fetch.marks:  # it changed while the read was paused
+            session.notify()
 
-        Other requests run only while this waits for the disk (F44) or between the steps of a large fetch.
-        """
-        requests, urgent = outcome.partitions, None
-        is_large = len(requests) > INLINE_FETCH_PARTITIONS_MAX
-        step = _PARTITIONS_PER_STEP if is_large else len(requests)
-        if is_large:
-            yield from next_iteration()
-        while (done := len(outcome.results)) < len(requests):
-            if is_large:
-                yield None
-            if not getattr(owner, "is_open", True):  # it may close between a wait's end and this step
-                break
-            try:
-                results, outcome.records_bytes, found = self.reader.read(
-                    params,
-                    requests[done : done + step],
-                    is_first=is_first,
-                    records_bytes=outcome.records_bytes,
-                )
-            except ColdReadError as cold:
-                params.cold_tries += 1
-                # A cancelled wait never resumes, which would leak the slices of earlier steps.
-                yield from self._replicas.cold_lookups.wait(cold, None if is_large else owner)
-                continue
-            params.cold_tries = 0
-            outcome.results += results
-            urgent = urgent or found
-        return urgent
-
-    def _respond(self, params: FetchParams, outcome: FetchOutcome, respond: Respond) -> None:
-        if params.is_from_follower:
-            self._replicas.replication_bytes_out += outcome.records_bytes
-        elif outcome.records_bytes:
-            count_out(self._partitions.by_name, outcome.partitions, outcome.results)
-        if outcome.parked_us >= 0:
+    def _respond(self, fetch: _Fetch, reason: FetchReason) -> None:
+        if fetch.params.is_from_follower:
+            self._replicas.replication_bytes_out += fetch.records_bytes
+        elif fetch.records_bytes:
+            count_out(self._partitions.by_name, fetch.requests, fetch.results)
+        outcome = FetchOutcome(fetch.requests, fetch.results, reason, fetch.records_bytes, fetch.parked_us)
+        if fetch.parked_us >= 0:
             outcome.answered_us = self._clock.monotonic_us()
-        respond(outcome)
+        fetch.respond(outcome)
 
-    def _fail(self, params: FetchParams, outcome: FetchOutcome, respond: Respond) -> None:
+    def _fail(self, fetch: _Fetch) -> None:
         """Respond after an internal error, so that the client does not wait forever."""
         _log.error("internal error while reading for a fetch")  # the event loop logs the traceback
-        outcome.results = [FetchPartitionResult(ErrorCode.UNKNOWN_SERVER_ERROR) for _ in outcome.partitions]
-        outcome.records_bytes = 0
-        self._respond(params, outcome, respond)
+        release_records(fetch.results)
+        fetch.results = [FetchPartitionResult(ErrorCode.UNKNOWN_SERVER_ERROR) for _ in fetch.requests]
+        fetch.records_bytes = 0
+        self._respond(fetch, fetch.reason or FetchReason.ERROR)
+
+    def _serve_in_steps(self, fetch: _Fetch, disk_wait: Steps[None] | None = None) -> Steps[None]:
+        """As `_serve`, while other requests run during disk waits (F44) and between steps."""
+        try:
+            yield from disk_wait or next_iteration()
+            yield from self._read_in_steps(fetch)
+        except Exception:
+            self._fail(fetch)
+            raise
+        if len(fetch.results) == len(fetch.requests):
+            self._respond_or_park(fetch)
+        else:  # the connection has closed
+            release_records(fetch.results)
+
+    def _read_in_steps(self, fetch: _Fetch) -> Steps[None]:
+        is_large = len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX
+        step = _PARTITIONS_PER_STEP if is_large else len(fetch.requests)
+        while (done := len(fetch.results)) < len(fetch.requests):
+            if is_large:
+                yield None
+            if not getattr(fetch.owner, "is_open", True):  # it may close between a wait's end and this step
+                return
+            try:
+                self._read(fetch, fetch.requests[done : done + step])
+                fetch.params.cold_tries = 0
+            except ColdReadError as cold:
+                # A cancelled wait never resumes, which would leak the slices of earlier steps.
+                yield from self._wait_for_disk(fetch, cold, None if is_large else fetch.owner)
+
+    def _wait_for_disk(self, fetch: _Fetch, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
+        fetch.params.cold_tries += 1
+        return self._replicas.cold_lookups.wait(cold, owner)
 
     def park(  # noqa: PLR0917 - keyword arguments are slower, and the fast path calls this
         self,
@@ -235,15 +284,19 @@ class FetchService:
         self._replicas.fetch_reasons[reason] += 1
         if self.observer is not None:
             self.observer(operation, reason)
-        params, respond, parked_us = operation.params, operation.respond, operation.parked_us
-        requests = operation.to_read()
+        params, requests = operation.params, operation.to_read()
         try:
             if operation.fast is not None and operation.fast.complete(params, requests):
                 return
         except Exception:
-            self._fail(params, FetchOutcome(requests, [], reason, 0, parked_us), respond)
+            self._fail(self._woken(operation, requests, reason))
             raise
-        self._replicas.steps.run(self._serve(params, requests, respond, reason=reason, parked_us=parked_us))
+        self._serve(self._woken(operation, requests, reason))
+
+    def _woken(self, parked: DelayedFetch, requests: Sequence[FetchPartition], reason: FetchReason) -> _Fetch:
+        fetch = _Fetch(parked.params, requests, parked.respond, None, self._partitions.removals)
+        fetch.reason, fetch.parked_us = reason, parked.parked_us
+        return fetch
 
     def complete_parked_fetches(self, owner: Hashable) -> int:
         """Complete a connection's parked fetches now (F33), and return how many there were."""

@@ -70,5 +70,4 @@ class NamedLeaders:
 
     def endpoints(self) -> list[BrokerEndpoint]:
         """Return those that have an endpoint on this listener, in the order they were named."""
-        found = (broker_endpoint(self._context, node_id) for node_id in self._node_ids)
-        return [endpoint for endpoint in found if endpoint is not None]
+        return [at for node_id in self._node_ids if (at := broker_endpoint(self._context, node_id))]

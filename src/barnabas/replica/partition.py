@@ -298,15 +298,13 @@ class Partition:
             max_bytes: the lower of the partition's limit and what remains of the request's.
             min_one_message: return the first batch whole even above max_bytes (F7).
         """
-        error = self.access_error(request.current_leader_epoch, params.fetch_only_leader)
-        if error is not ErrorCode.NONE:
+        if error := self.access_error(request.current_leader_epoch, params.fetch_only_leader):
             return FetchPartitionResult(error)
         log = self.log
         log_start_offset = log.log_start_offset
         high_watermark = self.high_watermark_metadata()
         stable = high_watermark if log.first_unstable_offset is None else self.last_stable_offset_metadata()
         log_end = log.log_end_offset_metadata
-        is_read_committed = params.isolation is FetchIsolation.TXN_COMMITTED
         fetch_offset = request.fetch_offset
         if request.last_fetched_epoch != NO_LEADER_EPOCH:
             diverging = self.diverging_epoch(request.last_fetched_epoch, fetch_offset)
@@ -325,9 +323,12 @@ class Partition:
         result = FetchPartitionResult(
             ErrorCode.NONE, high_watermark.message_offset, stable.message_offset, log_start_offset
         )
-        bound = log_end if params.isolation is FetchIsolation.LOG_END else high_watermark
-        if is_read_committed:
-            bound = stable
+        if params.isolation is FetchIsolation.HIGH_WATERMARK:
+            bound, is_read_committed = high_watermark, False
+        elif params.isolation is FetchIsolation.TXN_COMMITTED:
+            bound, is_read_committed = stable, True
+        else:
+            bound, is_read_committed = log_end, False
         bound_offset = bound.message_offset
         if fetch_offset < bound_offset:
             try:

@@ -264,23 +264,24 @@ class _PendingProduce:
                     name=asked.name, topic_id=asked.topic_id, partition_responses=partitions
                 )
             )
-        response.node_endpoints = [
-            messages.ProduceResponseNodeEndpoint(node_id=e.node_id, host=e.host, port=e.port, rack=e.rack)
-            for e in leaders.endpoints()
-        ]
+        for at in leaders.endpoints():
+            response.node_endpoints.append(
+                messages.ProduceResponseNodeEndpoint(
+                    node_id=at.node_id, host=at.host, port=at.port, rack=at.rack
+                )
+            )
         return response
 
     def _partition_response(
         self, index: int, result: AppendPartitionResult, leaders: NamedLeaders
     ) -> messages.ProduceResponsePartitionProduceResponse:
-        data = messages.ProduceResponsePartitionProduceResponse(
-            index=index,
-            error_code=result.error_code,
-            base_offset=result.base_offset,
-            log_append_time_ms=result.log_append_time_ms,
-            log_start_offset=result.log_start_offset,
-            error_message=result.error_message,
-        )
+        data = messages.ProduceResponsePartitionProduceResponse()
+        data.index = index
+        data.error_code = result.error_code
+        data.base_offset = result.base_offset
+        data.log_append_time_ms = result.log_append_time_ms
+        data.log_start_offset = result.log_start_offset
+        data.error_message = result.error_message
         if result.record_errors:
             data.record_errors = [
                 messages.ProduceResponseBatchIndexAndErrorMessage(
