@@ -40,7 +40,7 @@ class Client(SocketlessConnection):
         try:
             self._broker.dispatcher.request_received(self, memoryview(frame))
         except ProtocolError as error:
-            self.close(str(error))
+            self.request_failed(error)
 
     def respond(self, parts, when_sent):
         assert self.requests_in_flight
@@ -60,8 +60,15 @@ class Client(SocketlessConnection):
         self.requests_in_flight = 0
         self.responses.append(response)
 
-    def copied(self, parts):
-        """Share no response between connections."""
+    def defer(self, callback):
+        if self._broker.deferred is not None:
+            self._broker.deferred[callback] = None
+        return self._broker.deferred is not None
+
+    def request_failed(self, error):
+        if not isinstance(error, ProtocolError):
+            raise error
+        self.close(str(error))
 
     def pause(self, frame):
         self._muted = frame
@@ -73,6 +80,17 @@ class Client(SocketlessConnection):
 
 
 class StagedBroker(SimulatedBroker):
+    deferred = None
+
+    @contextmanager
+    def receiving_together(self):
+        """Treat the requests sent meanwhile as those of one event loop iteration."""
+        self.deferred = deferred = {}
+        yield
+        self.deferred = None
+        for callback in deferred:
+            callback()
+
     def _listen_locally(self):
         self.admin = Client(self, "admin", "User:admin")
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.fast_path.traffic import compare
 
-QUICK = (*range(6), 52)  # 52 replicates a valid batch and then a corrupt header
+QUICK = range(6)
 SEEDS = [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.slow) for seed in range(200)]
 
 

@@ -81,6 +81,24 @@ def test_a_closed_or_suspended_file_is_opened_again(tmp_path):
         assert len(list(iter_batches(steady.fetch().records))) == 2
 
 
+@pytest.mark.parametrize(("at", "byte"), [(8, 0x80), (11, 0), (16, 1), (23, 0x80)])
+def test_a_replicated_batch_with_a_corrupt_successor_is_left_to_python(at, byte):
+    """The successor has a negative or too small length, another magic, or a negative offset delta."""
+    with running() as broker:
+        steady = Steady(broker)
+        partition, grants = steady.partition, broker.replicas.grants
+        broker.assign(partition, 2, (1, 2), (1, 2))
+        assert [steady.replicate(), steady.replicate()] == [False, True]
+        first, second = (
+            bytearray(steady.batch(base_offset=offset, partition_leader_epoch=partition.leader_epoch))
+            for offset in (3, 4)
+        )
+        partial = second[:-1]
+        second[at] = byte
+        assert grants.append_fetched(partition, first + second) == 0
+        assert grants.append_fetched(partition, first + partial) == len(first)
+
+
 def with_failing_allocation(number, function, *arguments):
     """Return the result, or None after a MemoryError."""
     import _testcapi
@@ -106,12 +124,12 @@ def failing_allocations():
             steady.fetch()
             log, now_ms = steady.partition.log, broker.services.clock.wall_ms()
             frame = bytes(steady.produce_request(base_sequence=1, **producer).encode(PRODUCE))
-            served = with_failing_allocation(
-                number, native.extension.produce, grants, frame, 0, PRODUCE, 1, now_ms, None
-            )
+            plain = bytes(steady.produce_request().encode(PRODUCE))
+            requests = tuple((one, 0, PRODUCE, 1, None, None) for one in (plain, frame))
+            served = with_failing_allocation(number, native.extension.produce, grants, requests, now_ms)
             outcomes.add((served is not None, log.directory.online))
             if log.directory.online:
-                end, segment = 2 if served is None else 3, log.segments.active
+                end, segment = 2 if served is None else 4, log.segments.active
                 assert (log.log_end_offset, segment.next_offset(), steady.partition.high_watermark) == (
                     end,
                 ) * 3
@@ -160,10 +178,10 @@ def leaks(directory, rounds):
         for number in range(2 * rounds):
             end = log.log_end_offset
             waiting.send(steady.fetch_request(end, max_wait_ms=500, min_bytes=1, isolation_level=1), FETCH)
-            steady.client.send(
-                steady.produce_request(producer_id=7, producer_epoch=0, base_sequence=number), PRODUCE
-            )
-            steady.client.send(steady.produce_request(codec=Codec.LZ4), PRODUCE)
+            idempotent = steady.produce_request(producer_id=7, producer_epoch=0, base_sequence=number)
+            with broker.receiving_together():
+                steady.client.send(idempotent, PRODUCE)
+                reader.send(steady.produce_request(codec=Codec.LZ4), PRODUCE)
             steady.client.send(steady.produce_request(acks=0, value=bytes(2000)), PRODUCE)
             steady.client.send(steady.produce_request(base_offset=1), PRODUCE)
             reader.send(steady.fetch_request(end, session_id=session_id, session_epoch=number + 1), FETCH)

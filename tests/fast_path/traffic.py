@@ -112,10 +112,15 @@ class Script:
         return bytes(batch)
 
     def produce(self):
-        rng, client = self.rng, self.rng.choice(self.producers)
-        if client.requests_in_flight:
-            return
-        topics = {}
+        """Several requests may arrive together; they may then repeat each other's sequence numbers."""
+        chosen = self.rng.sample(self.producers, self.rng.choice((1, 1, 2, 4)))
+        requests = {one: self._produce_request() for one in chosen if not one.requests_in_flight}
+        with self.broker.receiving_together():
+            for client, request in requests.items():
+                client.send(request, self.rng.randint(3, 13), self.maybe_corrupted)
+
+    def _produce_request(self):
+        rng, topics = self.rng, {}
         led = [
             one for one in self.partitions() if self.rarely(one.is_leader, True, rate=0.1)
         ] or self.partitions()
@@ -127,7 +132,7 @@ class Script:
                 records=self.rarely(records, None, records * 2, records + b"x"),
             )
             topics.setdefault(partition.topic, []).append(data)
-        request = m.ProduceRequest(
+        return m.ProduceRequest(
             acks=self.rarely(rng.choice((-1, -1, 1, 0)), 2),
             timeout_ms=rng.choice((50, 400)),
             topic_data=[
@@ -135,7 +140,6 @@ class Script:
                 for name, data in topics.items()
             ],
         )
-        client.send(request, rng.randint(3, 13), self.maybe_corrupted)
 
     def replicate(self):
         """Append to a follower what its leader might send."""

@@ -11,12 +11,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError, TooManyEntriesError
-from barnabas.base.limits import INLINE_ENTRIES_MAX, INLINE_FETCH_PARTITIONS_MAX, REFUSED_ENTRIES_MAX
+from barnabas.base.limits import INLINE_ENTRIES_MAX, REFUSED_ENTRIES_MAX
 from barnabas.fetch.session_cache import closes_session
 from barnabas.handlers import fast_path
 from barnabas.handlers.api import api_18_api_versions
 from barnabas.handlers.chunks import serve_in_chunks
-from barnabas.handlers.request import RequestContext
+from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.request_log import RequestLogEntry
 from barnabas.handlers.request_times import RequestTimesStatistics
 from barnabas.handlers.routes import ROUTES, Route
@@ -36,12 +36,6 @@ _PRODUCE = int(ApiKey.PRODUCE)
 # The entries of a large request can each be large (batches, names to hash), so its chunks are small.
 _BULKY_BYTES_MIN = 1280 * 1024
 _BULKY_CHUNK_SIZE = 16
-
-# Estimates of what a request in flight keeps besides its frame. A fetched partition is the worst case.
-_UNCOUNTED_BYTES_MAX = 2048
-_ENTRY_BYTES = 600
-_DECODED_FACTOR = 32
-_FAST_FETCH_BYTES_MAX = _ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 
 
 class Dispatcher:
@@ -114,27 +108,8 @@ class Dispatcher:
             and len(frame) <= served.bytes_max
             and services.fast_path.serve(context, api_key, frame, body_offset)
         ):
-            if connection.requests_in_flight:
-                _note_waiting(context, api_key, len(frame))
             return
-        try:
-            if len(frame) > served.bytes_max:
-                raise TooManyEntriesError
-            request, _ = served.decode(frame, body_offset, served.inline_entries_max)
-        except TooManyEntriesError:
-            request = None
-        # A producer with acks=0 may disconnect at once, with more requests after this one.
-        connection.outlives_peer = api_key == _PRODUCE and (request is None or request.acks == 0)
-        if request is None:
-            context.run(None, _serve_large(context, frame, body_offset))
-        elif served.chunking is None and not services.request_log.on:
-            context.serve(request)
-        else:
-            _serve(context, request, len(frame))
-        if connection.requests_in_flight:
-            context.parked_us = services.clock.monotonic_us()
-            if len(frame) > _UNCOUNTED_BYTES_MAX:
-                context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))
+        decode_and_serve(context, frame, body_offset)
 
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
         """Return the times of all requests so far, or of one API's, by API and version."""
@@ -190,22 +165,42 @@ class Dispatcher:
         self.services.fetches.complete_parked_fetches(connection)
 
 
-def _note_waiting(context: RequestContext, api_key: int, frame_bytes: int) -> None:
-    """Account for a request that waits on the fast path, which has no decoded message to measure."""
-    context.parked_us = context.services.clock.monotonic_us()
-    if frame_bytes > _UNCOUNTED_BYTES_MAX:
-        fetch_bytes = min(_DECODED_FACTOR * frame_bytes, _FAST_FETCH_BYTES_MAX)
-        context.hold(frame_bytes + (0 if api_key == _PRODUCE else fetch_bytes))
+def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: int) -> None:
+    """Serve a request on the Python path.
+
+    Raises:
+        ProtocolError: the frame is malformed.
+    """
+    services, connection, served = context.services, context.connection, context.served
+    assert served.decode is not None
+    try:
+        if len(frame) > served.bytes_max:
+            raise TooManyEntriesError
+        request, _ = served.decode(frame, body_offset, served.inline_entries_max)
+    except TooManyEntriesError:
+        request = None
+    # A producer with acks=0 may disconnect at once, with more requests after this one.
+    connection.outlives_peer = served.route.spec.key == _PRODUCE and (request is None or request.acks == 0)
+    if request is None:
+        context.run(None, _serve_large(context, frame, body_offset))
+    elif served.chunking is None and not services.request_log.on:
+        context.serve(request)
+    else:
+        _serve(context, request, len(frame))
+    if connection.requests_in_flight:
+        context.parked_us = services.clock.monotonic_us()
+        if len(frame) > UNCOUNTED_BYTES_MAX:
+            context.hold(len(frame) + _decoded_bytes(request, len(frame), served.inline_entries_max))
 
 
 def _decoded_bytes(request: Any, frame_bytes: int, entries_max: int) -> int:
     if request is None:
         return 0
     if request.api_key == _PRODUCE:  # its records are views of the frame
-        return _ENTRY_BYTES * sum([1 + len(topic.partition_data) for topic in request.topic_data])
+        return ENTRY_BYTES * sum([1 + len(topic.partition_data) for topic in request.topic_data])
     if request.api_key == ApiKey.JOIN_GROUP:  # mostly opaque bytes, and a whole group waits at once
-        return frame_bytes + _ENTRY_BYTES * len(request.protocols)
-    return min(_DECODED_FACTOR * frame_bytes, frame_bytes + _ENTRY_BYTES * entries_max)
+        return frame_bytes + ENTRY_BYTES * len(request.protocols)
+    return min(DECODED_FACTOR * frame_bytes, frame_bytes + ENTRY_BYTES * entries_max)
 
 
 def _serve(context: RequestContext, request: messages.Message, size_bytes: int) -> None:

@@ -1,48 +1,98 @@
-"""Produce on the fast path: the extension checks, appends and encodes; waking and waiting stay in Python."""
+"""Produce on the fast path: the extension checks, appends and encodes; waking and waiting stay in Python.
+
+Requests that arrive together on different connections are served together, with one write per partition. The
+write is most of what a small batch costs.
+"""
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Callable
 from types import ModuleType
+from typing import Any
 
 from barnabas.handlers.pipeline import survive_failover
-from barnabas.handlers.request import RequestContext
-from barnabas.replica.grants import Grants
+from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
+from barnabas.handlers.services import Services
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendOutcome, AppendPartitionResult
 
-# What a request keeps while it waits, besides its frame.
-_PARTITION_BYTES = 600
 _UNCOUNTED_PARTITIONS_MAX = 4
+
+PythonPath = Callable[[RequestContext, memoryview, int], None]
+
+_Request = tuple[memoryview, int, int, int, Any, RequestContext]
+"""The frame, the offset of its body, the version, the correlation id, the writable topics and the context."""
 
 _Waiting = list[tuple[int, Partition, int]]
 """The position of a partition's error code in the response, the partition, and the offset it must reach."""
 
 
-def serve(
-    native: ModuleType, grants: Grants, context: RequestContext, frame: memoryview, offset: int
-) -> str | None:
-    """Serve a request whose body starts at `offset`, or change nothing and return a `Decline`."""
-    services, connection = context.services, context.connection
-    writable = None
-    if services.authorizer is not None:
-        writable = services.authorizer.access(connection.principal, connection.peer_host).writable
-    served = native.produce(
-        grants, frame, offset, context.api_version, context.correlation_id, services.clock.wall_ms(), writable
-    )
-    if isinstance(served, str):
-        return served
-    response, acks, timeout_ms, waiting, idempotent, watched = served
+class FastProduces:
+    """Serves Produce requests with the extension, and passes those that it declines to the Python path.
+
+    Attributes:
+        deferred: requests that wait for the others that arrived with them.
+        paths: counts requests by their `Decline`; None is the fast path.
+    """
+
+    def __init__(self, native: ModuleType, services: Services, python_path: PythonPath) -> None:
+        self.deferred: list[_Request] = []
+        self.paths: defaultdict[str | None, int] = defaultdict(int)
+        self._native = native
+        self._services = services
+        self._python_path = python_path
+
+    def serve(self, context: RequestContext, frame: memoryview, offset: int) -> None:
+        """Serve a request whose body starts at `offset`, now or with those that arrived with it."""
+        services, connection = self._services, context.connection
+        writable = None
+        if services.authorizer is not None:
+            writable = services.authorizer.access(connection.principal, connection.peer_host).writable
+        self.deferred.append((frame, offset, context.api_version, context.correlation_id, writable, context))
+        # A request quota would charge the time of other clients' requests to this one.
+        if services.metering is not None or not connection.defer(self.serve_deferred):
+            self.serve_deferred()
+
+    def serve_deferred(self) -> None:
+        """Serve the deferred requests in order. An exception fails only those that it may have affected."""
+        services = self._services
+        requests, self.deferred = tuple(self.deferred), []
+        while requests:
+            try:
+                results = self._native.produce(services.replicas.grants, requests, services.clock.wall_ms())
+            except Exception as error:
+                for request in requests:
+                    request[-1].connection.request_failed(error)
+                return
+            for (frame, offset, _, _, _, context), result in zip(requests, results, strict=False):
+                try:
+                    if isinstance(result, str):
+                        self.paths[result] += 1
+                        self._python_path(context, frame, offset)
+                    else:
+                        self.paths[None] += 1
+                        _complete(context, len(frame), result)
+                except Exception as error:
+                    context.connection.request_failed(error)
+            requests = requests[len(results) :]
+
+
+def _complete(context: RequestContext, frame_bytes: int, appended: tuple[Any, ...]) -> None:
+    response, acks, timeout_ms, waiting, idempotent, watched = appended
     for partition in watched:
-        services.replicas.appended(partition)
+        context.services.replicas.appended(partition)
     if waiting:
         _respond_when_replicated(context, response, timeout_ms, waiting, idempotent)
     elif acks:
         context.respond_parts((response,))
     else:
         context.respond_nothing()
-    if connection.requests_in_flight:
-        connection.outlives_peer = not acks
-    return None
+    if context.connection.requests_in_flight:
+        context.connection.outlives_peer = not acks
+        context.parked_us = context.services.clock.monotonic_us()
+        if frame_bytes > UNCOUNTED_BYTES_MAX:
+            context.hold(frame_bytes)
 
 
 def _respond_when_replicated(
@@ -60,6 +110,6 @@ def _respond_when_replicated(
         undecided, timeout_ms, respond, context.connection
     )
     if not is_complete and len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
-        context.hold(_PARTITION_BYTES * len(waiting))
+        context.hold(ENTRY_BYTES * len(waiting))
     if not is_complete and survive_failover(context, idempotent):
         context.allow_pipelining(is_idempotent=bool(idempotent))

@@ -31,6 +31,11 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
+# Estimates of what a request in flight keeps besides its frame. A fetched partition is the worst case.
+UNCOUNTED_BYTES_MAX = 2048
+ENTRY_BYTES = 600
+DECODED_FACTOR = 32
+
 
 def _release_slices(response: Struct) -> None:
     """Release all slices in a response that will not be sent."""

@@ -105,6 +105,10 @@ void note_batch(PyObject *grant, const Batch *batch) {
     int64_t last_offset = batch->base_offset + batch->last_delta;
     note_in_segment(grant, batch, last_offset);
     if (batch->producer_id >= 0) note_in_producer(grant, batch, last_offset);
+}
+
+void end_notes(PyObject *grant, const Batch *last) {
+    int64_t last_offset = last->base_offset + last->last_delta;
     PyObject *log = SLOT(grant, log), *segment = SLOT(grant, segment);
     int64_t fields[] = {last_offset + 1, INT(segment, base_offset), INT(segment, size)};
     PyObject *end = tuple_like(SLOT(log, log_end_offset_metadata), 3, fields);

@@ -21,7 +21,7 @@ bool is_first_visit(PyObject *grant);
 
 /* files.c */
 
-/* One positioned write at the end of a grant's segment: a prefix, if any, and then the body. */
+/* What is added to a grant's segment: a prefix, if any, and then the body. */
 typedef struct {
     PyObject *grant, *descriptor;
     int fd;
@@ -29,10 +29,15 @@ typedef struct {
     uint8_t prefix[BATCH_PREFIX_BYTES];
     int64_t prefix_size;
     Cursor body;
-    bool is_done;
+    Py_ssize_t follows; /* how far back in the array the previous write to this segment is; 0 for none */
+    bool is_followed, is_done;
 } Write;
 
-/* Does all writes, or takes all back and returns false. */
+enum { JOINED_WRITES_MAX = 16 };
+
+static inline Write *previous_write(Write *write) { return write->follows ? write - write->follows : NULL; }
+
+/* Does all writes with one system call per segment, or takes all back and returns false. */
 bool write_all(Write *writes, Py_ssize_t count);
 
 /* Reads from a segment's open file unless that would wait for the disk. Returns whether all bytes came. */
@@ -56,9 +61,10 @@ PyObject *producer_of(PyObject *grant, const Batch *batch);
 /* Whether a batch may be written at `position` of the grant's segment without a roll. */
 bool fits_segment(PyObject *grant, const Batch *batch, int64_t position);
 
-/* After a write: `begin_notes`, then `note_batch` updates the segment, the producer and the log end for each batch. */
+/* After a write: `note_batch` updates the segment and the producer for each batch, and `end_notes` the log end. */
 void begin_notes(PyObject *grant);
 void note_batch(PyObject *grant, const Batch *batch);
+void end_notes(PyObject *grant, const Batch *last);
 
 /* Takes a log offline whose state may be half updated, and keeps the exception. */
 void abandon_log(PyObject *grant);

@@ -8,8 +8,8 @@
 #include <unistd.h>
 #endif
 
-/* Copying this much costs less than the kernel's handling of two buffers. */
-enum { JOIN_BYTES_MAX = 4096 };
+/* Copying this much costs less than the kernel's handling of several buffers. */
+enum { COPY_BYTES_MAX = 4096 };
 
 /* The segment's OsFile, borrowed; NULL if it is closed or of another class. */
 static PyObject *open_file(PyObject *segment) {
@@ -25,30 +25,48 @@ static PyObject *descriptor_of(PyObject *file) {
     return descriptor && descriptor != Py_None ? Py_NewRef(descriptor) : NULL;
 }
 
-static bool write_natively(const Write *write) {
+/* The bytes of a write and of the previous ones to its segment, in order. */
+typedef struct {
+    Cursor parts[2 * JOINED_WRITES_MAX];
+    int count;
+    int64_t position, size;
+} Joined;
+
+static void join(Joined *joined, Write *write) {
+    if (write->follows) join(joined, previous_write(write));
+    else joined->position = write->position, joined->count = 0, joined->size = 0;
+    joined->parts[joined->count++] = (Cursor){write->prefix, write->prefix + write->prefix_size};
+    joined->parts[joined->count++] = write->body;
+    joined->size += write->prefix_size + (write->body.end - write->body.at);
+}
+
+static bool write_natively(Write *write) {
 #ifdef __linux__
-    int64_t size = write->body.end - write->body.at;
-    int64_t total = write->prefix_size + size;
-    uint8_t joined[JOIN_BYTES_MAX];
     if (write->fd < 0) return false;
-    if (total <= JOIN_BYTES_MAX) {
-        memcpy(joined, write->prefix, write->prefix_size);
-        memcpy(joined + write->prefix_size, write->body.at, size);
-        return pwrite(write->fd, joined, total, write->position) == total;
-    }
-    struct iovec parts[] = {{(void *)write->prefix, write->prefix_size}, {(void *)write->body.at, size}};
-    return pwritev(write->fd, parts, 2, write->position) == total;
+    Joined joined;
+    join(&joined, write);
+    struct iovec parts[2 * JOINED_WRITES_MAX];
+    for (int i = 0; i < joined.count; i++)
+        parts[i] = (struct iovec){(void *)joined.parts[i].at, joined.parts[i].end - joined.parts[i].at};
+    if (joined.size > COPY_BYTES_MAX) return pwritev(write->fd, parts, joined.count, joined.position) == joined.size;
+    uint8_t copy[COPY_BYTES_MAX], *end = copy;
+    for (int i = 0; i < joined.count; end += parts[i++].iov_len) memcpy(end, parts[i].iov_base, parts[i].iov_len);
+    return pwrite(write->fd, copy, joined.size, joined.position) == joined.size;
 #else
     return (void)write, false;
 #endif
 }
 
 /* Returns None or the OSError, as a new reference. */
-static PyObject *write_in_python(const Write *write) {
-    const char *prefix = (const char *)write->prefix, *body = (const char *)write->body.at;
-    if (PyErr_Occurred()) return NULL;
-    return PyObject_CallMethod(write->grant, "write", "NN", PyBytes_FromStringAndSize(prefix, write->prefix_size),
-                               PyBytes_FromStringAndSize(body, write->body.end - write->body.at));
+static PyObject *write_in_python(Write *write) {
+    Joined joined;
+    join(&joined, write);
+    PyObject *parts = PyErr_Occurred() ? NULL : PyList_New(0);
+    for (Cursor *part = joined.parts; !PyErr_Occurred() && part < joined.parts + joined.count; part++)
+        append_new(parts, PyBytes_FromStringAndSize((const char *)part->at, part->end - part->at));
+    PyObject *error = CALL(write->grant, "write", "O", parts);
+    Py_XDECREF(parts);
+    return error;
 }
 
 static void take_back(Write *writes, Py_ssize_t count) {
@@ -62,14 +80,17 @@ static void take_back(Write *writes, Py_ssize_t count) {
 }
 
 bool write_all(Write *writes, Py_ssize_t count) {
+    for (Write *write = writes; write < writes + count; write++)
+        if (write->follows) previous_write(write)->is_followed = true;
     /* Opening a file may close another, so no Python code runs between here and the last native write. */
     for (Write *write = writes; write < writes + count; write++) {
-        write->descriptor = descriptor_of(open_file(SLOT(write->grant, segment)));
+        write->descriptor = write->is_followed ? NULL : descriptor_of(open_file(SLOT(write->grant, segment)));
         write->fd = write->descriptor ? (int)INT(write->descriptor, fd) : -1;
     }
     if (!PyErr_Occurred()) {
         Py_BEGIN_ALLOW_THREADS
-        for (Write *write = writes; write < writes + count; write++) write->is_done = write_natively(write);
+        for (Write *write = writes; write < writes + count; write++)
+            write->is_done = write->is_followed || write_natively(write);
         Py_END_ALLOW_THREADS
     }
     for (Write *write = writes; write < writes + count; write++) Py_CLEAR(write->descriptor);

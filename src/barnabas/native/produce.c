@@ -1,21 +1,27 @@
-/* A Produce request, v3-13: checks all of it and encodes the response, then writes, then updates the logs.
+/* Produce requests, v3-13: checks them and encodes their responses, then writes, then updates the logs.
  * The references are handlers/api/api_00_produce.py and storage/batch_validation.py. */
 #include "fast_path.h"
 
 enum { ZSTD = 4, FIRST_WITH_LOG_START = 5, FIRST_WITH_ZSTD = 7, FIRST_WITH_RECORD_ERRORS = 8, FIRST_FLEXIBLE = 9 };
 
 typedef struct {
-    PyObject *grants, *writable;
+    /* Of all requests */
+    PyObject *grants;
+    PyObject *last_writes; /* by partition, an index of `writes` and `batches` */
+    int64_t now_ms;
+    Batch *batches;
+    Write *writes;
+    Py_ssize_t count, capacity;
+    /* Of the current request */
+    PyObject *writable;
     PyObject *waiting;    /* (position of the error code in the response, partition, required offset) */
     PyObject *idempotent; /* partitions whose batch has a producer id */
     PyObject *watched;    /* partitions that somebody waits for */
     int version;
-    int64_t acks, now_ms, bytes_left;
+    int64_t acks, bytes_left;
+    Py_ssize_t first;
     Reader in;
     Writer out;
-    Batch *batches;
-    Write *writes;
-    Py_ssize_t count;
 } Produce;
 
 static bool has_valid_records(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
@@ -60,6 +66,29 @@ static bool is_next_of_producer(PyObject *grant, const Batch *batch) {
     return last_sequence >= 0 && batch->base_sequence == ((last_sequence + 1) & INT32_MAX);
 }
 
+/* Puts a batch after the end of the log, and after those of earlier requests that are not written yet. */
+static Decline place_batch(Produce *p, Batch *batch, Write *write) {
+    PyObject *grant = write->grant, *partition = SLOT(grant, partition);
+    Py_ssize_t index = write - p->writes, last = as_int(look_up(p->last_writes, Py_XNewRef(partition)));
+    if (last >= p->first) return TEXT("request");
+    if (last < 0) {
+        batch->base_offset = field_of(SLOT(SLOT(grant, log), log_end_offset_metadata), 0);
+        write->position = INT(SLOT(grant, segment), size);
+    } else {
+        if (p->writes[last].grant != grant) return TEXT("partition");
+        batch->base_offset = p->batches[last].base_offset + p->batches[last].count;
+        write->position = p->writes[last].position + p->batches[last].size;
+        write->follows = index - last;
+    }
+    /* The producer's state does not have those batches, so it would not detect a retry of one. */
+    for (Write *earlier = write; batch->producer_id >= 0 && (earlier = previous_write(earlier));)
+        if (p->batches[earlier - p->writes].producer_id == batch->producer_id) return TEXT("producer");
+    PyObject *number = PyErr_Occurred() ? NULL : PyLong_FromSsize_t(index);
+    if (number) PyDict_SetItem(p->last_writes, partition, number);
+    Py_XDECREF(number);
+    return fits_segment(grant, batch, write->position) ? NULL : TEXT("segment");
+}
+
 /* Reads and checks a partition's batch, and gives it the next offsets. */
 static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *write) {
     PyObject *grant = write->grant, *decline = SLOT(grant, produce_decline);
@@ -69,9 +98,7 @@ static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *writ
         (batch->attributes == ZSTD && p->version < FIRST_WITH_ZSTD) || batch->size > INT(grant, batch_bytes_max))
         return TEXT("records");
     if (batch->producer_id >= 0 && !is_next_of_producer(grant, batch)) return TEXT("producer");
-    batch->base_offset = field_of(SLOT(SLOT(grant, log), log_end_offset_metadata), 0);
-    write->position = INT(SLOT(grant, segment), size);
-    if (!fits_segment(grant, batch, write->position)) return TEXT("segment");
+    if ((decline = place_batch(p, batch, write))) return decline;
     if (!has_valid_crc(p->grants, batch)) return TEXT("records");
     memcpy(write->prefix, batch->bytes.at, BATCH_PREFIX_BYTES);
     write_int(write->prefix, 8, batch->base_offset);
@@ -122,18 +149,24 @@ static Decline check_partition(Produce *p, PyObject *topic) {
     Batch *batch = &p->batches[p->count];
     Write *write = &p->writes[p->count++];
     *write = (Write){.grant = grant};
-    if (!is_first_visit(grant)) return TEXT("request");
     Decline decline = check_batch(p, records, batch, write);
     if (!decline) put_result(p, index, grant, batch);
     return decline;
 }
 
 static bool make_room(Produce *p, int64_t count) {
+    if (count <= p->capacity) return true;
+    count += p->capacity;
     Batch *batches = PyMem_Realloc(p->batches, count * sizeof(Batch));
     if (batches) p->batches = batches;
     Write *writes = PyMem_Realloc(p->writes, count * sizeof(Write));
     if (writes) p->writes = writes;
+    if (batches && writes) p->capacity = count;
     return (batches && writes) || PyErr_NoMemory();
+}
+
+static void drop_writes(Produce *p, Py_ssize_t kept) {
+    while (p->count > kept) Py_DECREF(p->writes[--p->count].grant);
 }
 
 static Decline check_topic(Produce *p) {
@@ -142,7 +175,8 @@ static Decline check_topic(Produce *p) {
     if (count == 0) return TEXT("request");
     if (!topic) return TEXT("partition");
     if (!is_permitted(p->writable, SLOT(topic, name))) return TEXT("acl");
-    if (p->count + count > INT(p->grants, appends_max) || !make_room(p, p->count + count)) return TEXT("size");
+    if (p->count - p->first + count > INT(p->grants, appends_max) || !make_room(p, p->count + count))
+        return TEXT("size");
     put_topic(&p->out, p->version >= FIRST_WITH_TOPIC_IDS ? SLOT(topic, topic_id) : SLOT(topic, name));
     put_length(&p->out, 4, count);
     Decline decline = NULL;
@@ -168,11 +202,43 @@ static Decline check_request(Produce *p, int64_t *timeout_ms) {
     return decline || is_finished(&p->in) ? decline : TEXT("request");
 }
 
-static void note_appended(PyObject *grant, const Batch *batch) {
+/* A new reference to the decline of a request, or to its response and what Python has to do for it. */
+static PyObject *prepare(Produce *p, PyObject *request) {
+    Py_buffer frame;
+    Py_ssize_t offset;
+    int correlation_id;
+    PyObject *context;
+    if (!PyArg_ParseTuple(request, "y*niiOO", &frame, &offset, &p->version, &correlation_id, &p->writable, &context))
+        return NULL;
+    p->first = p->count;
+    p->bytes_left = INT(p->grants, produce_bytes_max);
+    p->in = reader_of(&frame, offset, p->version >= FIRST_FLEXIBLE);
+    p->out.compact = p->in.compact;
+    put_int(&p->out, 4, correlation_id);
+    put_no_tags(&p->out);
+    ADD(p->grants, visit, 1);
+    p->waiting = PyList_New(0), p->idempotent = PyList_New(0), p->watched = PyList_New(0);
+    int64_t timeout_ms = 0;
+    Decline decline = PyErr_Occurred() ? NULL : check_request(p, &timeout_ms);
+    PyObject *result = NULL;
+    if (!PyErr_Occurred())
+        result = decline ? Py_NewRef(decline)
+                         : Py_BuildValue("NLLOOO", take_bytes(&p->out), (long long)p->acks, (long long)timeout_ms,
+                                         p->waiting, p->idempotent, p->watched);
+    if (decline) drop_writes(p, p->first);
+    Py_XDECREF(p->waiting);
+    Py_XDECREF(p->idempotent);
+    Py_XDECREF(p->watched);
+    PyBuffer_Release(&frame); /* `request` keeps the memoryview, and so the bytes */
+    return result;
+}
+
+static void note_appended(const Write *write, const Batch *batch) {
+    PyObject *grant = write->grant, *partition = SLOT(grant, partition), *traffic = SLOT(partition, traffic);
     begin_notes(grant);
     note_batch(grant, batch);
-    PyObject *partition = SLOT(grant, partition), *traffic = SLOT(partition, traffic);
-    if (IS_TRUE(grant, is_only_replica) && !PyErr_Occurred())
+    if (!write->is_followed) end_notes(grant, batch);
+    if (!write->is_followed && IS_TRUE(grant, is_only_replica) && !PyErr_Occurred())
         SET(partition, _high_watermark, Py_XNewRef(SLOT(SLOT(grant, log), log_end_offset_metadata)));
     ADD(traffic, produces, 1);
     ADD(traffic, messages_in, batch->count);
@@ -180,46 +246,30 @@ static void note_appended(PyObject *grant, const Batch *batch) {
     if (PyErr_Occurred()) abandon_log(grant);
 }
 
-static PyObject *serve(Produce *p) {
-    int64_t timeout_ms = 0;
-    Decline decline = check_request(p, &timeout_ms);
-    if (decline || PyErr_Occurred()) return PyErr_Occurred() ? NULL : Py_NewRef(decline);
-    PyObject *result = Py_BuildValue("NLLOOO", take_bytes(&p->out), (long long)p->acks, (long long)timeout_ms,
-                                     p->waiting, p->idempotent, p->watched);
-    if (!result) return NULL;
-    if (write_all(p->writes, p->count)) {
-        for (Py_ssize_t i = 0; i < p->count; i++) note_appended(p->writes[i].grant, &p->batches[i]);
-        if (!PyErr_Occurred()) return result;
+static PyObject *serve(Produce *p, PyObject *requests, PyObject *results) {
+    for (Py_ssize_t i = 0; i < Py_MIN(PyTuple_Size(requests), JOINED_WRITES_MAX); i++) {
+        if (!append_new(results, prepare(p, PyTuple_GetItem(requests, i)))) return NULL;
+        if (p->count == p->first) break; /* declined, and Python serves it before the next one */
     }
-    Py_DECREF(result);
-    return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("storage"));
+    if (!write_all(p->writes, p->count)) return PyErr_Occurred() ? NULL : Py_BuildValue("[O]", TEXT("storage"));
+    for (Py_ssize_t i = 0; i < p->count; i++) note_appended(&p->writes[i], &p->batches[i]);
+    return PyErr_Occurred() ? NULL : Py_NewRef(results);
 }
 
+/* produce(grants, requests, now_ms): the results of one or more requests from the start; only the last may decline. */
 PyObject *produce(PyObject *Py_UNUSED(module), PyObject *args) {
     Produce p = {0};
-    Py_buffer frame;
-    Py_ssize_t offset;
-    int correlation_id;
+    PyObject *requests;
     long long now_ms;
-    if (!PyArg_ParseTuple(args, "Oy*niiLO", &p.grants, &frame, &offset, &p.version, &correlation_id, &now_ms,
-                          &p.writable))
-        return NULL;
+    if (!PyArg_ParseTuple(args, "OO!L", &p.grants, &PyTuple_Type, &requests, &now_ms)) return NULL;
     p.now_ms = now_ms;
-    p.bytes_left = INT(p.grants, produce_bytes_max);
-    p.in = reader_of(&frame, offset, p.version >= FIRST_FLEXIBLE);
-    p.out.compact = p.in.compact;
-    put_int(&p.out, 4, correlation_id);
-    put_no_tags(&p.out);
-    ADD(p.grants, visit, 1);
-    bool has_lists = (p.waiting = PyList_New(0)) && (p.idempotent = PyList_New(0)) && (p.watched = PyList_New(0));
-    PyObject *result = has_lists && !PyErr_Occurred() ? serve(&p) : NULL;
-    while (p.count > 0) Py_DECREF(p.writes[--p.count].grant);
-    Py_XDECREF(p.waiting);
-    Py_XDECREF(p.idempotent);
-    Py_XDECREF(p.watched);
+    PyObject *results = PyList_New(0);
+    PyObject *served = results && (p.last_writes = PyDict_New()) ? serve(&p, requests, results) : NULL;
+    drop_writes(&p, 0);
+    Py_XDECREF(results);
+    Py_XDECREF(p.last_writes);
     PyMem_Free(p.batches);
     PyMem_Free(p.writes);
     PyMem_Free(p.out.bytes);
-    PyBuffer_Release(&frame);
-    return result;
+    return served;
 }

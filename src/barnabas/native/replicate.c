@@ -32,7 +32,10 @@ static int64_t append_batches(PyObject *grants, PyObject *grant, Cursor records)
     if (!IS_TRUE(grant, may_replicate) || !check_batches(grants, &write) || !write_all(&write, 1)) return 0;
     begin_notes(grant);
     Cursor in = write.body;
-    for (Batch batch; read_batch(&in, &batch);) note_batch(grant, &batch);
+    for (Batch batch; read_batch(&in, &batch);) {
+        note_batch(grant, &batch);
+        if (in.at == in.end) end_notes(grant, &batch);
+    }
     if (PyErr_Occurred()) abandon_log(grant);
     return write.body.end - write.body.at;
 }

@@ -261,6 +261,14 @@ class Connection:
         if self.memory.counted_bytes:
             self.memory.request_done(self.requests_in_flight + 1)
 
+    def defer(self, callback: Callable[[], None]) -> bool:
+        loop = self._loop
+        # With a closed output, `deliver` must know at once whether the request outlives its peer.
+        if loop.is_gathering and len(loop.received) > 1 and not self._output.is_closed:
+            loop.deferred[callback] = None
+            return True
+        return False
+
     def end_with_peer(self) -> None:
         if self.outlives_peer:
             self.outlives_peer = False
@@ -288,6 +296,14 @@ class Connection:
         if self._is_paused:
             self._is_paused = False
             self._wake()
+
+    def request_failed(self, error: Exception) -> None:
+        throttle = self._loop.throttle
+        if isinstance(error, ProtocolError):
+            throttle.warning(log, "Closing connection %s: %s", self.id, error)
+        else:
+            throttle.exception(log, "Closing connection %s: unexpected error in a request", self.id)
+        self.close(str(error))
 
     def close(self, reason: str) -> None:
         if self._output.buffer:
@@ -351,7 +367,7 @@ class Connection:
             try:
                 self._handler.request_received(self, frame)
             except Exception as error:
-                self._request_failed(error)
+                self.request_failed(error)
             if self._output.is_closed:
                 self._settle()
 
@@ -517,7 +533,7 @@ class Connection:
         try:
             self._handler.request_waiting(self, frame)
         except Exception as error:
-            self._request_failed(error)
+            self.request_failed(error)
 
     def _settle(self) -> None:
         """Close if nothing is left to do. Otherwise arrange to be called for whatever comes next."""
@@ -532,7 +548,7 @@ class Connection:
             elif not self._is_scheduled:  # two system calls saved
                 self._watch(self._interest_now(input_state, output_state))
         elif self._frames is None and self._reader is not None and self._reader.failure is not None:
-            self._request_failed(self._reader.failure)
+            self.request_failed(self._reader.failure)
         elif not self.requests_in_flight and (
             self._state is ConnectionState.DRAINING or self._loop.is_stopping
         ):
@@ -589,14 +605,6 @@ class Connection:
                     if self.transport.receive_into(self._loop.receive_view) == 0:
                         break
         self.close("all responses were sent")
-
-    def _request_failed(self, error: Exception) -> None:
-        throttle = self._loop.throttle
-        if isinstance(error, ProtocolError):
-            throttle.warning(log, "Closing connection %s: %s", self.id, error)
-        else:
-            throttle.exception(log, "Closing connection %s: unexpected error in a request", self.id)
-        self.close(str(error))
 
     def _output_failed(self, error: OSError | SliceError | SliceCutError) -> None:
         if isinstance(error, BrokenPipeError | ConnectionResetError):

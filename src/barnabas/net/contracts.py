@@ -77,6 +77,17 @@ class ClientConnection(Protocol):
     def close(self, reason: str, /) -> None:
         """Close now and drop queued output. The first call invokes `connection_closed` before it returns."""
 
+    def request_failed(self, error: Exception) -> None:
+        """Close because of an exception in a deferred request, as if `request_received` had raised it."""
+        raise error
+
+    def defer(self, callback: Callable[[], None]) -> bool:  # noqa: ARG002
+        """From `request_received`: call once after the requests that arrived with this one are delivered.
+
+        Returns False, and never calls, if the request must be served now.
+        """
+        return False
+
     def flush(self) -> None:
         """Send waiting responses now, instead of with those of other connections."""
         return
@@ -219,6 +230,7 @@ class ConnectionLoop(Protocol):
         login_memory: a separate limit for connections that have not logged in, so they cannot evict others.
         cold_reads: reads slices into the page cache (F44); with None, the loop waits for the disk.
         received: requests of the current batch that are yet to be delivered.
+        deferred: what to call after them, without repetitions.
         is_gathering: whether small responses wait for `send_gathered`.
         gathered: the connections that have such responses.
     """
@@ -236,6 +248,7 @@ class ConnectionLoop(Protocol):
     is_stopping: bool
     cold_reads: "ColdReads | None"
     received: list[tuple["Connection", memoryview]]
+    deferred: dict[Callable[[], None], None]
     is_gathering: bool
     gathered: list["Connection"]
 

@@ -103,6 +103,7 @@ class Reactor:
         self.is_stopping = False
         self.cold_reads: ColdReads | None = None
         self.received: list[tuple[Connection, memoryview]] = []
+        self.deferred: dict[Callable[[], None], None] = {}
         self.is_gathering = False
         self.gathered: list[Connection] = []
         self._senders = WorkerPool(
@@ -277,6 +278,8 @@ class Reactor:
             except Exception:
                 self._connection_failed(connection)
         received.clear()
+        while self.deferred:
+            self._run_call(self.deferred.popitem()[0])
         self.is_gathering = False
         self.send_gathered()
 

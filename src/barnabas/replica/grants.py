@@ -154,7 +154,7 @@ class Grant:
 
     # Called by the extension
 
-    def write(self, *parts: bytes) -> OSError | None:
+    def write(self, parts: list[bytes]) -> OSError | None:
         """Write at the end of the segment where one system call did not suffice; return the error."""
         try:
             self.segment.leased.file.write_at(self.segment.size, parts)

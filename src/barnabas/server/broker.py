@@ -28,7 +28,7 @@ from barnabas.coordinator.transactions.producer_ids import ProducerIds
 from barnabas.diagnostics.local_commands import LocalCommands, LocalServices
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
-from barnabas.handlers.dispatch import Dispatcher
+from barnabas.handlers.dispatch import Dispatcher, decode_and_serve
 from barnabas.handlers.fast_path import FastPath
 from barnabas.handlers.request_log import RequestLog
 from barnabas.handlers.routes import ROUTES
@@ -419,7 +419,9 @@ class Broker:
             make_transactions=coordinators.make_transactions,
         )
         # The fast path would bypass the routes of strict mode.
-        self.services.fast_path = FastPath(self.services, None if settings.is_strict else native.extension)
+        self.services.fast_path = FastPath(
+            self.services, None if settings.is_strict else native.extension, decode_and_serve
+        )
         if settings.is_strict:
             from barnabas.handlers.strict import create_later  # noqa: PLC0415
 
