@@ -25,9 +25,12 @@ from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
 
-Read = tuple[tuple[Partition, ...], tuple[LogOffsetMetadata, ...], list[Any], list[int]]
-"""For each request its partition and the position of its fetch offset; of a session also the requests that
-had records, and the indexes of those that have read everything committed."""
+Requests = list[FetchPartition] | bytes
+"""A consumer's fetch without a session stays encoded unless it parks."""
+
+Read = tuple[list[Any], tuple[Partition, ...], tuple[LogOffsetMetadata, ...], list[Any], list[int]]
+"""The requests, their partitions and the positions of their fetch offsets; of a session also those that had
+records, and the indexes of those that have read everything committed."""
 
 
 class FastFetches:
@@ -88,7 +91,7 @@ class FastFetches:
         self,
         context: FetchContext,
         params: FetchParams,
-        requests: list[FetchPartition],
+        requests: Requests,
         session: FetchSession | None,
         permitted: Permitted | None,
     ) -> str | None:
@@ -101,23 +104,26 @@ class FastFetches:
             context.services.fetch_sessions.advance(session, context.received_us // 1000)
             session.reading.count_read()
         if params.is_from_follower:
-            self._update_followers(params, requests, read)
+            self._update_followers(params, read)
         if parts is not None:
             self._replicas.fetch_reasons[FetchReason.ENOUGH_BYTES if may_wait else FetchReason.NO_WAIT] += 1
-            self.respond(context, params, requests, session, result)
+            self.respond(context, params, session, result)
             return None
         context.connection.outlives_peer = False
-        parked = ParkedFastFetch(self, context, params, requests, session, permitted)
+        waiting, partitions, positions, _, _ = read
+        parked = ParkedFastFetch(self, context, params, waiting, session, permitted)
         respond = parked.respond if context.fetch_quota is None else parked.respond_within_quota
         reading = None if session is None else session.reading
-        self._fetches.park(params, reading, requests, read[0], read[1], respond, context.connection, parked)
+        self._fetches.park(
+            params, reading, waiting, partitions, positions, respond, context.connection, parked
+        )
         return None
 
     def read(  # noqa: PLR0917 - keyword arguments are slower, and this runs for every fetch
         self,
         context: FetchContext,
         params: FetchParams,
-        requests: Sequence[FetchPartition],
+        requests: Sequence[FetchPartition] | bytes,
         session: FetchSession | None,
         permitted: Permitted | None,
         may_wait: bool,
@@ -139,9 +145,9 @@ class FastFetches:
         except (ApiError, OSError, ValueError):  # from a segment or its indexes; the Python path reports it
             return Decline.STORAGE
 
-    def _update_followers(self, params: FetchParams, requests: Sequence[FetchPartition], read: Read) -> None:
+    def _update_followers(self, params: FetchParams, read: Read) -> None:
         now_ms = self._replicas.clock.monotonic_ms()
-        for request, partition, position in zip(requests, read[0], read[1], strict=True):
+        for request, partition, position in zip(*read[:3], strict=True):
             if partition.update_follower_fetch_state(
                 partition.replica_set.followers[params.replica_id],
                 position,
@@ -156,7 +162,6 @@ class FastFetches:
         self,
         context: FetchContext,
         params: FetchParams,
-        requests: Sequence[Any],
         session: FetchSession | None,
         result: tuple[list[Any], int, Read],
     ) -> None:
@@ -166,7 +171,7 @@ class FastFetches:
         if params.is_from_follower:
             self._replicas.replication_bytes_out += records_bytes
         if session is not None:
-            partitions, positions, with_records, at_end = read
+            requests, partitions, positions, with_records, at_end = read
             session.move_behind(with_records)
             changes = self._fetches.quiet_changes
             for index in at_end:
@@ -235,5 +240,5 @@ class ParkedFastFetch(PendingFetch):
         if isinstance(result, str):
             fast.paths[result] += 1
             return False
-        fast.respond(context, params, requests, session, result)
+        fast.respond(context, params, session, result)
         return True

@@ -14,10 +14,7 @@ PyObject *get_topic(Reader *r, PyObject *grants, int version);
 bool is_permitted(PyObject *permitted, PyObject *name);
 
 /* A new reference to the Grant of a partition; NULL if there is none. `topic_id` may be NULL_UUID. */
-PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, PyObject *index);
-
-/* False if the partition is repeated in a request. Each request begins by increasing `Grants.visit`. */
-bool is_first_visit(PyObject *grant);
+PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, int64_t index);
 
 /* files.c */
 
@@ -80,11 +77,32 @@ typedef struct {
 /* Finds the first batch that reaches `offset`. False if that takes more than memory and the page cache. */
 bool find_batch(PyObject *grant, int64_t offset, Found *found);
 
+/* fetch_request.c */
+
+/* The fields of a FetchPartition. The references are owned; `object` is NULL until Python needs one. */
+typedef struct {
+    PyObject *object, *topic, *topic_id;
+    int64_t partition, offset, max_bytes, current_epoch, last_epoch, log_start_offset;
+} Request;
+
+typedef struct {
+    Request *items;
+    Py_ssize_t count;
+} Requests;
+
+/* Reads a list of FetchPartition objects, or the encoded topics of a request. Always needs `clear_requests`. */
+Decline get_requests(Requests *requests, PyObject *grants, int version, PyObject *source);
+void clear_requests(Requests *requests);
+
+/* A new list of FetchPartition objects. */
+PyObject *list_requests(const Requests *requests, PyObject *grants);
+
 /* fetch_read.c */
 
-/* What one partition contributes to a Fetch response. The references are owned. */
+/* What one partition contributes to a Fetch response. The objects are owned. */
 typedef struct {
-    PyObject *request, *grant, *segment, *position, *aborted;
+    const Request *request;
+    PyObject *grant, *segment, *position, *aborted;
     int64_t high_watermark, last_stable_offset, log_start_offset, start, length;
     bool is_recent, is_skipped;
 } Fetched;

@@ -5,19 +5,20 @@
 typedef struct {
     FetchResponse response;
     PyObject *params, *permitted, *pay;
+    Requests requests;
     Fetched *fetched;
     Py_ssize_t count;
     int64_t records_bytes;
 } Fetch;
 
-static Decline read_all(Fetch *f, PyObject *requests) {
+static Decline read_all(Fetch *f) {
     PyObject *grants = f->response.grants, *permitted_topic = NULL;
     int64_t bytes_left = INT(f->params, max_bytes);
     ADD(grants, visit, 1);
     for (Py_ssize_t i = 0; i < f->count; i++) {
         Fetched *one = &f->fetched[i];
-        one->request = Py_XNewRef(PyList_GetItem(requests, i));
-        PyObject *topic = SLOT(one->request, topic);
+        one->request = &f->requests.items[i];
+        PyObject *topic = one->request->topic;
         if (topic != permitted_topic && !is_permitted(f->permitted, topic)) return TEXT("acl");
         permitted_topic = topic;
         Decline decline = read_partition(grants, f->params, one, bytes_left, f->records_bytes == 0);
@@ -31,8 +32,8 @@ static Decline read_all(Fetch *f, PyObject *requests) {
 
 /* A session's response leaves out the partitions that are as the client knows them (F37). */
 static bool is_unchanged(const Fetched *one) {
-    return one->length == 0 && INT(one->request, told_high_watermark) == one->high_watermark &&
-           INT(one->request, told_log_start_offset) == one->log_start_offset;
+    return one->length == 0 && INT(one->request->object, told_high_watermark) == one->high_watermark &&
+           INT(one->request->object, told_log_start_offset) == one->log_start_offset;
 }
 
 static void count_read(const Fetch *f, bool is_sent) {
@@ -42,33 +43,39 @@ static void count_read(const Fetch *f, bool is_sent) {
         ADD(traffic, fetches, 1);
         if (is_sent && is_consumer && one->length) ADD(traffic, bytes_out, one->length);
         if (is_sent && f->response.session_id && !one->is_skipped) {
-            SET_INT(one->request, told_high_watermark, one->high_watermark);
-            SET_INT(one->request, told_log_start_offset, one->log_start_offset);
+            SET_INT(one->request->object, told_high_watermark, one->high_watermark);
+            SET_INT(one->request->object, told_log_start_offset, one->log_start_offset);
         }
     }
 }
 
-/* What Python needs to park the fetch or to update a session or a follower: the partitions, the positions of the
- * fetch offsets, the requests that had records, and the indexes of those that are at the end of the committed data. */
+/* What Python needs to park the fetch or to update a session or a follower: `Read` in fetch/fast_fetch.py. */
 static PyObject *describe(const Fetch *f) {
     bool is_read_committed = SLOT(f->params, isolation) == SLOT(f->response.grants, read_committed);
+    PyObject *requests = list_requests(&f->requests, f->response.grants);
     PyObject *partitions, *positions, *with_records, *at_end;
-    PyObject *result = Py_BuildValue("NN[][]", PyTuple_New(f->count), PyTuple_New(f->count));
-    if (!result || !PyArg_ParseTuple(result, "OOOO", &partitions, &positions, &with_records, &at_end)) return result;
+    PyObject *result = Py_BuildValue("NNN[][]", requests, PyTuple_New(f->count), PyTuple_New(f->count));
+    if (!result || !PyArg_ParseTuple(result, "OOOOO", &requests, &partitions, &positions, &with_records, &at_end))
+        return result;
     for (Py_ssize_t i = 0; i < f->count; i++) {
         const Fetched *one = &f->fetched[i];
         PyTuple_SetItem(partitions, i, Py_XNewRef(SLOT(one->grant, partition)));
         PyTuple_SetItem(positions, i, Py_NewRef(one->position));
         int64_t end = is_read_committed ? one->last_stable_offset : one->high_watermark;
         if (!f->response.session_id) continue;
-        if (one->length) PyList_Append(with_records, one->request);
-        else if (INT(one->request, fetch_offset) == end) append_new(at_end, PyLong_FromSsize_t(i));
+        if (one->length) PyList_Append(with_records, one->request->object);
+        else if (one->request->offset == end) append_new(at_end, PyLong_FromSsize_t(i));
     }
     return result;
 }
 
 static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
-    Decline decline = read_all(f, requests);
+    Decline decline = get_requests(&f->requests, f->response.grants, f->response.version, requests);
+    if (!decline && !PyErr_Occurred()) {
+        if (!(f->fetched = PyMem_Calloc(f->requests.count, sizeof(Fetched)))) return PyErr_NoMemory();
+        f->count = f->requests.count;
+        decline = read_all(f);
+    }
     if (decline || PyErr_Occurred()) return PyErr_Occurred() ? NULL : Py_NewRef(decline);
     bool waits = may_wait && f->records_bytes < INT(f->params, min_bytes);
     if (!waits && f->pay != Py_None && !drop_is(call_with(f->pay, PyLong_FromLongLong(f->records_bytes)), Py_True))
@@ -92,15 +99,12 @@ PyObject *fetch(PyObject *Py_UNUSED(module), PyObject *args) {
     FetchResponse *response = &f.response;
     PyObject *requests;
     int may_wait;
-    if (!PyArg_ParseTuple(args, "OOO!pOOiiiO", &response->grants, &f.params, &PyList_Type, &requests, &may_wait,
-                          &f.permitted, &f.pay, &response->version, &response->correlation_id, &response->session_id,
-                          &response->traffic))
+    if (!PyArg_ParseTuple(args, "OOOpOOiiiO", &response->grants, &f.params, &requests, &may_wait, &f.permitted, &f.pay,
+                          &response->version, &response->correlation_id, &response->session_id, &response->traffic))
         return NULL;
-    f.count = PyList_Size(requests);
-    if (f.count > INT(response->grants, reads_max)) return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("size"));
-    if (!(f.fetched = PyMem_Calloc(f.count, sizeof(Fetched)))) return PyErr_NoMemory();
     PyObject *result = serve(&f, requests, may_wait);
     while (f.count > 0) clear_fetched(&f.fetched[--f.count]);
     PyMem_Free(f.fetched);
+    clear_requests(&f.requests);
     return result;
 }

@@ -3,16 +3,23 @@
 #include "fast_path.h"
 
 typedef struct {
-    Position high_watermark, last_stable, bound;
-    PyObject *bound_metadata; /* owned */
+    int64_t high_watermark, last_stable, offset;
+    PyObject *metadata; /* owned; `offset` with its position */
 } Bounds;
 
-static PyObject *grant_for(PyObject *grants, PyObject *request) {
-    return grant_of(grants, SLOT(request, topic), SLOT(request, topic_id), SLOT(request, partition));
+static PyObject *grant_for(PyObject *grants, const Request *request) {
+    return grant_of(grants, request->topic, request->topic_id, request->partition);
 }
 
 static bool is_read_committed(PyObject *grants, PyObject *params) {
     return SLOT(params, isolation) == SLOT(grants, read_committed);
+}
+
+/* False if the partition is repeated in a fetch. Each request begins by increasing `Grants.visit`. */
+static bool is_first_visit(PyObject *grants, PyObject *grant) {
+    if (SLOT(grant, visit) == SLOT(grants, visit)) return false;
+    SET(grant, visit, Py_XNewRef(SLOT(grants, visit)));
+    return true;
 }
 
 /* Whether the fetch is from an in-sync follower, and not from an earlier run of it (KIP-903). */
@@ -23,14 +30,13 @@ static bool is_known_follower(PyObject *grant, PyObject *params) {
 }
 
 /* Whether this replica may be read, and has the history that the reader expects (F10-F12, F16). */
-static bool may_read(PyObject *grant, PyObject *params, PyObject *request) {
-    int64_t current_epoch = INT(request, current_leader_epoch), last_epoch = INT(request, last_fetched_epoch);
+static bool may_read(PyObject *grant, PyObject *params, const Request *request) {
+    long long current_epoch = request->current_epoch, last_epoch = request->last_epoch, offset = request->offset;
     if (current_epoch != -1 && current_epoch != INT(grant, leader_epoch)) return false;
     if (IS_TRUE(params, fetch_only_leader) && !IS_TRUE(grant, is_leader)) return false;
     if (IS_TRUE(params, is_from_follower) && !is_known_follower(grant, params)) return false;
     if (last_epoch == -1 || last_epoch == INT(SLOT(SLOT(grant, log), leader_epochs), latest_epoch)) return true;
-    long long fetch_offset = INT(request, fetch_offset);
-    return drop_is(CALL(SLOT(grant, partition), "diverging_epoch", "LL", (long long)last_epoch, fetch_offset), Py_None);
+    return drop_is(CALL(SLOT(grant, partition), "diverging_epoch", "LL", last_epoch, offset), Py_None);
 }
 
 static Bounds bounds_of(PyObject *grants, PyObject *grant, PyObject *params) {
@@ -43,9 +49,9 @@ static Bounds bounds_of(PyObject *grants, PyObject *grant, PyObject *params) {
     PyObject *high_watermark = SLOT(partition, _high_watermark);
     PyObject *bound = is_read_committed(grants, params) ? stable : high_watermark;
     if (IS_TRUE(params, is_from_follower)) bound = SLOT(log, log_end_offset_metadata);
-    Bounds bounds = {.high_watermark = position_of(high_watermark), .bound_metadata = Py_XNewRef(bound)};
-    bounds.last_stable = stable == high_watermark ? bounds.high_watermark : position_of(stable);
-    bounds.bound = bound == high_watermark ? bounds.high_watermark : position_of(bound);
+    Bounds bounds = {.high_watermark = field_of(high_watermark, 0), .metadata = Py_XNewRef(bound)};
+    bounds.last_stable = stable == high_watermark ? bounds.high_watermark : field_of(stable, 0);
+    bounds.offset = bound == high_watermark ? bounds.high_watermark : field_of(bound, 0);
     Py_XDECREF(stable);
     return bounds;
 }
@@ -58,44 +64,44 @@ static PyObject *aborted_in(const Fetched *f) {
 
 /* Cuts the slice from the fetch offset to the bound or the limit, whichever comes first (F20, F21). */
 static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bool is_first_batch, bool *is_partial) {
-    int64_t offset = INT(f->request, fetch_offset);
+    int64_t offset = f->request->offset;
+    Position bound = position_of(bounds->metadata);
     Found found;
     if (!find_batch(f->grant, offset, &found)) return TEXT("lookup");
     f->segment = Py_NewRef(found.segment);
     int64_t base_offset = INT(f->segment, base_offset);
-    if (bounds->bound.segment < base_offset) return TEXT("lookup");
-    int64_t end = bounds->bound.segment > base_offset ? INT(f->segment, size) : bounds->bound.position;
+    if (bound.segment < base_offset) return TEXT("lookup");
+    int64_t end = bound.segment > base_offset ? INT(f->segment, size) : bound.position;
     int64_t limit = is_first_batch && found.size > max_bytes ? found.size : max_bytes;
     int64_t length = Py_MIN(end - found.position, limit);
     *is_partial = length > 0 && limit < found.size;
     f->start = found.position;
     f->length = length > 0 && !*is_partial ? length : 0;
     f->is_recent = found.is_recent;
-    f->position = tuple_like(bounds->bound_metadata, 3, (int64_t[]){offset, base_offset, found.position});
+    f->position = tuple_like(bounds->metadata, 3, (int64_t[]){offset, base_offset, found.position});
     return NULL;
 }
 
 Decline read_partition(PyObject *grants, PyObject *params, Fetched *f, int64_t bytes_left, bool is_first_batch) {
     if (!(f->grant = grant_for(grants, f->request)) || !may_read(f->grant, params, f->request))
         return TEXT("partition");
-    if (!is_first_visit(f->grant)) return TEXT("request");
+    if (!is_first_visit(grants, f->grant)) return TEXT("request");
     Bounds bounds = bounds_of(grants, f->grant, params);
-    f->high_watermark = bounds.high_watermark.offset;
-    f->last_stable_offset = bounds.last_stable.offset;
+    f->high_watermark = bounds.high_watermark;
+    f->last_stable_offset = bounds.last_stable;
     f->log_start_offset = INT(SLOT(f->grant, log), log_start_offset);
-    int64_t offset = INT(f->request, fetch_offset), max_bytes = INT(f->request, max_bytes);
+    int64_t offset = f->request->offset, max_bytes = f->request->max_bytes;
     bool is_partial = false;
     Decline decline = NULL;
-    if (PyErr_Occurred() || offset < f->log_start_offset || offset > bounds.bound.offset) decline = TEXT("offset");
-    else if (offset == bounds.bound.offset) f->position = Py_NewRef(bounds.bound_metadata);
+    if (PyErr_Occurred() || offset < f->log_start_offset || offset > bounds.offset) decline = TEXT("offset");
+    else if (offset == bounds.offset) f->position = Py_NewRef(bounds.metadata);
     else decline = cut_slice(f, &bounds, Py_MIN(max_bytes, bytes_left), is_first_batch, &is_partial);
-    Py_XDECREF(bounds.bound_metadata);
+    Py_XDECREF(bounds.metadata);
     if (!decline && !is_partial && is_read_committed(grants, params)) f->aborted = aborted_in(f);
     return decline;
 }
 
 void clear_fetched(Fetched *f) {
-    Py_CLEAR(f->request);
     Py_CLEAR(f->grant);
     Py_CLEAR(f->segment);
     Py_CLEAR(f->position);
@@ -103,32 +109,34 @@ void clear_fetched(Fetched *f) {
 }
 
 /* The bytes that a parked fetch could read from one partition (F26); -1 if more than bytes has changed. */
-static int64_t available_in(PyObject *grants, PyObject *params, PyObject *request, PyObject *watched, Position from) {
+static int64_t available_in(PyObject *grants, PyObject *params, const Request *request, PyObject *watched,
+                            Position from) {
     PyObject *grant = grant_for(grants, request);
     int64_t available = -1;
     if (grant && SLOT(grant, partition) == watched && may_read(grant, params, request)) {
-        Bounds bounds = bounds_of(grants, grant, params);
-        Py_XDECREF(bounds.bound_metadata);
-        int64_t max_bytes = INT(request, max_bytes);
-        if (from.offset == bounds.bound.offset) available = 0;
-        if (from.offset < bounds.bound.offset && from.segment >= 0 && from.segment == bounds.bound.segment)
-            available = Py_MIN(bounds.bound.position - from.position, max_bytes);
+        PyObject *metadata = bounds_of(grants, grant, params).metadata;
+        Position bound = position_of(metadata);
+        Py_XDECREF(metadata);
+        if (from.offset == bound.offset) available = 0;
+        if (from.offset < bound.offset && from.segment >= 0 && from.segment == bound.segment)
+            available = Py_MIN(bound.position - from.position, request->max_bytes);
     }
     Py_XDECREF(grant);
     return available;
 }
 
 PyObject *available_bytes(PyObject *Py_UNUSED(module), PyObject *args) {
-    PyObject *grants, *params, *requests, *watched, *positions;
-    if (!PyArg_ParseTuple(args, "OOO!O!O!", &grants, &params, &PyList_Type, &requests, &PyTuple_Type, &watched,
+    PyObject *grants, *params, *list, *watched, *positions;
+    if (!PyArg_ParseTuple(args, "OOO!O!O!", &grants, &params, &PyList_Type, &list, &PyTuple_Type, &watched,
                           &PyTuple_Type, &positions))
         return NULL;
-    int64_t total = 0;
-    for (Py_ssize_t i = 0; total >= 0 && i < PyList_Size(requests); i++) {
+    Requests requests = {0};
+    int64_t total = get_requests(&requests, grants, 0, list) ? -1 : 0;
+    for (Py_ssize_t i = 0; total >= 0 && i < requests.count; i++) {
         Position from = position_of(PyTuple_GetItem(positions, i));
-        PyObject *request = PyList_GetItem(requests, i);
-        int64_t available = available_in(grants, params, request, PyTuple_GetItem(watched, i), from);
+        int64_t available = available_in(grants, params, &requests.items[i], PyTuple_GetItem(watched, i), from);
         total = available < 0 ? -1 : total + available;
     }
+    clear_requests(&requests);
     return PyErr_Occurred() ? NULL : PyLong_FromLongLong(total);
 }

@@ -46,7 +46,7 @@ static void put_aborted(Writer *w, PyObject *aborted) {
 
 static void put_partition(Encoder *e, const Fetched *f) {
     Writer *w = &e->out;
-    put_int(w, 4, INT(f->request, partition));
+    put_int(w, 4, f->request->partition);
     put_int(w, 2, 0); /* no error */
     put_int(w, 8, f->high_watermark);
     put_int(w, 8, f->last_stable_offset);
@@ -59,10 +59,10 @@ static void put_partition(Encoder *e, const Fetched *f) {
 
 /* Returns the end of the consecutive partitions of one topic that begin at `first`, and counts those to be sent. */
 static const Fetched *topic_end(const Fetched *first, const Fetched *end, int64_t *count) {
-    PyObject *name = SLOT(first->request, topic);
+    PyObject *name = first->request->topic;
     for (*count = 0; first < end; first++) {
         if (first->is_skipped) continue;
-        PyObject *other = SLOT(first->request, topic);
+        PyObject *other = first->request->topic;
         if (other != name && !(name && other && PyObject_RichCompareBool(name, other, Py_EQ) == 1)) break;
         ++*count;
     }
@@ -77,7 +77,7 @@ static void put_topics(Encoder *e, const Fetched *first, const Fetched *end) {
     for (const Fetched *f = first; f < end;) {
         const Fetched *next = topic_end(f, end, &count);
         bool by_id = e->response->version >= FIRST_WITH_TOPIC_IDS;
-        put_topic(&e->out, by_id ? SLOT(f->request, topic_id) : SLOT(f->request, topic));
+        put_topic(&e->out, by_id ? f->request->topic_id : f->request->topic);
         put_length(&e->out, 4, count);
         for (; f < next; f++)
             if (!f->is_skipped) put_partition(e, f);

@@ -20,9 +20,10 @@ static bool is_equal(PyObject *one, PyObject *other) {
     return one && other && (one == other || PyObject_RichCompareBool(one, other, Py_EQ) == 1);
 }
 
-PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, PyObject *index) {
-    if (PyErr_Occurred()) return NULL;
-    PyObject *key = PyTuple_Pack(2, name, index);
+PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, int64_t index) {
+    PyObject *number = PyErr_Occurred() ? NULL : PyLong_FromLongLong(index);
+    PyObject *key = number ? PyTuple_Pack(2, name, number) : NULL;
+    Py_XDECREF(number);
     PyObject *partition = look_up(SLOT(grants, partitions), key);
     if (!partition) return NULL;
     if (topic_id != SLOT(grants, null_uuid) && !is_equal(topic_id, SLOT(partition, topic_id))) return NULL;
@@ -33,11 +34,4 @@ PyObject *grant_of(PyObject *grants, PyObject *name, PyObject *topic_id, PyObjec
     grant = CALL(grants, "issue", "O", partition);
     if (grant == Py_None) Py_CLEAR(grant);
     return grant;
-}
-
-bool is_first_visit(PyObject *grant) {
-    PyObject *visit = SLOT(SLOT(grant, grants), visit);
-    if (SLOT(grant, visit) == visit) return false;
-    SET(grant, visit, Py_XNewRef(visit));
-    return true;
 }

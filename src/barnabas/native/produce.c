@@ -142,9 +142,7 @@ static Decline check_partition(Produce *p, PyObject *topic) {
     Cursor records = get_bytes(&p->in, get_length(&p->in, 4));
     get_no_tags(&p->in);
     if (p->in.failed) return TEXT("request");
-    PyObject *number = PyLong_FromLongLong(index);
-    PyObject *grant = grant_of(p->grants, SLOT(topic, name), SLOT(topic, topic_id), number);
-    Py_XDECREF(number);
+    PyObject *grant = grant_of(p->grants, SLOT(topic, name), SLOT(topic, topic_id), index);
     if (!grant) return TEXT("partition");
     Batch *batch = &p->batches[p->count];
     Write *write = &p->writes[p->count++];

@@ -44,7 +44,7 @@ PyObject *append_fetched(PyObject *Py_UNUSED(module), PyObject *args) {
     PyObject *grants, *partition;
     Py_buffer view;
     if (!PyArg_ParseTuple(args, "OOy*", &grants, &partition, &view)) return NULL;
-    PyObject *grant = grant_of(grants, SLOT(partition, topic), SLOT(partition, topic_id), SLOT(partition, partition));
+    PyObject *grant = grant_of(grants, SLOT(partition, topic), SLOT(partition, topic_id), INT(partition, partition));
     int64_t size = 0;
     if (grant && SLOT(grant, partition) == partition)
         size = append_batches(grants, grant, reader_of(&view, 0, false).in);

@@ -77,7 +77,7 @@ class Grant:
         may_replicate: whether this follower may append batches of its leader's epoch.
         size_max, offset_max, timestamp_max: what the segment takes without a roll.
         is_only_replica: an append advances the high watermark.
-        visit: the last request that named the partition.
+        visit: the last fetch that named the partition.
     """
 
     __slots__ = (
@@ -195,7 +195,7 @@ class Grants:
         produce_bytes_max: a Produce request and what it decompresses to, together.
         copy_bytes_max: records that are copied into one Fetch response.
         interrupted: the failure of a log directory in which an append could not be completed in memory.
-        visit: counts requests, to detect a partition that one of them repeats.
+        visit: counts requests, to detect a repeated partition and to limit the time for decompression.
     """
 
     __slots__ = (
