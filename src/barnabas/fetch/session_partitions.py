@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
-from itertools import islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, cast
 
@@ -26,6 +25,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.replica.fetch import FetchIsolation, FetchPartition, FetchPartitionResult
 from barnabas.replica.quiet_readers import QuietReaders
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA, LogOffsetMetadata
+from barnabas.timing.steps import Steps, run_in_slices
 
 if TYPE_CHECKING:
     from barnabas.replica.partition import Partition
@@ -70,12 +70,11 @@ class QuietChanges:
         call_soon: runs a function at the end of this iteration or in the next, never at once.
     """
 
-    __slots__ = ("_call_soon", "_scan", "_waiting")
+    __slots__ = ("_call_soon", "_waiting")
 
     def __init__(self, call_soon: Callable[[Callable[[], None]], None]) -> None:
         self._call_soon = call_soon
         self._waiting: deque[QuietReaders] = deque()
-        self._scan: Iterator[SessionPartitions] | None = None
 
     def readers_of(self, partition: Partition) -> QuietReaders:
         """Return the list in which sessions register a partition that becomes quiet now."""
@@ -94,7 +93,9 @@ class QuietChanges:
             readers.by_session.clear()
             return
         if not self._waiting:
-            self._call_soon(self._mark_batch)
+            self._call_soon(
+                lambda: run_in_slices(self._mark_waiting(), self._call_soon, steps_max=MARKED_PER_TURN)
+            )
         self._waiting.append(readers)
 
     def catch_up(self, session: SessionPartitions) -> None:
@@ -104,19 +105,16 @@ class QuietChanges:
             if partition is not None:
                 session._changed(partition)
 
-    def _mark_batch(self) -> None:
-        readers = self._waiting[0]
-        if self._scan is None:
-            self._scan = iter(list(readers.by_session))
-        for session in islice(self._scan, MARKED_PER_TURN):
-            partition = readers.by_session.pop(session, None)
-            if partition is not None:  # else it was marked for another reason
-                session._changed(partition)
-        if not readers.by_session:
-            self._waiting.popleft()
-            self._scan = None
-        if self._waiting:
-            self._call_soon(self._mark_batch)
+    def _mark_waiting(self) -> Steps[None]:
+        while self._waiting:
+            by_session = self._waiting[0].by_session
+            for session in list(by_session):
+                partition = by_session.pop(session, None)
+                if partition is not None:  # else it was marked for another reason
+                    session._changed(partition)
+                yield None
+            if not by_session:
+                self._waiting.popleft()
 
 
 def _wake_nothing(_: Hashable) -> None:

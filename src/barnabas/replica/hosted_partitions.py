@@ -9,8 +9,8 @@ one briefly does in Apache Kafka, and clients retry. Deletions are queued in the
 """
 
 import logging
+from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from itertools import islice
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -31,7 +31,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.timing.steps import StepRunner, Steps
+from barnabas.timing.steps import StepRunner, Steps, run_in_slices, run_slice
 
 logger = logging.getLogger(__name__)
 
@@ -131,6 +131,7 @@ class HostedPartitions:
         "_log_config_for",
         "_log_manager",
         "_now_ms",
+        "_now_us",
         "_steps",
         "_to_configure",
         "_to_delete",
@@ -157,7 +158,8 @@ class HostedPartitions:
         call_soon: Callable[[Callable[[], None]], None] | None = None,
     ) -> None:
         self._call_soon = call_soon
-        self._steps = StepRunner(lambda: now_ms() * 1000, call_soon) if call_soon else StepRunner()
+        self._now_us = lambda: now_ms() * 1000
+        self._steps = StepRunner(self._now_us, call_soon) if call_soon else StepRunner()
         self._local_id = local_id
         self._image = image
         self._log_manager = log_manager
@@ -171,7 +173,7 @@ class HostedPartitions:
         self._unopened: set[tuple[str, int]] = set()
         self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
         self._is_opening = False  # whether `_open_batch` is scheduled
-        self._to_delete: dict[tuple[str, int], bool] = {}  # in order; False only renames to -stray
+        self._to_delete: OrderedDict[tuple[str, int], bool] = OrderedDict()  # False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
         self.adopts_logs = True
         self.deleted_topic_ids: Collection[bytes] = ()
@@ -296,7 +298,7 @@ class HostedPartitions:
             if changed is not None:
                 touched.append(changed)
         if self._to_delete and not deleting:
-            self._delete_batch()
+            self._start_deleting()
         self._apply_configs(delta)
         self._continue_opening()
         return touched
@@ -309,14 +311,15 @@ class HostedPartitions:
 
     def _open_batch(self) -> None:
         self._is_opening = False
-        opened = []
-        until_ms = self._now_ms() + TURN_MS
-        for _ in range(OPENED_PER_TURN):
-            if not self._waiting or self._now_ms() >= until_ms:
-                break
-            opened += self._open_next(next(iter(self._waiting)))
+        opened: list[tuple[bytes, int]] = []
+        run_slice(self._open_waiting(opened), self._now_us, TURN_MS * 1000, OPENED_PER_TURN)
         self._continue_opening()
         self._report_opened(opened)
+
+    def _open_waiting(self, opened: list[tuple[bytes, int]]) -> Steps[None]:
+        while self._waiting:
+            opened += self._open_next(next(iter(self._waiting)))
+            yield None
 
     def _open_next(self, topic_id: bytes) -> list[tuple[bytes, int]]:
         """Open the first queued partition of a topic and return it, unless it is gone by now."""
@@ -480,19 +483,23 @@ class HostedPartitions:
 
     def delete_waiting(self) -> None:
         """Delete all queued logs now, so that a clean shutdown leaves none behind."""
-        while self._to_delete:
-            self._delete_log(next(iter(self._to_delete)))
+        for _ in self._delete_in_steps():
+            pass
 
-    def _delete_batch(self) -> None:
+    def _start_deleting(self) -> None:
         if self._call_soon is None:
             self.delete_waiting()
-        until_ms = self._now_ms() + TURN_MS
-        for name in list(islice(self._to_delete, DELETED_PER_TURN)):
-            self._delete_log(name)
-            if self._now_ms() >= until_ms:
-                break
-        if self._to_delete and self._call_soon is not None:
-            self._call_soon(self._delete_batch)
+        else:
+            steps, slice_us = self._delete_in_steps(), TURN_MS * 1000
+            run_in_slices(
+                steps, self._call_soon, steps_max=DELETED_PER_TURN, now_us=self._now_us, slice_us=slice_us
+            )
+
+    def _delete_in_steps(self) -> Steps[None]:
+        while self._to_delete:
+            self._delete_log(next(iter(self._to_delete)))
+            if self._to_delete:
+                yield None
 
     def _delete_log(self, name: tuple[str, int]) -> None:
         remove = self._log_manager.delete if self._to_delete.pop(name) else self._log_manager.set_aside

@@ -86,10 +86,27 @@ def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[
     return results
 
 
-def run_slice(steps: Steps[None], now_us: Callable[[], int]) -> bool:
-    """Advance steps that never wait by one time slice, for a caller on a timer. Return whether they ended."""
-    until_us = now_us() + STEP_US
-    return all(now_us() < until_us for _ in steps)
+def run_slice(
+    steps: Steps[None], now_us: Callable[[], int], slice_us: int = STEP_US, steps_max: int | None = None
+) -> bool:
+    """Advance steps that never wait by one time slice or `steps_max` steps. Return whether they ended."""
+    until_us = now_us() + slice_us
+    return all(count != steps_max and now_us() < until_us for count, _ in enumerate(steps, 1))
+
+
+def run_in_slices(
+    steps: Steps[None],
+    call_soon: Callable[[Callable[[], None]], None],
+    *,
+    steps_max: int,
+    now_us: Callable[[], int] = lambda: 0,
+    slice_us: int = STEP_US,
+) -> None:
+    """Run one slice now and one in every iteration, for work that must not queue in a `StepRunner`."""
+    if not run_slice(steps, now_us, slice_us, steps_max):
+        call_soon(
+            partial(run_in_slices, steps, call_soon, steps_max=steps_max, now_us=now_us, slice_us=slice_us)
+        )
 
 
 class StepRunner:
