@@ -4,7 +4,7 @@ A parked fetch keeps its request and the position of each fetch offset, but no r
 alone decide when the wait ends, so the check does not read the log.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from enum import Enum
 from typing import Final, Protocol
 
@@ -58,12 +58,14 @@ class DelayedFetch(DelayedOperation):
         answer: reads again and calls `respond`.
         is_throttled: None never throttles followers.
         fast: set if the fast path parked the fetch.
+        owner: the connection.
     """
 
     __slots__ = (
         "_is_throttled",
         "_serve",
         "fast",
+        "owner",
         "params",
         "parked_us",
         "positions",
@@ -86,9 +88,11 @@ class DelayedFetch(DelayedOperation):
         is_throttled: IsThrottled | None = None,
         shared_reads: object = None,  # noqa: ARG002 - accepted for compatibility
         fast: FastFetch | None = None,
+        owner: Hashable | None = None,
     ) -> None:
         super().__init__(deadline_ms)
         self.fast = fast
+        self.owner = owner
         self.params = params
         self.requests = requests
         self.watched = watched
@@ -123,7 +127,7 @@ class DelayedFetch(DelayedOperation):
     def _release(self) -> None:
         # The purgatory's queue may still hold this operation, which must not keep the connection (F31).
         del self.respond, self._serve
-        self.fast = None
+        self.fast = self.owner = None
 
 
 class DelayedSessionFetch(DelayedFetch):

@@ -16,7 +16,7 @@ from barnabas.base.limits import FAILED_SESSION_CHARS_MAX, FAILED_SESSION_PARTIT
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.partitions import PartitionKey, asked_partitions, sort_out
 from barnabas.fetch.permissions import NOTHING, log_denials, permitted_topics, without_revoked
-from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, Failed, write_response
+from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, Failed, write_internal_error, write_response
 from barnabas.fetch.service import Requested, Respond
 from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, FetchSession
 from barnabas.fetch.session_cache import INVALID_SESSION_ID
@@ -231,17 +231,24 @@ class PendingFetch:
                 )
             )
             return
-        if self._permitted is not None:  # the ACLs may have changed while it waited
-            permitted = permitted_topics(context, self._from_follower)
-            if permitted is not self._permitted:
-                outcome = without_revoked(outcome, permitted)
-        partitions, results = outcome.partitions, outcome.results
-        if session is not None:
-            partitions, results = session.news(partitions, results, self._failed)  # type: ignore[arg-type]
-            context.services.fetches.settle(session.reading, outcome)
-        elif self._epoch == INITIAL_EPOCH and self.fits_session(False):
-            session_id = self._open_session(outcome)
-        write_response(context, session_id, partitions, results, self._failed, self._from_follower)
+        try:
+            if self._permitted is not None:  # the ACLs may have changed while it waited
+                permitted = permitted_topics(context, self._from_follower)
+                if permitted is not self._permitted:
+                    outcome = without_revoked(outcome, permitted)
+            partitions, results = outcome.partitions, outcome.results
+            if session is not None:
+                partitions, results = session.news(partitions, results, self._failed)  # type: ignore[arg-type]
+                context.services.fetches.settle(session.reading, outcome)
+            elif self._epoch == INITIAL_EPOCH and self.fits_session(False):
+                session_id = self._open_session(outcome)
+            write_response(context, session_id, partitions, results, self._failed, self._from_follower)
+        except Exception:
+            _log.exception("internal error while responding to %s", context)
+            outcome.release()
+            # The session may have recorded offsets that the client never receives.
+            context.services.fetch_sessions.close(session_id)
+            write_internal_error(context, outcome.partitions)
 
     def _open_session(self, outcome: FetchOutcome) -> int:
         """Open a session with the offsets of this response. Return its id, or 0 if there is no slot."""

@@ -61,6 +61,15 @@ def write_response(  # noqa: PLR0917 - a released signature
         context.respond(response)
 
 
+def write_internal_error(context: FetchContext, partitions: Sequence[FetchPartition]) -> None:
+    """Send UNKNOWN_SERVER_ERROR for the whole fetch. Old clients see only partition errors."""
+    code = ErrorCode.UNKNOWN_SERVER_ERROR
+    response = messages.FetchResponse(error_code=code)
+    if context.api_version < FIRST_WITH_TOPIC_IDS:
+        response.responses = _topics(context.api_version, (), (), [(one, code) for one in partitions])
+    context.respond(response)
+
+
 def _write_large(
     context: FetchContext,
     response: messages.FetchResponse,

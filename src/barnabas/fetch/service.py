@@ -33,6 +33,7 @@ from barnabas.replica.partition_traffic import count_out
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
+from barnabas.timing.owners import closing_on_error, is_gone
 from barnabas.timing.steps import Steps, next_iteration
 
 if TYPE_CHECKING:
@@ -198,14 +199,18 @@ class FetchService:
             session.notify()
 
     def _respond(self, fetch: _Fetch, reason: FetchReason) -> None:
-        if fetch.params.is_from_follower:
-            self._replicas.replication_bytes_out += fetch.records_bytes
-        elif fetch.records_bytes:
-            count_out(self._partitions.by_name, fetch.requests, fetch.results)
         outcome = FetchOutcome(fetch.requests, fetch.results, reason, fetch.records_bytes, fetch.parked_us)
-        if fetch.parked_us >= 0:
-            outcome.answered_us = self._clock.monotonic_us()
-        fetch.respond(outcome)
+        try:
+            if fetch.params.is_from_follower:
+                self._replicas.replication_bytes_out += fetch.records_bytes
+            elif fetch.records_bytes:
+                count_out(self._partitions.by_name, fetch.requests, fetch.results)
+            if fetch.parked_us >= 0:
+                outcome.answered_us = self._clock.monotonic_us()
+            fetch.respond(outcome)
+        except Exception:
+            outcome.release()
+            raise
 
     def _fail(self, fetch: _Fetch) -> None:
         """Respond after an internal error, so that the client does not wait forever."""
@@ -217,16 +222,17 @@ class FetchService:
 
     def _serve_in_steps(self, fetch: _Fetch, disk_wait: Steps[None] | None = None) -> Steps[None]:
         """As `_serve`, while other requests run during disk waits (F44) and between steps."""
-        try:
-            yield from disk_wait or next_iteration()
-            yield from self._read_in_steps(fetch)
-        except Exception:
-            self._fail(fetch)
-            raise
-        if len(fetch.results) == len(fetch.requests):
-            self._respond_or_park(fetch)
-        else:  # the connection has closed
-            release_records(fetch.results)
+        with closing_on_error(fetch.owner):
+            try:
+                yield from disk_wait or next_iteration()
+                yield from self._read_in_steps(fetch)
+            except Exception:
+                self._fail(fetch)
+                raise
+            if len(fetch.results) == len(fetch.requests):
+                self._respond_or_park(fetch)
+            else:  # the connection has closed
+                release_records(fetch.results)
 
     def _read_in_steps(self, fetch: _Fetch) -> Steps[None]:
         is_large = len(fetch.requests) > INLINE_FETCH_PARTITIONS_MAX
@@ -234,7 +240,7 @@ class FetchService:
         while (done := len(fetch.results)) < len(fetch.requests):
             if is_large:
                 yield None
-            if not getattr(fetch.owner, "is_open", True):  # it may close between a wait's end and this step
+            if is_gone(fetch.owner):  # it may close between a wait's end and this step
                 return
             try:
                 self._read(fetch, fetch.requests[done : done + step])
@@ -271,6 +277,7 @@ class FetchService:
             answer=self._complete,
             is_throttled=self._is_throttled,
             fast=fast,
+            owner=owner,
         )
         keys: tuple[Hashable, ...] = watched
         if session is not None:
@@ -294,7 +301,7 @@ class FetchService:
         self._serve(self._woken(operation, requests, reason))
 
     def _woken(self, parked: DelayedFetch, requests: Sequence[FetchPartition], reason: FetchReason) -> _Fetch:
-        fetch = _Fetch(parked.params, requests, parked.respond, None, self._partitions.removals)
+        fetch = _Fetch(parked.params, requests, parked.respond, parked.owner, self._partitions.removals)
         fetch.reason, fetch.parked_us = reason, parked.parked_us
         return fetch
 

@@ -11,6 +11,7 @@ from functools import partial
 
 from barnabas.base.limits import COLD_READ_TRIES_MAX
 from barnabas.system.cold_reads import ColdReadError, ColdReads
+from barnabas.timing.owners import closing_on_error
 from barnabas.timing.steps import Steps, wait_for
 
 
@@ -68,4 +69,5 @@ class ColdLookups:
             return
         if owner is not None:
             del self._waiting[owner]
-        again()
+        with closing_on_error(owner):
+            again()

@@ -34,6 +34,7 @@ from barnabas.storage.offset_lookup import (
 )
 from barnabas.storage.remote_tier import RemotePendingError
 from barnabas.system.cold_reads import ColdReadError
+from barnabas.timing.owners import closing_on_error, is_gone
 from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
@@ -97,8 +98,9 @@ class OffsetsByTime:
             except Exception:
                 _log.exception("internal error while looking up offsets")
                 results = [ListOffsetsResult(error_code=ErrorCode.UNKNOWN_SERVER_ERROR)] * len(requests)
-        if getattr(owner, "is_open", True):
-            respond(results)
+        if not is_gone(owner):
+            with closing_on_error(owner):
+                respond(results)
 
     def _find(
         self,

@@ -15,6 +15,7 @@ from enum import Enum
 from itertools import islice
 from typing import Final
 
+from barnabas.timing.owners import close_if_waiting
 from barnabas.timing.timer_wheel import Timer, TimerWheel
 
 TRIES_MAX_PER_TURN: Final = 64
@@ -80,8 +81,7 @@ class DelayedOperation(Timer):
         """End the operation and respond. Return False if it had already ended (F28)."""
         if self.is_done:
             return False
-        self._end("completed")
-        self.on_complete(reason)
+        self._respond("completed", reason)
         return True
 
     def cancel(self) -> bool:
@@ -95,8 +95,16 @@ class DelayedOperation(Timer):
     def fire(self) -> None:
         """End the operation at its deadline and respond (F30)."""
         if not self.is_done:
-            self._end("expired")
-            self.on_complete(None)
+            self._respond("expired", None)
+
+    def _respond(self, how: str, reason: Enum | None) -> None:
+        owner = self._owner
+        self._end(how)
+        try:
+            self.on_complete(reason)
+        except Exception:
+            close_if_waiting(owner)
+            raise
 
     def _end(self, how: str) -> None:
         self.is_done = True
