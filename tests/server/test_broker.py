@@ -1,4 +1,4 @@
-"""A broker in this process: start, serve, stop, start again. Real sockets and files, no sleeping."""
+"""One broker: start, serve, stop, start again. Real sockets and files, no sleeping."""
 
 import shutil
 import socket
@@ -8,7 +8,9 @@ import pytest
 from barnabas.net.local_listener import SOCKET_FILE
 from barnabas.protocol import messages
 from barnabas.server.broker import StartError
+from barnabas.testing import KafkaBroker
 from harness.threaded_broker import ThreadedBroker
+from harness.wire import Wire
 
 
 def test_a_clean_stop_keeps_everything(tmp_path):
@@ -22,28 +24,38 @@ def test_a_clean_stop_keeps_everything(tmp_path):
         assert second.topic_ids() == before
 
 
-def test_deleted_topics_stay_deleted_and_a_new_one_of_the_name_is_another(tmp_path):
-    with ThreadedBroker(tmp_path) as running:
-        running.create("again")
-        first_id = running.topic_ids()["again"]
-        gone = running.ask(messages.DeleteTopicsRequest(topic_names=["again", "never"]), 5)
+def ask(broker, request, version):
+    with Wire(broker.brokers[0].port) as wire:
+        return wire.ask(request, version)
+
+
+def topic_ids(broker):
+    return {
+        one.name: bytes(one.topic_id) for one in ask(broker, messages.MetadataRequest(topics=None), 12).topics
+    }
+
+
+def test_deleted_topics_stay_deleted_and_a_new_one_of_the_name_is_another():
+    with KafkaBroker(topics={"again": 2}) as broker:
+        first_id = topic_ids(broker)["again"]
+        gone = ask(broker, messages.DeleteTopicsRequest(topic_names=["again", "never"]), 5)
         assert {r.name: r.error_code for r in gone.responses} == {"again": 0, "never": 3}
-        assert running.topic_ids() == {}
-        running.create("again")
-        second_id = running.topic_ids()["again"]
-    assert second_id != first_id
-    with ThreadedBroker(tmp_path) as restarted:
-        assert restarted.topic_ids() == {"again": second_id}
+        assert topic_ids(broker) == {}
+        broker.create_topic("again", partitions=2)
+        second_id = topic_ids(broker)["again"]
+        assert second_id != first_id
+        broker.restart()
+        assert topic_ids(broker) == {"again": second_id}
 
 
-def test_producer_ids_are_never_given_twice_across_restarts(tmp_path):
+def test_producer_ids_are_never_given_twice_across_restarts():
     seen = []
-    for _ in range(3):
-        with ThreadedBroker(tmp_path) as running:
-            seen += [
-                running.ask(messages.InitProducerIdRequest(transactional_id=None), 4).producer_id
-                for _ in range(2)
-            ]
+    with KafkaBroker() as broker:
+        for start in range(3):
+            if start:
+                broker.restart()
+            request = messages.InitProducerIdRequest(transactional_id=None)
+            seen += [ask(broker, request, 4).producer_id for _ in range(2)]
     assert len(set(seen)) == len(seen)
 
 
@@ -86,20 +98,20 @@ def test_several_directories_share_the_partitions(tmp_path):
     assert homes == {"a", "b"}
 
 
-def test_auto_creation_can_be_turned_off(tmp_path):
+def test_auto_creation_can_be_turned_off():
     asked = messages.MetadataRequest(topics=[messages.MetadataRequestMetadataRequestTopic(name="auto")])
-    with ThreadedBroker(tmp_path, "auto.create.topics.enable=false") as running:
-        assert running.ask(asked, 9).topics[0].error_code == 3
-    with ThreadedBroker(tmp_path, "num.partitions=3") as running:
-        answer = running.ask(asked, 9).topics[0]
+    with KafkaBroker(config={"auto.create.topics.enable": False}) as broker:
+        assert ask(broker, asked, 9).topics[0].error_code == 3
+    with KafkaBroker(config={"num.partitions": 3}) as broker:
+        answer = ask(broker, asked, 9).topics[0]
         assert (answer.error_code, len(answer.partitions)) == (0, 3)
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a" * 250, "white space", "slash/y"])
-def test_names_that_are_no_topics(tmp_path, name):
-    with ThreadedBroker(tmp_path) as running:
+def test_names_that_are_no_topics(name):
+    with KafkaBroker() as broker:
         asked = messages.MetadataRequest(topics=[messages.MetadataRequestMetadataRequestTopic(name=name)])
-        assert running.ask(asked, 9).topics[0].error_code == 17
+        assert ask(broker, asked, 9).topics[0].error_code == 17
 
 
 def test_the_metadata_tells_in_which_directory_a_partition_lies(tmp_path):

@@ -1,4 +1,4 @@
-"""Groups in a broker of this process: their topic, restarts and stops. Real sockets and files."""
+"""Groups in one broker: their topic, restarts and stops. Real sockets and files."""
 
 import time
 from pathlib import Path
@@ -6,6 +6,7 @@ from typing import Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages
+from barnabas.testing import KafkaBroker
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import poll, wait_until
 from harness.wire import Wire
@@ -15,12 +16,12 @@ OFFSETS_TOPIC = "__consumer_offsets"
 DEADLINE_S = 20
 
 
-def find(running: ThreadedBroker, *groups: str) -> list[Any]:
+def find(running: ThreadedBroker | Wire, *groups: str) -> list[Any]:
     response: Any = running.ask(messages.FindCoordinatorRequest(coordinator_keys=list(groups)), 4)
     return list(response.coordinators)
 
 
-def commit(running: ThreadedBroker, group: str, offset: int) -> int:
+def commit(running: ThreadedBroker | Wire, group: str, offset: int) -> int:
     partition = messages.OffsetCommitRequestOffsetCommitRequestPartition(
         partition_index=0, committed_offset=offset, committed_metadata=""
     )
@@ -74,9 +75,10 @@ def test_the_first_who_asks_for_a_coordinator_has_the_topic_made_and_is_told_at_
         }
 
 
-def test_a_topic_that_cannot_be_made_is_told_with_the_reason(tmp_path: Path) -> None:
-    with ThreadedBroker(tmp_path, "offsets.topic.replication.factor=3") as running:
-        (found,) = find(running, "g")
+def test_a_topic_that_cannot_be_made_is_told_with_the_reason() -> None:
+    config = {"offsets.topic.replication.factor": 3}
+    with KafkaBroker(config=config) as broker, Wire(broker.brokers[0].port) as wire:
+        (found,) = find(wire, "g")
     assert found.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert "3 time(s)" in found.error_message
 
@@ -128,24 +130,23 @@ def test_a_stop_answers_who_waits_in_a_group(tmp_path: Path) -> None:
         peer.close()
 
 
-def test_deleting_a_topic_drops_its_offsets(tmp_path: Path) -> None:
-    with ThreadedBroker(tmp_path) as running:
-        running.create(TOPIC)
-        find(running, "g")
-        commit(running, "g", 5)
-        running.ask(messages.DeleteTopicsRequest(topic_names=[TOPIC]), 5)
-        running.create(TOPIC)
+def test_deleting_a_topic_drops_its_offsets() -> None:
+    with KafkaBroker(topics={TOPIC: 2}) as broker, Wire(broker.brokers[0].port) as wire:
+        find(wire, "g")
+        assert commit(wire, "g", 5) == 0
+        wire.ask(messages.DeleteTopicsRequest(topic_names=[TOPIC]), 5)
+        broker.create_topic(TOPIC, partitions=2)
         request = messages.OffsetFetchRequest(
             groups=[messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id="g", topics=None)]
         )
-        response: Any = running.ask(request, 8)
+        response: Any = wire.ask(request, 8)
         assert response.groups[0].topics == []
 
 
-def test_a_malformed_share_coordinator_key_is_refused(tmp_path: Path) -> None:
-    with ThreadedBroker(tmp_path) as running:
+def test_a_malformed_share_coordinator_key_is_refused() -> None:
+    with KafkaBroker() as broker, Wire(broker.brokers[0].port) as wire:
         request = messages.FindCoordinatorRequest(key_type=2, coordinator_keys=["t"])
-        response: Any = running.ask(request, 6)
+        response: Any = wire.ask(request, 6)
         (found,) = response.coordinators
         assert found.error_code == ErrorCode.INVALID_REQUEST
-        assert running.topic_ids() == {}
+        assert wire.ask(messages.MetadataRequest(topics=None), 12).topics == []
