@@ -61,7 +61,7 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
             position += length
             if position > len(frame):
                 raise DecodeError(f"request header: client id of {length} bytes, {len(frame) - 10} left")
-            client_id = frame[_FIXED_BYTES:position].tobytes().decode("utf-8", "replace")
+            client_id = str(frame[_FIXED_BYTES:position], "utf-8", "replace")
         elif length < _NO_CLIENT_ID:
             raise DecodeError(f"request header: client id of {length} bytes")
         else:

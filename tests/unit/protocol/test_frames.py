@@ -57,6 +57,13 @@ def test_a_client_id_that_is_no_utf8_is_tolerated() -> None:
     assert _header(frame).client_id == "a\ufffd"
 
 
+@pytest.mark.parametrize("kind", [bytes, bytearray])
+def test_a_header_is_decoded_from_any_buffer_without_the_extension(kind, monkeypatch) -> None:
+    monkeypatch.setattr(frames, "extension", None)
+    frame = kind(frames.encode_request_header(ApiKey.METADATA, 0, 1, "ab"))
+    assert frames.decode_request_header(frame).client_id == "ab"
+
+
 def test_tagged_fields_of_the_header_are_skipped() -> None:
     frame = frames.encode_request_header(ApiKey.METADATA, 9, 1, "c")
     tagged = frame[:-1] + b"\2\1\3abc\x80\1\0"
