@@ -64,6 +64,19 @@ def test_a_retry_that_arrives_with_its_original_is_not_appended(tmp_path):
         assert produce_together(broker, [batch, other, batch, other]) == [(0, 2), (0, 3), (0, 2), (0, 4)]
 
 
+def test_a_later_request_of_another_api_sees_the_records(tmp_path):
+    latest = m.ListOffsetsRequestListOffsetsPartition(timestamp=-1)
+    topic = m.ListOffsetsRequestListOffsetsTopic(name="t", partitions=[latest])
+    request = m.ListOffsetsRequest(replica_id=-1, topics=[topic])
+    with running(tmp_path) as broker:
+        steady, reader = Steady(broker), Client(broker, "reader")
+        with broker.receiving_together():
+            steady.client.send(steady.produce_request(acks=0), PRODUCE)
+            reader.send(request, 7)
+        broker.settle()
+        assert decode_response(reader.responses[0], request.api_key, 7).topics[0].partitions[0].offset == 2
+
+
 def test_a_malformed_request_closes_only_its_own_connection(tmp_path):
     with running(tmp_path) as broker:
         request = Steady(broker).produce_request()

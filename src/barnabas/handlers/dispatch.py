@@ -98,15 +98,18 @@ class Dispatcher:
             context.api_version = 0
             context.respond(api_18_api_versions.unsupported_version(context))
             return
+        fast = services.fast_path
+        if api_key != _PRODUCE and fast is not None and fast.produces.deferred:
+            fast.produces.serve_deferred()  # they arrived earlier, so this request must see their records
         if services.metering is not None:
             if (metered := services.metering.admit(context, header, frame)) is None:
                 return
             context = metered
         if (
             api_key in fast_path.API_KEYS
-            and services.fast_path is not None
+            and fast is not None
             and len(frame) <= served.bytes_max
-            and services.fast_path.serve(context, api_key, frame, body_offset)
+            and fast.serve(context, api_key, frame, body_offset)
         ):
             return
         decode_and_serve(context, frame, body_offset)

@@ -32,20 +32,18 @@ class FastPath:
 
     def __init__(self, services: Services, native: ModuleType | None, python_path: PythonPath) -> None:
         self._native = native
-        self._produces = FastProduces(native, services, python_path)  # type: ignore[arg-type]
+        self.produces = FastProduces(native, services, python_path)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:
         """Serve a request whose body starts at `offset`. After False, the Python path serves it."""
         services = context.services
         if self._native is None or services.request_log.on:
-            (self._produces if api_key == _PRODUCE else self._fetches).paths[Decline.CONFIG] += 1
+            (self.produces if api_key == _PRODUCE else self._fetches).paths[Decline.CONFIG] += 1
             return False
         if api_key == _PRODUCE:
-            self._produces.serve(context, frame, offset)
+            self.produces.serve(context, frame, offset)
             return True
-        if self._produces.deferred:  # otherwise the fetch might park just before its records are appended
-            self._produces.serve_deferred()
         if decline := self._fetches.serve(context, frame, offset, services.settings.fetch_max_bytes):
             self._fetches.paths[decline] += 1
             return False
@@ -59,5 +57,5 @@ class FastPath:
         """Return the requests of each API by the reason for declining them; "" is the fast path."""
         return {
             name: {str(decline or ""): count for decline, count in counts.items()}
-            for name, counts in (("Produce", self._produces.paths), ("Fetch", self._fetches.paths))
+            for name, counts in (("Produce", self.produces.paths), ("Fetch", self._fetches.paths))
         }
