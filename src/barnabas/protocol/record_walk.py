@@ -48,7 +48,8 @@ def walk_records_in_python(section: Buffer, count: int, /) -> tuple[int, int, in
             position, timestamp_delta, offset_delta, _, key_size, _ = parse_record(section, position, end)
         except DecodeError as error:
             raise malformed_record(index, count) from error
-        highest, lowest = max(highest, timestamp_delta), min(lowest, timestamp_delta)
+        highest = timestamp_delta if timestamp_delta > highest else highest
+        lowest = timestamp_delta if timestamp_delta < lowest else lowest
         if key_size < 0 and keyless < 0:
             keyless = index
         if offset_delta != index and misplaced < 0:

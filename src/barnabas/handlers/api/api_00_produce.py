@@ -249,31 +249,35 @@ class _PendingProduce:
     def _response(self, outcome: AppendOutcome) -> messages.ProduceResponse:
         response = messages.ProduceResponse()
         results = iter(outcome.results)
-        leaders = NamedLeaders(self.context)
         for position, asked in enumerate(self.request.topic_data):
+            topic = messages.ProduceResponseTopicProduceResponse()
+            topic.name, topic.topic_id = asked.name, asked.topic_id
             error = self.unknown.get(position)
-            if error is None:
-                partitions = [
-                    self._partition_response(part.index, next(results), leaders)
-                    for part in asked.partition_data
-                ]
-            else:
-                partitions = [_failed(part.index, error) for part in asked.partition_data]
-            response.responses.append(
-                messages.ProduceResponseTopicProduceResponse(
-                    name=asked.name, topic_id=asked.topic_id, partition_responses=partitions
+            for part in asked.partition_data:
+                topic.partition_responses.append(
+                    _failed(part.index, error)
+                    if error
+                    else self._partition_response(part.index, next(results))
                 )
-            )
-        for at in leaders.endpoints():
-            response.node_endpoints.append(
-                messages.ProduceResponseNodeEndpoint(
-                    node_id=at.node_id, host=at.host, port=at.port, rack=at.rack
-                )
-            )
+            response.responses.append(topic)
+        for result in outcome.results:
+            if result.leader_id >= 0 and self.context.api_version >= _FIRST_WITH_CURRENT_LEADER:
+                response.node_endpoints = self._leader_endpoints(outcome)
+                break
         return response
 
+    def _leader_endpoints(self, outcome: AppendOutcome) -> list[messages.ProduceResponseNodeEndpoint]:
+        leaders = NamedLeaders(self.context)
+        for result in outcome.results:
+            if result.leader_id >= 0:
+                leaders.add(result.leader_id)
+        return [
+            messages.ProduceResponseNodeEndpoint(node_id=at.node_id, host=at.host, port=at.port, rack=at.rack)
+            for at in leaders.endpoints()
+        ]
+
     def _partition_response(
-        self, index: int, result: AppendPartitionResult, leaders: NamedLeaders
+        self, index: int, result: AppendPartitionResult
     ) -> messages.ProduceResponsePartitionProduceResponse:
         data = messages.ProduceResponsePartitionProduceResponse()
         data.index = index
@@ -293,7 +297,6 @@ class _PendingProduce:
             data.current_leader = messages.ProduceResponseLeaderIdAndEpoch(
                 leader_id=result.leader_id, leader_epoch=result.leader_epoch
             )
-            leaders.add(result.leader_id)
         return data
 
 
