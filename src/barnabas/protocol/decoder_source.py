@@ -22,7 +22,7 @@ from barnabas.protocol.source_writer import (
     untagged_fields,
 )
 
-_TEXT = 'b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""'
+_TEXT = 'str(b[p : p + n], "utf-8", "replace") if n else ""'
 
 
 class DecoderSource:

@@ -51,7 +51,7 @@ def decode_ApiVersionsRequest_3():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.client_software_name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.client_software_name = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             n = b[p] - 1
             p += 1
@@ -59,7 +59,7 @@ def decode_ApiVersionsRequest_3():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.client_software_version = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.client_software_version = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             if b[p]:
                 o0.unknown_tags, p, g = read_unknown_tags(b, p, g)
@@ -85,7 +85,7 @@ def decode_ApiVersionsRequest_4():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.client_software_name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.client_software_name = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             n = b[p] - 1
             p += 1
@@ -93,7 +93,7 @@ def decode_ApiVersionsRequest_4():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.client_software_version = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.client_software_version = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             if b[p]:
                 o0.unknown_tags, p, g = read_unknown_tags(b, p, g)
@@ -384,7 +384,7 @@ def decode_BeginTransactionRecord_0():
                         else:
                             if n < 0 or n > e - p or n > 32767:
                                 bad_length(n, e - p)
-                            o0.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                            o0.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                             p += n
                         if p != q3:
                             bad_tag_size(p - q3)
@@ -787,7 +787,7 @@ def decode_ConfigRecord_0():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.resource_name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.resource_name = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             n = b[p] - 1
             p += 1
@@ -795,7 +795,7 @@ def decode_ConfigRecord_0():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.name = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             n = b[p] - 1
             p += 1
@@ -806,7 +806,7 @@ def decode_ConfigRecord_0():
             else:
                 if n < 0 or n > e - p or n > 32767:
                     bad_length(n, e - p)
-                o0.value = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                o0.value = str(b[p : p + n], "utf-8", "replace") if n else ""
                 p += n
             if b[p]:
                 o0.unknown_tags, p, g = read_unknown_tags(b, p, g)
@@ -921,7 +921,7 @@ def decode_FeatureLevelRecord_0():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.name = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             o0.feature_level, = S0_unpack(b, p)
             p += 2
@@ -1169,7 +1169,7 @@ def decode_MetadataRequest_1():
                         p += 2
                         if n < 0 or n > e - p:
                             bad_length(n, e - p)
-                        o2.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                        o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                         p += n
                         o2.unknown_tags = None
                         a1.append(o2)
@@ -1213,7 +1213,7 @@ def decode_MetadataRequest_12():
                         else:
                             if n < 0 or n > e - p or n > 32767:
                                 bad_length(n, e - p)
-                            o2.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                            o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                             p += n
                         if b[p]:
                             o2.unknown_tags, p, g = read_unknown_tags(b, p, g)
@@ -1267,7 +1267,7 @@ def decode_MetadataRequest_13():
                         else:
                             if n < 0 or n > e - p or n > 32767:
                                 bad_length(n, e - p)
-                            o2.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                            o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                             p += n
                         if b[p]:
                             o2.unknown_tags, p, g = read_unknown_tags(b, p, g)
@@ -1830,7 +1830,7 @@ def decode_RegisterBrokerRecord_4():
                         n, p = read_length(b, p)
                     if n < 0 or n > e - p or n > 32767:
                         bad_length(n, e - p)
-                    o2.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                    o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                     p += n
                     n = b[p] - 1
                     p += 1
@@ -1838,7 +1838,7 @@ def decode_RegisterBrokerRecord_4():
                         n, p = read_length(b, p)
                     if n < 0 or n > e - p or n > 32767:
                         bad_length(n, e - p)
-                    o2.host = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                    o2.host = str(b[p : p + n], "utf-8", "replace") if n else ""
                     p += n
                     o2.port, o2.security_protocol = S1_unpack(b, p)
                     p += 4
@@ -1867,7 +1867,7 @@ def decode_RegisterBrokerRecord_4():
                         n, p = read_length(b, p)
                     if n < 0 or n > e - p or n > 32767:
                         bad_length(n, e - p)
-                    o4.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                    o4.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                     p += n
                     o4.min_supported_version, o4.max_supported_version = S2_unpack(b, p)
                     p += 4
@@ -1888,7 +1888,7 @@ def decode_RegisterBrokerRecord_4():
             else:
                 if n < 0 or n > e - p or n > 32767:
                     bad_length(n, e - p)
-                o0.rack = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                o0.rack = str(b[p : p + n], "utf-8", "replace") if n else ""
                 p += n
             o0.fenced, o0.in_controlled_shutdown = S3_unpack(b, p)
             p += 2
@@ -2113,7 +2113,7 @@ def decode_RegisterControllerRecord_0():
                         n, p = read_length(b, p)
                     if n < 0 or n > e - p or n > 32767:
                         bad_length(n, e - p)
-                    o2.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                    o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                     p += n
                     n = b[p] - 1
                     p += 1
@@ -2121,7 +2121,7 @@ def decode_RegisterControllerRecord_0():
                         n, p = read_length(b, p)
                     if n < 0 or n > e - p or n > 32767:
                         bad_length(n, e - p)
-                    o2.host = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                    o2.host = str(b[p : p + n], "utf-8", "replace") if n else ""
                     p += n
                     o2.port, o2.security_protocol = S1_unpack(b, p)
                     p += 4
@@ -2150,7 +2150,7 @@ def decode_RegisterControllerRecord_0():
                         n, p = read_length(b, p)
                     if n < 0 or n > e - p or n > 32767:
                         bad_length(n, e - p)
-                    o4.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                    o4.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                     p += n
                     o4.min_supported_version, o4.max_supported_version = S2_unpack(b, p)
                     p += 4
@@ -2342,7 +2342,7 @@ def decode_TopicRecord_0():
                 n, p = read_length(b, p)
             if n < 0 or n > e - p or n > 32767:
                 bad_length(n, e - p)
-            o0.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+            o0.name = str(b[p : p + n], "utf-8", "replace") if n else ""
             p += n
             o0.topic_id, = S0_unpack(b, p)
             p += 16
@@ -2436,7 +2436,7 @@ def decode_VotersRecord_0():
                                 n, p = read_length(b, p)
                             if n < 0 or n > e - p or n > 32767:
                                 bad_length(n, e - p)
-                            o4.name = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                            o4.name = str(b[p : p + n], "utf-8", "replace") if n else ""
                             p += n
                             n = b[p] - 1
                             p += 1
@@ -2444,7 +2444,7 @@ def decode_VotersRecord_0():
                                 n, p = read_length(b, p)
                             if n < 0 or n > e - p or n > 32767:
                                 bad_length(n, e - p)
-                            o4.host = b[p : p + n].tobytes().decode("utf-8", "replace") if n else ""
+                            o4.host = str(b[p : p + n], "utf-8", "replace") if n else ""
                             p += n
                             o4.port, = S2_unpack(b, p)
                             p += 2
