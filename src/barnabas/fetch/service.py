@@ -152,7 +152,9 @@ class FetchService:
             self._replicas.steps.run(self._serve_in_steps(fetch))
             return
         try:
-            self._read(fetch, fetch.requests)
+            fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read(
+                fetch.params, fetch.requests, is_first=fetch.reason is None
+            )
         except ColdReadError as cold:
             self._replicas.steps.run(
                 self._serve_in_steps(fetch, self._wait_for_disk(fetch, cold, fetch.owner))
@@ -163,14 +165,6 @@ class FetchService:
                 self._fail(fetch)
             raise
         self._respond_or_park(fetch)
-
-    def _read(self, fetch: _Fetch, requests: Sequence[FetchPartition]) -> None:
-        """Read the next partitions of a fetch."""
-        results, fetch.records_bytes, urgent = self.reader.read(
-            fetch.params, requests, is_first=fetch.reason is None, records_bytes=fetch.records_bytes
-        )
-        fetch.results += results
-        fetch.urgent = fetch.urgent or urgent
 
     def _respond_or_park(self, fetch: _Fetch) -> None:
         """Park a fetch that has too little after its first read, and respond to any other."""
@@ -243,11 +237,19 @@ class FetchService:
             if is_gone(fetch.owner):  # it may close between a wait's end and this step
                 return
             try:
-                self._read(fetch, fetch.requests[done : done + step])
-                fetch.params.cold_tries = 0
+                results, fetch.records_bytes, urgent = self.reader.read(
+                    fetch.params,
+                    fetch.requests[done : done + step],
+                    is_first=fetch.reason is None,
+                    records_bytes=fetch.records_bytes,
+                )
             except ColdReadError as cold:
                 # A cancelled wait never resumes, which would leak the slices of earlier steps.
                 yield from self._wait_for_disk(fetch, cold, None if is_large else fetch.owner)
+                continue
+            fetch.params.cold_tries = 0
+            fetch.results += results
+            fetch.urgent = fetch.urgent or urgent
 
     def _wait_for_disk(self, fetch: _Fetch, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
         fetch.params.cold_tries += 1

@@ -206,6 +206,7 @@ class CodecCompiler:
 
 _DECODER_NAMES = {
     "FAULTS": FAULTS,
+    "ONCE": (0,),  # most arrays have one entry, and creating a range costs as much as reading a field
     "bad_count": bad_count,
     "bad_length": bad_length,
     "bad_tag_size": codec_runtime.bad_tag_size,

@@ -72,15 +72,13 @@ class DecoderSource:
         """Read one field; a primitive of constant size only joins the run."""
         nullable = self.version in field.nullable
         compact = self.flexible and not field.never_compact
-        if field.is_array:
-            self._length(compact, "i")
-            if nullable:
-                writer = self.writer
-                writer.emit("if n < 0:", f"    {target} = None")
-                with writer.block("else:"):
-                    self._elements(field, target)
-            else:
-                self._elements(field, target)
+        if field.is_array and compact:  # most arrays of a request are empty
+            self._flush()
+            self.writer.emit("if b[p] == 1:", f"    {target} = []", "    p += 1")
+            with self.writer.block("else:"):
+                self._array(field, target, nullable, compact)
+        elif field.is_array:
+            self._array(field, target, nullable, compact)
         elif field.struct is not None:
             # Kafka marks null by a negative byte in line, but by the varint 0 inside a tagged field.
             null = "n == 0" if self.version in field.tagged else "n > 127"
@@ -131,13 +129,17 @@ class DecoderSource:
             self._struct(struct, inner)
             writer.emit(f"{target} = {inner}")
 
-    def _elements(self, field: FieldSpec, target: str) -> None:
-        """Read n elements into a new list. Most lists of a request are empty, and need no check."""
-        with self.writer.block("if n:"):
-            self._present_elements(field, target)
-        self.writer.emit("else:", f"    {target} = []")
+    def _array(self, field: FieldSpec, target: str, nullable: bool, compact: bool) -> None:
+        self._length(compact, "i")
+        if nullable:
+            self.writer.emit("if n < 0:", f"    {target} = None")
+            with self.writer.block("else:"):
+                self._elements(field, target)
+        else:
+            self._elements(field, target)
 
-    def _present_elements(self, field: FieldSpec, target: str) -> None:
+    def _elements(self, field: FieldSpec, target: str) -> None:
+        """Check the count n and read so many elements into a new list."""
         writer = self.writer
         size = element_minimum(field, self.version, self.flexible)
         writer.emit(
@@ -157,7 +159,7 @@ class DecoderSource:
             return
         items, item = writer.fresh("a"), writer.fresh("o")
         writer.emit(f"{items} = {target} = []")
-        with writer.block("for _ in range(n):"):
+        with writer.block("for _ in ONCE if n == 1 else range(n):"):
             if field.struct is not None:
                 self._struct(field.struct, item)
             else:

@@ -574,36 +574,38 @@ def decode_BrokerRegistrationChangeRecord_3():
                         if p != q3:
                             bad_tag_size(p - q3)
                     elif t2 == 2:
-                        n = b[p] - 1
-                        p += 1
-                        if n > 126:
-                            n, p = read_length(b, p)
-                        if n:
+                        if b[p] == 1:
+                            o0.log_dirs = []
+                            p += 1
+                        else:
+                            n = b[p] - 1
+                            p += 1
+                            if n > 126:
+                                n, p = read_length(b, p)
                             g -= n
                             if n < 0 or n * 16 > e - p or g < 0:
                                 bad_count(n, e - p, g)
                             o0.log_dirs = [bytes(b[q : q + 16]) for q in range(p, p + n * 16, 16)]
                             p += n * 16
-                        else:
-                            o0.log_dirs = []
                         if p != q3:
                             bad_tag_size(p - q3)
                     elif t2 == 3:
-                        n = b[p] - 1
-                        p += 1
-                        if n > 126:
-                            n, p = read_length(b, p)
-                        if n < 0:
-                            o0.cordoned_log_dirs = None
+                        if b[p] == 1:
+                            o0.cordoned_log_dirs = []
+                            p += 1
                         else:
-                            if n:
+                            n = b[p] - 1
+                            p += 1
+                            if n > 126:
+                                n, p = read_length(b, p)
+                            if n < 0:
+                                o0.cordoned_log_dirs = None
+                            else:
                                 g -= n
                                 if n < 0 or n * 16 > e - p or g < 0:
                                     bad_count(n, e - p, g)
                                 o0.cordoned_log_dirs = [bytes(b[q : q + 16]) for q in range(p, p + n * 16, 16)]
                                 p += n * 16
-                            else:
-                                o0.cordoned_log_dirs = []
                         if p != q3:
                             bad_tag_size(p - q3)
                     else:
@@ -1031,16 +1033,19 @@ def decode_LeaderChangeMessage_0():
             o0 = new(LeaderChangeMessage)
             o0.version, o0.leader_id = S0_unpack(b, p)
             p += 6
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+            if b[p] == 1:
+                o0.voters = []
+                p += 1
+            else:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 5 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a1 = o0.voters = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o2 = new(LeaderChangeMessageVoter)
                     o2.voter_directory_id = b'\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00'
                     o2.voter_id, = S1_unpack(b, p)
@@ -1051,18 +1056,19 @@ def decode_LeaderChangeMessage_0():
                         o2.unknown_tags = None
                         p += 1
                     a1.append(o2)
+            if b[p] == 1:
+                o0.granting_voters = []
+                p += 1
             else:
-                o0.voters = []
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 5 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a3 = o0.granting_voters = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o4 = new(LeaderChangeMessageVoter)
                     o4.voter_directory_id = b'\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00'
                     o4.voter_id, = S1_unpack(b, p)
@@ -1073,8 +1079,6 @@ def decode_LeaderChangeMessage_0():
                         o4.unknown_tags = None
                         p += 1
                     a3.append(o4)
-            else:
-                o0.granting_voters = []
             if b[p]:
                 o0.unknown_tags, p, g = read_unknown_tags(b, p, g)
             else:
@@ -1157,24 +1161,21 @@ def decode_MetadataRequest_1():
             if n < 0:
                 o0.topics = None
             else:
-                if n:
-                    g -= n
-                    if n < 0 or n * 2 > e - p or g < 0:
-                        bad_count(n, e - p, g)
-                    a1 = o0.topics = []
-                    for _ in range(n):
-                        o2 = new(MetadataRequestMetadataRequestTopic)
-                        o2.topic_id = b'\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00'
-                        n, = S1_unpack(b, p)
-                        p += 2
-                        if n < 0 or n > e - p:
-                            bad_length(n, e - p)
-                        o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
-                        p += n
-                        o2.unknown_tags = None
-                        a1.append(o2)
-                else:
-                    o0.topics = []
+                g -= n
+                if n < 0 or n * 2 > e - p or g < 0:
+                    bad_count(n, e - p, g)
+                a1 = o0.topics = []
+                for _ in ONCE if n == 1 else range(n):
+                    o2 = new(MetadataRequestMetadataRequestTopic)
+                    o2.topic_id = b'\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00'
+                    n, = S1_unpack(b, p)
+                    p += 2
+                    if n < 0 or n > e - p:
+                        bad_length(n, e - p)
+                    o2.name = str(b[p : p + n], "utf-8", "replace") if n else ""
+                    p += n
+                    o2.unknown_tags = None
+                    a1.append(o2)
             o0.unknown_tags = None
             return o0, p
         except FAULTS as fault:
@@ -1188,19 +1189,22 @@ def decode_MetadataRequest_12():
             e = len(b)
             o0 = new(MetadataRequest)
             o0.include_cluster_authorized_operations = False
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n < 0:
-                o0.topics = None
+            if b[p] == 1:
+                o0.topics = []
+                p += 1
             else:
-                if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
+                if n < 0:
+                    o0.topics = None
+                else:
                     g -= n
                     if n < 0 or n * 18 > e - p or g < 0:
                         bad_count(n, e - p, g)
                     a1 = o0.topics = []
-                    for _ in range(n):
+                    for _ in ONCE if n == 1 else range(n):
                         o2 = new(MetadataRequestMetadataRequestTopic)
                         o2.topic_id, = S0_unpack(b, p)
                         p += 16
@@ -1221,8 +1225,6 @@ def decode_MetadataRequest_12():
                             o2.unknown_tags = None
                             p += 1
                         a1.append(o2)
-                else:
-                    o0.topics = []
             o0.allow_auto_topic_creation, o0.include_topic_authorized_operations = S1_unpack(b, p)
             p += 2
             if b[p]:
@@ -1242,19 +1244,22 @@ def decode_MetadataRequest_13():
             e = len(b)
             o0 = new(MetadataRequest)
             o0.include_cluster_authorized_operations = False
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n < 0:
-                o0.topics = None
+            if b[p] == 1:
+                o0.topics = []
+                p += 1
             else:
-                if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
+                if n < 0:
+                    o0.topics = None
+                else:
                     g -= n
                     if n < 0 or n * 18 > e - p or g < 0:
                         bad_count(n, e - p, g)
                     a1 = o0.topics = []
-                    for _ in range(n):
+                    for _ in ONCE if n == 1 else range(n):
                         o2 = new(MetadataRequestMetadataRequestTopic)
                         o2.topic_id, = S0_unpack(b, p)
                         p += 16
@@ -1275,8 +1280,6 @@ def decode_MetadataRequest_13():
                             o2.unknown_tags = None
                             p += 1
                         a1.append(o2)
-                else:
-                    o0.topics = []
             o0.allow_auto_topic_creation, o0.include_topic_authorized_operations = S1_unpack(b, p)
             p += 2
             if b[p]:
@@ -1638,68 +1641,73 @@ def decode_PartitionRecord_2():
             o0 = new(PartitionRecord)
             o0.partition_id, o0.topic_id = S0_unpack(b, p)
             p += 20
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+            if b[p] == 1:
+                o0.replicas = []
+                p += 1
+            else:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 4 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 o0.replicas = list(unpack_from(f">{n}i", b, p))
                 p += n * 4
+            if b[p] == 1:
+                o0.isr = []
+                p += 1
             else:
-                o0.replicas = []
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 4 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 o0.isr = list(unpack_from(f">{n}i", b, p))
                 p += n * 4
+            if b[p] == 1:
+                o0.removing_replicas = []
+                p += 1
             else:
-                o0.isr = []
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 4 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 o0.removing_replicas = list(unpack_from(f">{n}i", b, p))
                 p += n * 4
+            if b[p] == 1:
+                o0.adding_replicas = []
+                p += 1
             else:
-                o0.removing_replicas = []
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 4 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 o0.adding_replicas = list(unpack_from(f">{n}i", b, p))
                 p += n * 4
-            else:
-                o0.adding_replicas = []
             o0.leader, o0.leader_epoch, o0.partition_epoch = S1_unpack(b, p)
             p += 12
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+            if b[p] == 1:
+                o0.directories = []
+                p += 1
+            else:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 16 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 o0.directories = [bytes(b[q : q + 16]) for q in range(p, p + n * 16, 16)]
                 p += n * 16
-            else:
-                o0.directories = []
             o0.leader_recovery_state = 0
             o0.eligible_leader_replicas = None
             o0.last_known_elr = None
@@ -1721,39 +1729,41 @@ def decode_PartitionRecord_2():
                         if p != q3:
                             bad_tag_size(p - q3)
                     elif t2 == 1:
-                        n = b[p] - 1
-                        p += 1
-                        if n > 126:
-                            n, p = read_length(b, p)
-                        if n < 0:
-                            o0.eligible_leader_replicas = None
+                        if b[p] == 1:
+                            o0.eligible_leader_replicas = []
+                            p += 1
                         else:
-                            if n:
+                            n = b[p] - 1
+                            p += 1
+                            if n > 126:
+                                n, p = read_length(b, p)
+                            if n < 0:
+                                o0.eligible_leader_replicas = None
+                            else:
                                 g -= n
                                 if n < 0 or n * 4 > e - p or g < 0:
                                     bad_count(n, e - p, g)
                                 o0.eligible_leader_replicas = list(unpack_from(f">{n}i", b, p))
                                 p += n * 4
-                            else:
-                                o0.eligible_leader_replicas = []
                         if p != q3:
                             bad_tag_size(p - q3)
                     elif t2 == 2:
-                        n = b[p] - 1
-                        p += 1
-                        if n > 126:
-                            n, p = read_length(b, p)
-                        if n < 0:
-                            o0.last_known_elr = None
+                        if b[p] == 1:
+                            o0.last_known_elr = []
+                            p += 1
                         else:
-                            if n:
+                            n = b[p] - 1
+                            p += 1
+                            if n > 126:
+                                n, p = read_length(b, p)
+                            if n < 0:
+                                o0.last_known_elr = None
+                            else:
                                 g -= n
                                 if n < 0 or n * 4 > e - p or g < 0:
                                     bad_count(n, e - p, g)
                                 o0.last_known_elr = list(unpack_from(f">{n}i", b, p))
                                 p += n * 4
-                            else:
-                                o0.last_known_elr = []
                         if p != q3:
                             bad_tag_size(p - q3)
                     else:
@@ -1813,16 +1823,19 @@ def decode_RegisterBrokerRecord_4():
             o0 = new(RegisterBrokerRecord)
             o0.broker_id, o0.is_migrating_zk_broker, o0.incarnation_id, o0.broker_epoch = S0_unpack(b, p)
             p += 29
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+            if b[p] == 1:
+                o0.end_points = []
+                p += 1
+            else:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 7 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a1 = o0.end_points = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o2 = new(RegisterBrokerRecordBrokerEndpoint)
                     n = b[p] - 1
                     p += 1
@@ -1848,18 +1861,19 @@ def decode_RegisterBrokerRecord_4():
                         o2.unknown_tags = None
                         p += 1
                     a1.append(o2)
+            if b[p] == 1:
+                o0.features = []
+                p += 1
             else:
-                o0.end_points = []
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 6 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a3 = o0.features = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o4 = new(RegisterBrokerRecordBrokerFeature)
                     n = b[p] - 1
                     p += 1
@@ -1877,8 +1891,6 @@ def decode_RegisterBrokerRecord_4():
                         o4.unknown_tags = None
                         p += 1
                     a3.append(o4)
-            else:
-                o0.features = []
             n = b[p] - 1
             p += 1
             if n > 126:
@@ -1907,36 +1919,38 @@ def decode_RegisterBrokerRecord_4():
                         bad_length(n, e - p)
                     q7 = p + n
                     if t6 == 0:
-                        n = b[p] - 1
-                        p += 1
-                        if n > 126:
-                            n, p = read_length(b, p)
-                        if n:
+                        if b[p] == 1:
+                            o0.log_dirs = []
+                            p += 1
+                        else:
+                            n = b[p] - 1
+                            p += 1
+                            if n > 126:
+                                n, p = read_length(b, p)
                             g -= n
                             if n < 0 or n * 16 > e - p or g < 0:
                                 bad_count(n, e - p, g)
                             o0.log_dirs = [bytes(b[q : q + 16]) for q in range(p, p + n * 16, 16)]
                             p += n * 16
-                        else:
-                            o0.log_dirs = []
                         if p != q7:
                             bad_tag_size(p - q7)
                     elif t6 == 1:
-                        n = b[p] - 1
-                        p += 1
-                        if n > 126:
-                            n, p = read_length(b, p)
-                        if n < 0:
-                            o0.cordoned_log_dirs = None
+                        if b[p] == 1:
+                            o0.cordoned_log_dirs = []
+                            p += 1
                         else:
-                            if n:
+                            n = b[p] - 1
+                            p += 1
+                            if n > 126:
+                                n, p = read_length(b, p)
+                            if n < 0:
+                                o0.cordoned_log_dirs = None
+                            else:
                                 g -= n
                                 if n < 0 or n * 16 > e - p or g < 0:
                                     bad_count(n, e - p, g)
                                 o0.cordoned_log_dirs = [bytes(b[q : q + 16]) for q in range(p, p + n * 16, 16)]
                                 p += n * 16
-                            else:
-                                o0.cordoned_log_dirs = []
                         if p != q7:
                             bad_tag_size(p - q7)
                     else:
@@ -2096,16 +2110,19 @@ def decode_RegisterControllerRecord_0():
             o0 = new(RegisterControllerRecord)
             o0.controller_id, o0.incarnation_id, o0.zk_migration_ready = S0_unpack(b, p)
             p += 21
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+            if b[p] == 1:
+                o0.end_points = []
+                p += 1
+            else:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 7 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a1 = o0.end_points = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o2 = new(RegisterControllerRecordControllerEndpoint)
                     n = b[p] - 1
                     p += 1
@@ -2131,18 +2148,19 @@ def decode_RegisterControllerRecord_0():
                         o2.unknown_tags = None
                         p += 1
                     a1.append(o2)
+            if b[p] == 1:
+                o0.features = []
+                p += 1
             else:
-                o0.end_points = []
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 6 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a3 = o0.features = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o4 = new(RegisterControllerRecordControllerFeature)
                     n = b[p] - 1
                     p += 1
@@ -2160,8 +2178,6 @@ def decode_RegisterControllerRecord_0():
                         o4.unknown_tags = None
                         p += 1
                     a3.append(o4)
-            else:
-                o0.features = []
             if b[p]:
                 o0.unknown_tags, p, g = read_unknown_tags(b, p, g)
             else:
@@ -2406,29 +2422,35 @@ def decode_VotersRecord_0():
             o0 = new(VotersRecord)
             o0.version, = S0_unpack(b, p)
             p += 2
-            n = b[p] - 1
-            p += 1
-            if n > 126:
-                n, p = read_length(b, p)
-            if n:
+            if b[p] == 1:
+                o0.voters = []
+                p += 1
+            else:
+                n = b[p] - 1
+                p += 1
+                if n > 126:
+                    n, p = read_length(b, p)
                 g -= n
                 if n < 0 or n * 27 > e - p or g < 0:
                     bad_count(n, e - p, g)
                 a1 = o0.voters = []
-                for _ in range(n):
+                for _ in ONCE if n == 1 else range(n):
                     o2 = new(VotersRecordVoter)
                     o2.voter_id, o2.voter_directory_id = S1_unpack(b, p)
                     p += 20
-                    n = b[p] - 1
-                    p += 1
-                    if n > 126:
-                        n, p = read_length(b, p)
-                    if n:
+                    if b[p] == 1:
+                        o2.endpoints = []
+                        p += 1
+                    else:
+                        n = b[p] - 1
+                        p += 1
+                        if n > 126:
+                            n, p = read_length(b, p)
                         g -= n
                         if n < 0 or n * 5 > e - p or g < 0:
                             bad_count(n, e - p, g)
                         a3 = o2.endpoints = []
-                        for _ in range(n):
+                        for _ in ONCE if n == 1 else range(n):
                             o4 = new(VotersRecordEndpoint)
                             n = b[p] - 1
                             p += 1
@@ -2454,8 +2476,6 @@ def decode_VotersRecord_0():
                                 o4.unknown_tags = None
                                 p += 1
                             a3.append(o4)
-                    else:
-                        o2.endpoints = []
                     o5 = new(VotersRecordKRaftVersionFeature)
                     o5.min_supported_version, o5.max_supported_version = S3_unpack(b, p)
                     p += 4
@@ -2471,8 +2491,6 @@ def decode_VotersRecord_0():
                         o2.unknown_tags = None
                         p += 1
                     a1.append(o2)
-            else:
-                o0.voters = []
             if b[p]:
                 o0.unknown_tags, p, g = read_unknown_tags(b, p, g)
             else:
