@@ -152,6 +152,27 @@ def test_r9_a_response_for_another_log_end_is_discarded(stage):
     assert stage.values(2) == [b"a", b"b"]
 
 
+def test_r9_a_high_watermark_for_another_log_end_is_discarded(stage, monkeypatch):
+    follower, follow, log_ends = stage.replica(2), Partition.follow_watermarks, []
+
+    def note_log_end(partition, *watermarks):
+        if partition is follower:
+            log_ends.append(partition.log.log_end_offset)
+        return follow(partition, *watermarks)
+
+    with stage.holding(1, 3):
+        stage.produce(b"b", acks=1)
+        stage.run_for(100)
+    with stage.holding(1, 2):
+        stage.run_for(100)  # broker 3 catches up, and the response to broker 2 has only the high watermark
+        assert (stage.replica(1).high_watermark, follower.high_watermark) == (2, 1)
+        follower.truncate_to(1)
+        monkeypatch.setattr(Partition, "follow_watermarks", note_log_end)
+    stage.run_for(500)
+    assert set(log_ends) == {2}
+    assert follower.high_watermark == 2
+
+
 def test_r9_a_failing_partition_delays_no_other(stage, monkeypatch):
     append = Partition.append_as_follower
 
