@@ -168,3 +168,12 @@ def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, sett
             yield broker
         finally:
             broker.stop_cleanly()
+
+
+def sizes(broker):
+    return [len(content) for name, content in sorted(broker.files().items()) if name.endswith(".log")]
+
+
+def surviving_a_failure(directory=None):
+    """The metadata log is kept apart, so that it can record the failure of the log directory."""
+    return running(directory, settings=[f"metadata.log.dir={directory or '/data'}-metadata"])

@@ -1,11 +1,13 @@
 """A topic in steady state, with a producer and a consumer whose requests take the fast path."""
 
+from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.wire import decode_response
 from tests.fast_path.stage import Client
 
 PRODUCE, FETCH = 13, 17
+FAILED = (ErrorCode.KAFKA_STORAGE_ERROR, -1)
 
 
 class Steady:

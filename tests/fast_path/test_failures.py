@@ -9,15 +9,12 @@ import sys
 import pytest
 
 from barnabas import native
-from barnabas.base.errors import ErrorCode
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
 from harness import toolchain
-from tests.fast_path.stage import Client, running
-from tests.fast_path.steady import FETCH, PRODUCE, Steady
-
-FAILED = (ErrorCode.KAFKA_STORAGE_ERROR, -1)
+from tests.fast_path.stage import Client, running, sizes, surviving_a_failure
+from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady
 
 
 def in_process_of_its_own(function, *arguments):
@@ -31,15 +28,6 @@ def in_process_of_its_own(function, *arguments):
         check=False,
     )
     assert done.returncode == 0, done.stderr
-
-
-def sizes(broker):
-    return [len(content) for name, content in sorted(broker.files().items()) if name.endswith(".log")]
-
-
-def surviving_a_failure(directory=None):
-    """The metadata log is kept apart, so that it can record the failure of the log directory."""
-    return running(directory, settings=[f"metadata.log.dir={directory or '/data'}-metadata"])
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")

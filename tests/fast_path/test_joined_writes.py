@@ -15,9 +15,8 @@ from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.grants import Grant
 from harness.broker import BarnabasBroker
 from harness.wire import Wire, decode_response
-from tests.fast_path.stage import Client, running
-from tests.fast_path.steady import PRODUCE, Steady
-from tests.fast_path.test_failures import FAILED, sizes, surviving_a_failure
+from tests.fast_path.stage import Client, running, sizes, surviving_a_failure
+from tests.fast_path.steady import FAILED, PRODUCE, Steady
 
 
 def produce_together(broker, requests):
