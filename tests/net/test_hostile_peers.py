@@ -78,6 +78,8 @@ def beside_a_calm_client(broker: BarnabasBroker, request: pytest.FixtureRequest)
     log = broker.log_path.read_text(errors="replace")
     assert "Traceback" not in log, log[-3000:]
     assert "internal error while" not in log
+    with Wire(broker.port) as wire:  # a changed request may have created thousands of partitions
+        wait_until(lambda: all_partitions_are_open(wire), "new partitions are opened", 120)
     used = idle_cpu_share(broker.pid)
     assert used < IDLE_CPU_SHARE_MAX, f"{used:.0%} of a core with nothing to do"
 
@@ -90,6 +92,11 @@ def count_descriptors(broker: BarnabasBroker) -> int:
             target = os.readlink(f"/proc/{broker.pid}/fd/{number}")
             count += target.startswith("socket:") or target.endswith("(deleted)")
     return count
+
+
+def all_partitions_are_open(wire: Wire) -> bool:
+    topics = wire.ask(m.MetadataRequest(topics=None), 9).topics
+    return all(partition.leader_id >= 0 for topic in topics for partition in topic.partitions)
 
 
 def idle_cpu_share(pid: int) -> float:
