@@ -185,6 +185,7 @@ def leaks(directory, rounds):
                 broker.settle()
             if number % rounds == rounds - 1:
                 gc.collect()
+                sys._clear_type_cache()  # it slowly fills with up to 4,096 method names
                 counts.append([sys.getallocatedblocks(), *map(sys.getrefcount, watched)])
         assert broker.paths("Produce")[""] > 5 * rounds < broker.paths("Fetch")[""]
         assert max(after - before for before, after in zip(*counts, strict=True)) < 300, counts
