@@ -102,6 +102,7 @@ def test_auto_creation_can_be_turned_off():
     asked = messages.MetadataRequest(topics=[messages.MetadataRequestMetadataRequestTopic(name="auto")])
     with KafkaBroker(config={"auto.create.topics.enable": False}) as broker:
         assert ask(broker, asked, 9).topics[0].error_code == 3
+        assert topic_ids(broker) == {}
     with KafkaBroker(config={"num.partitions": 3}) as broker:
         answer = ask(broker, asked, 9).topics[0]
         assert (answer.error_code, len(answer.partitions)) == (0, 3)
