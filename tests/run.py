@@ -1,4 +1,4 @@
-"""What `./dev test` runs: set up the toolchain, then one pytest over everything.
+"""What `./dev test` runs: set up the toolchains of the chosen tests, then run one pytest.
 
     python -m tests.run [--slow] [--portable] [pytest arguments]
 
@@ -15,6 +15,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from harness import console, toolchain
@@ -41,54 +42,113 @@ DEBIAN_PACKAGES = {
 }
 """Program or C header -> the package that provides it."""
 
+INTEROP = toolchain.TESTS / "interop"
+
+
+@dataclass(frozen=True, slots=True)
+class Toolchain:
+    """Something slow to set up, done before any test's timeout runs. An unlisted test sets it up itself.
+
+    Attributes:
+        users: the folders and files in tests/ that need it.
+        needs: keys of DEBIAN_PACKAGES.
+    """
+
+    name: str
+    users: tuple[str, ...]
+    needs: tuple[str, ...] = ()
+    prepare: Callable[[], object] = lambda: None
+
+    def is_used_by(self, chosen: list[Path]) -> bool:
+        users = [toolchain.TESTS.resolve() / user for user in self.users]
+        return any(one.is_relative_to(user) or user.is_relative_to(one) for one in chosen for user in users)
+
+
+TOOLCHAINS = (
+    Toolchain(
+        "Apache Kafka's jars and the Java helper",
+        (
+            "cluster", "crash/test_kill.py", "fast_path/test_clients.py", "interop", "oracle", "security",
+            "server/test_share_groups.py", "tiered/test_apache_kafka.py",
+        ),
+        ("javac", "mvn"),
+        lambda: (toolchain.kafka_classpath(), toolchain.compiled_java(INTEROP / "java")),
+    ),
+    Toolchain(
+        "Kafka Streams",
+        ("interop/test_exactly_once_streams.py", "interop/test_stream_processing.py"),
+        ("javac", "mvn"),
+        lambda: toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath),
+    ),
+    Toolchain(
+        "the Go clients",
+        ("fast_path/test_clients.py", "interop", "security/test_clients.py"),
+        ("go",),
+        lambda: toolchain.built_go(INTEROP / "go"),
+    ),
+    Toolchain(
+        "MinIO",
+        ("cluster", "install", "server/test_backup.py", "server/test_share_groups.py", "tiered"),
+        prepare=lambda: toolchain.conda_program("minio-server", "minio"),
+    ),
+    Toolchain("Prometheus", ("console/test_dashboard.py",), prepare=console.prometheus),
+    Toolchain("Chromium and axe-core", ("console",), ("chromium", "npm"), console.axe_source),
+    Toolchain(
+        "kafkajs",
+        ("interop", "security/test_clients.py", "testing/test_entry_points.py"),
+        ("npm",),
+        lambda: toolchain.installed_node(INTEROP / "node", "kafkajs"),
+    ),
+    Toolchain(
+        "Confluent's client for Node.js",
+        ("interop", "security/test_clients.py"),
+        ("npm", "g++", "make", "pkg-config", "zlib.h", "zstd.h", "openssl/ssl.h"),
+        lambda: toolchain.installed_node(INTEROP / "node", "confluent"),
+    ),
+    Toolchain("kcat", ("interop",), ("kcat",)),
+    Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
+)  # fmt: skip
+
 
 def main(arguments: list[str]) -> int:
     """Run the tests and return pytest's exit status."""
     for flag in set(arguments).intersection(RETIRED_FLAGS):
         print(f"tests: {flag} has no effect: there is only one build", flush=True)
     arguments = [argument for argument in arguments if argument not in RETIRED_FLAGS]
-    prepare()
+    chosen = chosen_paths(arguments)
+    prepare(toolchains_for(chosen))
     if "--portable" in arguments:  # without Linux-only calls, in every Python process that the tests start
         arguments.remove("--portable")
         paths = [str(Path(__file__).parent / "support" / "portable"), os.environ.get("PYTHONPATH")]
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     command = [sys.executable, "-m", "pytest", "-rs"]
-    if not names_tests(arguments):
+    if not chosen:
         # Groups begin in the order of conftest.py, not by how many tests they have.
         command += ["-n", str(WORKERS), "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "8"]
     return subprocess.run([*command, *arguments], check=False).returncode
 
 
-def names_tests(arguments: list[str]) -> bool:
-    """Whether the user chose files, folders or single tests: those run in this order, in one process."""
-    return any(Path(argument.partition("::")[0]).exists() for argument in arguments)
+def chosen_paths(arguments: list[str]) -> list[Path]:
+    """Return the files and folders that the user chose. Their tests run in this order, in one process."""
+    paths = (Path(argument.partition("::")[0]) for argument in arguments if argument)
+    return [path.resolve() for path in paths if os.path.exists(path)]
 
 
-def prepare() -> None:
-    """Get the JVM's side ready before any test's clock runs, and say what is missing."""
-    install([package for name, package in DEBIAN_PACKAGES.items() if not _is_present(name)])
-    _get_ready("Apache Kafka's jars and the Java helper", _prepare_java)
-    _get_ready("Kafka Streams", _prepare_streams)
-    _get_ready("the Go clients", lambda: toolchain.built_go(toolchain.TESTS / "interop" / "go"))
-    _get_ready("MinIO", lambda: toolchain.conda_program("minio-server", "minio"))
-    _get_ready("Prometheus", console.prometheus)
-    _get_ready("axe-core", console.axe_source)
-    node = toolchain.TESTS / "interop" / "node"
-    _get_ready("kafkajs", lambda: toolchain.installed_node(node, "kafkajs"))
-    _get_ready("Confluent's client for Node.js", lambda: toolchain.installed_node(node, "confluent"))
+def toolchains_for(chosen: list[Path]) -> list[Toolchain]:
+    """Return what the tests in these paths need. No paths means all tests."""
+    return [one for one in TOOLCHAINS if not chosen or one.is_used_by(chosen)]
+
+
+def prepare(toolchains: list[Toolchain]) -> None:
+    """Install and build the toolchains, and say what is missing."""
+    needs = {name for one in toolchains for name in one.needs}
+    install(sorted(DEBIAN_PACKAGES[name] for name in needs if not _is_present(name)))
+    for one in toolchains:
+        _get_ready(one.name, one.prepare)
 
 
 def _is_present(name: str) -> bool:
     return toolchain.has_header(name) if name.endswith(".h") else shutil.which(name) is not None
-
-
-def _prepare_java() -> None:
-    toolchain.kafka_classpath()
-    toolchain.compiled_java(toolchain.TESTS / "interop" / "java")
-
-
-def _prepare_streams() -> None:
-    toolchain.compiled_java(toolchain.TESTS / "interop" / "streams", toolchain.streams_classpath)
 
 
 def _get_ready(what: str, prepare_it: Callable[[], object]) -> None:

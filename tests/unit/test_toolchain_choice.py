@@ -1,0 +1,32 @@
+"""`./dev test PATHS` prepares only what those tests need."""
+
+import pytest
+
+from harness.toolchain import TESTS
+from tests import run
+
+
+def prepared_for(*arguments):
+    return [one.name for one in run.toolchains_for(run.chosen_paths(list(arguments)))]
+
+
+@pytest.mark.parametrize(
+    ("path", "names"),
+    [
+        ("unit", []),
+        ("unit/storage", []),
+        ("tiered/test_kills.py::test_one", ["MinIO"]),
+        ("console", ["Prometheus", "Chromium and axe-core"]),
+    ],
+)
+def test_chosen_tests_get_only_their_toolchains(path, names):
+    assert prepared_for(f"{TESTS}/{path}", "-k", "x" * 5000) == names
+
+
+def test_the_whole_suite_gets_every_toolchain():
+    assert prepared_for("-x") == prepared_for(str(TESTS)) == [one.name for one in run.TOOLCHAINS]
+
+
+def test_the_table_names_existing_tests_and_every_package():
+    assert [user for one in run.TOOLCHAINS for user in one.users if not (TESTS / user).exists()] == []
+    assert {name for one in run.TOOLCHAINS for name in one.needs} == run.DEBIAN_PACKAGES.keys()
