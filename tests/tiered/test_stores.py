@@ -86,5 +86,5 @@ def test_a_failed_connection_names_its_cause(s3):
 
 def test_the_missing_extra_is_named(s3, monkeypatch):
     monkeypatch.setitem(sys.modules, "obstore", None)
-    with pytest.raises(StoreError, match=r"barnabas\[tiered\]"):
+    with pytest.raises(StoreError, match=r"the tiered extra: .*obstore"):
         s3.store("p")

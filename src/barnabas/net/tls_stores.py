@@ -10,6 +10,7 @@ from ssl import DER_cert_to_PEM_cert
 from typing import TYPE_CHECKING, NamedTuple
 
 from barnabas.net.tls_config import StoreConfig, TlsConfigError
+from barnabas.system.extras import install_hint
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
@@ -154,9 +155,8 @@ def _read_pkcs12(store: StoreConfig) -> tuple[bytes, "PKCS12KeyAndCertificates"]
         from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
     except ImportError:
         raise TlsConfigError(
-            f"{store.location} is a PKCS12 store, and reading it needs the package cryptography "
-            f"(pip install cryptography). Or convert it: openssl pkcs12 -in {store.location} -nodes "
-            f"-out store.pem; then set {store.prefix}.type=PEM"
+            f"{store.location} is a PKCS12 store. Convert it (openssl pkcs12 -in {store.location} -nodes "
+            f"-out store.pem) and set {store.prefix}.type=PEM, or install {install_hint('pkcs12')}"
         ) from None
     password = None if store.password is None else store.password.encode("utf-8")
     try:

@@ -32,6 +32,7 @@ from barnabas.security.sasl.oauthbearer import OAuthBearerServer
 from barnabas.security.sasl.plain import PlainServer, digest
 from barnabas.security.sasl.scram import SCRAM, ScramServer
 from barnabas.server.tls_settings import own_or_shared
+from barnabas.system.extras import install_hint
 from barnabas.system.worker import RunBlocking
 
 if TYPE_CHECKING:
@@ -191,9 +192,7 @@ class SaslListeners:
 
             from barnabas.security import documents, tokens  # noqa: PLC0415
         except ImportError:
-            raise SecurityConfigError(
-                "OAUTHBEARER needs the oauth extra: pip install 'pyjwt[crypto]'"
-            ) from None
+            raise SecurityConfigError(f"OAUTHBEARER needs {install_hint('oauth')}") from None
         endpoint = "sasl.oauthbearer.jwks.endpoint"
         url, refresh_ms = own[f"{endpoint}.url"] or "", own[f"{endpoint}.refresh.ms"]
         if not url.startswith(documents.SCHEMES):

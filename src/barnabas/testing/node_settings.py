@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from barnabas.system.extras import install_hint
+
 HOST: Final = "127.0.0.1"
 INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
 """Plaintext and free of faults, for replication and for the test's helper methods."""
@@ -84,7 +86,7 @@ class Security:
             try:
                 import trustme  # noqa: PLC0415
             except ImportError:
-                raise ImportError("TLS needs the testing extra: pip install trustme") from None
+                raise ImportError(f"TLS needs {install_hint('testing')}") from None
             authority, keystore = trustme.CA(), str(directory / "broker.pem")
             self.ca_file = str(directory / "ca.pem")
             authority.cert_pem.write_to_path(self.ca_file)

@@ -17,6 +17,7 @@ from urllib.parse import unquote, urlsplit
 from barnabas.storage.checkpoints.directory_checkpoints import make_dirs_durably
 from barnabas.system import file_calls
 from barnabas.system.disk import Buffer, OsDisk
+from barnabas.system.extras import install_hint
 
 
 class StoreError(Exception):
@@ -167,7 +168,7 @@ class CloudStore:
         try:
             from obstore import exceptions, store  # noqa: PLC0415
         except ImportError:
-            raise StoreError(f"{url} needs obstore: pip install 'barnabas[tiered]'") from None
+            raise StoreError(f"{url} needs {install_hint('tiered')}") from None
         self._url = url.rstrip("/")
         self._exceptions = exceptions
         # The default limit of 30 s for a whole request would fail every transfer on a slow link.

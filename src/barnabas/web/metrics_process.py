@@ -21,6 +21,7 @@ from importlib.util import find_spec
 from typing import IO
 
 from barnabas.system.child_process import spawn_module
+from barnabas.system.extras import install_hint
 
 TEND_INTERVAL_MS = 1_000
 """How often it is looked whether the child is still there."""
@@ -47,7 +48,6 @@ NEEDED_MODULES = ("prometheus_client", "starlette", "uvicorn")
 _CONSOLE_MODULES = ("jinja2", "pygal", *NEEDED_MODULES)
 
 _REGISTRY_MODULES = ("anyio", "avro", "grpc_tools", "jsonschema", "uvicorn")
-_PACKAGES = {"grpc_tools": "grpcio-tools googleapis-common-protos"}
 
 _BACKLOG = 64
 
@@ -110,10 +110,8 @@ class MetricsProcess:
         file.write(json.dumps(target).encode())
 
     def _listen(self, key: str, address: tuple[str, int], fd: int, modules: Sequence[str]) -> tuple[str, int]:
-        if missing := [_PACKAGES.get(name, name) for name in modules if find_spec(name) is None]:
-            raise MetricsError(
-                f"{key} needs the packages {', '.join(missing)}: pip install {' '.join(missing)}"
-            )
+        if not all(map(find_spec, modules)):
+            raise MetricsError(f"{key} needs {install_hint('registry' if fd == REGISTRY_FD else 'web')}")
         listening = self._inherited[fd] = _bind(key, address)
         host, port = listening.getsockname()[:2]
         return host, port

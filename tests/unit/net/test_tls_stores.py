@@ -96,7 +96,7 @@ def test_pkcs12_without_its_library_tells_how_to_convert(
     path = tmp_path / "store.p12"
     write_pkcs12(certificates, path, b"secret")
     monkeypatch.setitem(__import__("sys").modules, "cryptography.hazmat.primitives", None)
-    with pytest.raises(TlsConfigError, match=r"pip install cryptography.*openssl pkcs12 -in"):
+    with pytest.raises(TlsConfigError, match=r"openssl pkcs12 -in.*the pkcs12 extra: .*cryptography"):
         make_context(tls(type="PKCS12", location=str(path), password="secret"))
 
 

@@ -13,6 +13,7 @@ from typing import Final
 
 from barnabas.registry.errors import InvalidSchemaError
 from barnabas.registry.model import AVRO, JSON, PROTOBUF, TYPES, Bundle
+from barnabas.system.extras import install_hint
 
 _MODULES: Final = {AVRO: "avro_schema", JSON: "json_schema", PROTOBUF: "protobuf_schema"}
 _PROBLEMS_MAX: Final = 20
@@ -69,7 +70,7 @@ def missing_packages() -> str:
     """Return what to install for the formats, or nothing."""
     if all(find_spec(name) for name in ("avro", "grpc_tools", "jsonschema")):
         return ""
-    return "the registry extra: pip install avro googleapis-common-protos grpcio-tools jsonschema"
+    return install_hint("registry")
 
 
 class Parser:
