@@ -177,3 +177,28 @@ def _runs(pid: int) -> bool:
         return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
     except OSError:
         return False
+
+
+def test_small_runs_share_a_process_at_normal_priority(tmp_path: Path) -> None:
+    task, idle = on_disk(CompactedLog(LogMaker(7).make()), tmp_path), []
+    first = ProcessCleaning(task, OsDisk(), idle)
+    groups = first.run().groups
+    pid = idle[0].pid
+    try:
+        first.abort()  # too late to concern the process
+        assert ProcessCleaning(task, OsDisk(), idle).run().groups == groups != ()
+        assert [child.pid for child in idle] == [pid]
+        assert os.getpriority(os.PRIO_PROCESS, pid) == os.getpriority(os.PRIO_PROCESS, 0)
+    finally:
+        idle.pop().close()
+    assert not _runs(pid)
+
+
+def test_no_process_is_kept_after_a_large_or_failed_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    task, idle = on_disk(CompactedLog(LogMaker(7).make()), tmp_path), []
+    assert ProcessCleaning(replace(task, path="/nowhere"), OsDisk(), idle).run().failure is not None
+    monkeypatch.setattr("barnabas.storage.compaction.task.SMALL_TASK_BYTES_MAX", 100)
+    assert ProcessCleaning(task, OsDisk(), idle).run().failure is None
+    assert idle == []

@@ -147,7 +147,7 @@ class FetchVerifier:
         before = partition.log.segments.floor(request.fetch_offset)
         if before is None or before is segment or not before.size:
             return False
-        walk_from = before.offset_index.position_before(before.size)
+        walk_from = before.index_at_position(before.size).position_before(before.size)
         return not ends_soundly(before.leased.file, walk_from, before.size)
 
     def _cut(
@@ -190,7 +190,7 @@ def _check_request(
     return SliceQuestion(
         position=records.position,
         length=length,
-        walk_from=segment.offset_index.position_before(records.position),
+        walk_from=segment.index_at_position(records.position).position_before(records.position),
         segment_size=segment.size,
         base_offset=segment.base_offset,
         fetch_offset=request.fetch_offset,

@@ -76,8 +76,11 @@ static bool scan(PyObject *segment, int64_t offset, Found *found) {
 
 static bool find_indexed(PyObject *segment, int64_t offset, Found *found) {
     PyObject *index = SLOT(segment, _offset_index);
+    index = index != Py_None ? Py_XNewRef(index) : CALL(segment, "index_at_offset", "LO", (long long)offset, Py_False);
     Columns c;
-    if (index == Py_None || !open_columns(&c, SLOT(index, _offsets), SLOT(index, _positions))) return false;
+    bool is_open = open_columns(&c, SLOT(index, _offsets), SLOT(index, _positions));
+    Py_XDECREF(index); /* the columns keep its arrays */
+    if (!is_open) return false;
     Py_ssize_t at = count_below(&c, offset - INT(segment, base_offset) + 1);
     found->position = at ? entry(&c.positions, at - 1) : 0;
     close_columns(&c);

@@ -19,6 +19,7 @@ from barnabas.net.listener_config import (
 )
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.storage.log_manager_config import LogManagerConfig
+from barnabas.system import descriptors
 
 if TYPE_CHECKING:
     from barnabas.fetch.verifier import FetchVerifier
@@ -119,6 +120,7 @@ def log_manager_config(settings: Settings) -> LogManagerConfig:
         producer_id_max_count=settings.integer("producer.id.max.count"),
         recovery_threads_per_data_dir=settings.integer("num.recovery.threads.per.data.dir"),
         initial_task_delay_ms=settings.integer("log.initial.task.delay.ms"),
+        sealed_files_max=max(512, descriptors.limit() * 3 // 4),  # connections can displace them
         trusts_future_timestamps=settings.text("log.retention.future.timestamps") == "keep",
     )
 

@@ -1,7 +1,7 @@
 """The log cleaner as a broker has it: made when there is a log to clean, with its processes, configs and end.
 
 A start of a broker and a broker without compacted topics load nothing of it: until a compacted log has a
-sealed segment, all that happens is a look at the logs every so often. Each cleaning is a process of its own
+sealed segment, all that happens is a look at the logs every so often. Each cleaning runs in a child process
 (`storage/compaction/`), which a thread of this one waits for.
 """
 
@@ -16,6 +16,7 @@ from barnabas.base.entropy import Entropy
 from barnabas.config.settings import Settings
 from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta, MetadataImage
+from barnabas.net.contracts import Timer
 from barnabas.net.reactor import Reactor
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.disk import Disk, OsDisk
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from barnabas.storage.compaction.task import Cleaning, CleaningTask
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
     from barnabas.storage.log_cleaner.config import CleanerConfig
+    from barnabas.system.child_process import ChildProcess
     from barnabas.system.worker import WorkerPool
 
 THREADS_MAX: Final = 64
@@ -32,6 +34,9 @@ THREADS_MAX: Final = 64
 
 FIRST_LOOK_MS: Final = 1_000
 """After a start, at most: what was left to clean need not wait for the whole `log.cleaner.backoff.ms`."""
+
+IDLE_PROCESS_MS: Final = 60_000
+"""Kept processes are ended after this long without a new run, to free their memory."""
 
 
 class LogCleaning:
@@ -66,6 +71,8 @@ class LogCleaning:
         self._threads: WorkerPool | None = None
         self._is_stopped = False
         self._looks = 0
+        self._idle: list[ChildProcess] = []
+        self._idle_timer: Timer | None = None
 
     def start(self) -> None:
         """Read how far logs are clean, and look after them from now on; the logs are open."""
@@ -96,6 +103,7 @@ class LogCleaning:
         self.stop()
         if self._threads is not None:
             self._threads.close()
+        self._end_idle()
         if self._cleaner is not None:
             self._cleaner.abandon()
 
@@ -141,11 +149,23 @@ class LogCleaning:
         if isinstance(self._disk, OsDisk):
             from barnabas.storage.compaction.cleaning_process import ProcessCleaning  # noqa: PLC0415
 
-            return ProcessCleaning(task, self._disk)
+            if self._idle_timer is not None:
+                self._idle_timer.cancel()
+            self._idle_timer = self._reactor.call_later(IDLE_PROCESS_MS, self._on_idle_timer)
+            return ProcessCleaning(task, self._disk, self._idle)
         # No other process sees a simulated disk, and its time does not pass by sleeping.
         from barnabas.storage.compaction.cleaning import InProcessCleaning  # noqa: PLC0415
 
         return InProcessCleaning(task, self._disk, self._clock, lambda _: None)
+
+    def _on_idle_timer(self) -> None:
+        self._end_idle()
+        if self._cleaner is not None and self._cleaner.running:
+            self._idle_timer = self._reactor.call_later(IDLE_PROCESS_MS, self._on_idle_timer)
+
+    def _end_idle(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
 
     def _metadata_changed(self, delta: MetadataDelta, _: MetadataImage) -> None:
         if not delta.configs_changed:

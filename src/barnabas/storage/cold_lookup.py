@@ -42,6 +42,14 @@ def try_read_at(
     return data
 
 
+def try_read_index(leased: LeasedFile, position: int, length: int) -> Buffer:
+    """As `try_read_at`, but a miss loads the whole file, because a bisection would miss at every step."""
+    data = leased.file.try_read_at(position, length)
+    if data is None:
+        raise ColdReadError(leased, 0, leased.file.size())
+    return data
+
+
 def require_files(disk: Disk, paths: Iterable[str]) -> None:
     """Raise ColdReadError unless each file is fully cached or missing."""
     cold: ColdReadError | None = None

@@ -106,6 +106,7 @@ class LogManager:
         self.recovery = RecoveryProgress()
         now_ms = clock.monotonic_ms()
         self._epoch_writes: Steps[None] | None = None
+        self._expiry: Steps[None] | None = None
         self._due_ms = {task: now_ms + interval_ms for task, interval_ms in self._task_intervals()}
         first_ms = now_ms + self.registry.config.initial_task_delay_ms
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
@@ -282,7 +283,7 @@ class LogManager:
             "recovery_points": lambda: self._checkpoint_recovery_points(now_ms),
             "log_starts": self.registry.checkpoints.write_log_starts,
             "retention": self.retention.begin,
-            "producers": self._expire_producers,
+            "producers": lambda: self._expire_producers(now_ms),
             "flush": lambda: self._flushes.flush_due(self.registry.logs, now_ms),
         }
         for task, interval_ms in self._task_intervals():
@@ -302,10 +303,16 @@ class LogManager:
         else:
             self._due_ms["recovery_points"] = now_ms
 
-    def _expire_producers(self) -> None:
-        now_ms = self._clock.wall_ms()
-        for known in self.registry.logs.values():
-            known.producers.remove_expired(now_ms)
+    def _expire_producers(self, now_ms: int) -> None:
+        def steps(wall_ms: int) -> Steps[None]:
+            for known in list(self.registry.logs.values()):
+                yield from known.producers.remove_expired_in_steps(wall_ms)
+
+        self._expiry = self._expiry or steps(self._clock.wall_ms())
+        if run_slice(self._expiry, self._clock.monotonic_us):
+            self._expiry = None
+        else:
+            self._due_ms["producers"] = now_ms
 
     # Shutdown ------------------------------------------------------------------------------------
 

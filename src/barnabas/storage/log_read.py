@@ -53,7 +53,8 @@ def aborted_transactions(
     """
     found: list[AbortedTransaction] = []
     place = data.offset_metadata
-    upper = segment.offset_index.offset_at_or_after(place.position_in_segment + data.size)
+    end = place.position_in_segment + data.size
+    upper = segment.index_at_position(end, may_wait).offset_at_or_after(end)
     if upper is None:
         higher = segments.higher(segment.base_offset)
         upper = higher.base_offset if higher is not None else log_end_offset

@@ -63,6 +63,7 @@ SearchProgress = dict[tuple[LogSegment, int], int | TimestampOffset]
 """(segment, timestamp) -> the position at which a paused search continues, or what it has found."""
 
 _READS_PER_STEP = 4096
+_AGES_PER_STEP = 32
 
 
 def find_offset_for_timestamp(
@@ -70,8 +71,15 @@ def find_offset_for_timestamp(
 ) -> TimestampOffset | None:
     """See `Log.offset_for_timestamp`. Return None if no record is that late."""
     epochs = log.leader_epochs
-    if scan_bytes is not None and (timestamp >= 0 or timestamp == MAX_TIMESTAMP):
-        cold_lookup.require_max_timestamps(log.segments)
+    if timestamp >= 0 or timestamp == MAX_TIMESTAMP:
+        unknown = [segment for segment in log.segments if not segment.knows_max_timestamp]
+        is_pausing = progress is not None and len(unknown) > _AGES_PER_STEP
+        if scan_bytes is not None:
+            cold_lookup.require_max_timestamps(unknown[:_AGES_PER_STEP] if is_pausing else unknown)
+        if is_pausing:
+            for segment in unknown[:_AGES_PER_STEP]:
+                _ = segment.max_timestamp  # known from now on
+            raise SearchPausedError
     if timestamp >= 0:
         return _first_at_or_after(log, timestamp, scan_bytes, progress)
     if timestamp == LATEST_TIMESTAMP:

@@ -9,9 +9,10 @@ sealed segments are read on a worker thread (`segment_age.py`).
 """
 
 import logging
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
@@ -69,7 +70,7 @@ def delete_expired(
         # By time first, so that expired segments do not count against the size.
         for reason, expired in (("retention.ms", expired_by_time), ("retention.bytes", expired_by_size)):
             room = None if segments_max is None else segments_max - dropped
-            gone = expired(retained, high_watermark, rules)[:room]
+            gone = expired(retained, high_watermark, rules, room)
             if gone:
                 retained.delete_oldest_segments(gone)
                 log.info(
@@ -81,12 +82,14 @@ def delete_expired(
     return dropped + retained.delete_segments_before_start()
 
 
-def expired_by_time(retained: Log, high_watermark: int, rules: RetentionRules) -> list[LogSegment]:
+def expired_by_time(
+    retained: Log, high_watermark: int, rules: RetentionRules, count_max: int | None = None
+) -> list[LogSegment]:
     """Return the oldest segments whose records are all older than retention.ms; -1 keeps everything."""
     expired: list[LogSegment] = []
     if retained.config.retention_ms < 0:
         return expired
-    for segment, end_offset in _with_end_offsets(retained):
+    for segment, end_offset in islice(_with_end_offsets(retained), count_max):
         if end_offset > high_watermark or _is_new(segment) or not _is_expired(retained, segment, rules):
             break
         expired.append(segment)
@@ -111,14 +114,16 @@ def _is_expired(retained: Log, segment: LogSegment, rules: RetentionRules) -> bo
     return rules.now_ms - largest > retained.config.retention_ms
 
 
-def expired_by_size(retained: Log, high_watermark: int, _: RetentionRules) -> list[LogSegment]:
+def expired_by_size(
+    retained: Log, high_watermark: int, _: RetentionRules, count_max: int | None = None
+) -> list[LogSegment]:
     """Return the oldest segments without which the log still has retention.bytes; -1 keeps everything."""
     retention_bytes = retained.config.retention_bytes
     expired: list[LogSegment] = []
     if retention_bytes < 0:
         return expired
     excess = retained.size - retention_bytes
-    for segment, end_offset in _with_end_offsets(retained):
+    for segment, end_offset in islice(_with_end_offsets(retained), count_max):
         if end_offset > high_watermark or excess < segment.size or _is_new(segment):
             break
         excess -= segment.size
@@ -133,7 +138,9 @@ def of_unknown_age(
     unknown: list[LogSegment] = []
     if retained.config.retention_ms < 0 or not retained.config.delete:
         return unknown
-    for segment, end_offset in _with_end_offsets(retained):
+    # A step deletes only so many local segments, but finds all that have expired in a tiered log.
+    reach = SEGMENTS_PER_TURN if retained.remote is None else None
+    for segment, end_offset in islice(_with_end_offsets(retained), reach):
         if end_offset > high_watermark or not segment.sealed or len(unknown) >= count_max:
             break
         if not segment.knows_max_timestamp:
@@ -177,7 +184,7 @@ class Retention:
         self._logs = logs
         self._high_watermark = high_watermark
         self._run_blocking = run_blocking
-        self._left: deque[TopicPartition] = deque()
+        self._left: OrderedDict[TopicPartition, None] = OrderedDict()
         self._reading = False  # a worker thread is reading segment ages
         self._dropping: set[TopicPartition] = set()  # logs that lost segments in this check
         self.trusts_future = True
@@ -191,13 +198,16 @@ class Retention:
     def begin(self) -> None:
         """Start a check, unless one is running."""
         if not self._left and not self._reading:
-            self._left.extend(self._logs)
+            self._left = OrderedDict.fromkeys(self._logs)
             self._dropping.clear()
 
     def look_at_soon(self, key: TopicPartition) -> None:
         """Queue one log without waiting for the next check."""
-        if key not in self._left:
-            self._left.append(key)
+        self._left[key] = None
+
+    def _look_at_next(self, key: TopicPartition) -> None:
+        self._left[key] = None
+        self._left.move_to_end(key, last=False)
 
     def take_turn(self) -> None:
         """Run one step of the check. An I/O error takes its directory offline."""
@@ -207,7 +217,7 @@ class Retention:
         for _ in range(LOGS_PER_TURN):
             if not self._left or dropped >= SEGMENTS_PER_TURN:
                 break
-            key = self._left.popleft()
+            key, _ = self._left.popitem(last=False)
             known, high_watermark = self._logs.get(key), self._high_watermark(key)
             if known is None or not known.directory.online or high_watermark is None:
                 continue
@@ -231,7 +241,7 @@ class Retention:
             return 0
         if dropped:
             self._dropping.add(key)
-            self._left.appendleft(key)  # until nothing more expires
+            self._look_at_next(key)  # until nothing more expires
         return dropped
 
     def _read_ages(self, unknown: list[tuple[TopicPartition, Log, list[LogSegment]]]) -> None:
@@ -278,4 +288,4 @@ class Retention:
             elif segment in known.segments:  # otherwise it was deleted meanwhile
                 log.error("%s", known.directory.failed(failed[segment], f"reading the age of {segment!r}"))
                 return
-        self._left.appendleft(key)
+        self._look_at_next(key)

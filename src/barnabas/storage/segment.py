@@ -1,9 +1,10 @@
 """One segment of a log: a file of record batches and its three indexes.
 
 Only the last segment is appended to. SegmentCache closes the least recently used files and unloads the
-indexes of sealed segments; both are reloaded on demand. The positions of the newest batches are cached beside
-the sparse index, so a fetch at the log end needs no read to find its batch. A slice leases the file, so a
-response in flight survives whatever happens to the segment (F22).
+indexes of sealed segments; both are reloaded on demand, for a fetch only one page of the offset index. The
+positions of the newest batches are cached beside the sparse index, so a fetch at the log end needs no read to
+find its batch. A slice leases the file, so a response in flight survives whatever happens to the segment
+(F22).
 """
 
 from array import array
@@ -15,7 +16,8 @@ from functools import partial
 from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage import batch_scan, cold_lookup
-from barnabas.storage.indexes.offset_index import OffsetIndex, last_entry_fits
+from barnabas.storage.indexes.index_pages import BY_OFFSET, BY_POSITION, IndexPages, ReadAt, has_pages
+from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex, last_entry_fits
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.indexes.transaction_index import TransactionIndex
 from barnabas.storage.segment_cache import SegmentCache
@@ -64,6 +66,7 @@ class LogSegment:
         "_max_timestamp",
         "_max_timestamp_offset",
         "_offset_index",
+        "_pages",
         "_recent_floor",
         "_recent_offsets",
         "_recent_positions",
@@ -109,6 +112,7 @@ class LogSegment:
         self._leased: LeasedFile | None = None
         self._closed_while_leased = False  # slices held the file when it was closed
         self._offset_index: OffsetIndex | None = None
+        self._pages: IndexPages | None = None  # in use while the whole index is not loaded
         self._time_index: TimeIndex | None = None
         self._transaction_index: TransactionIndex | None = None
         self._max_timestamp: int | None = None
@@ -182,8 +186,52 @@ class LogSegment:
     @property
     def held_index_bytes(self) -> int:
         """Bytes of index entries in memory."""
-        offsets, times = self._offset_index, self._time_index
-        return (offsets.size if offsets is not None else 0) + (times.size if times is not None else 0)
+        return sum(one.size for one in (self._offset_index, self._time_index, self._pages) if one is not None)
+
+    def index_at_offset(self, offset: int, may_wait: bool = True) -> OffsetIndex:
+        """Return the offset index, or the page of it for `offset`. Raises ColdReadError as `find`."""
+        return self._index_at(BY_OFFSET, offset, may_wait)
+
+    def index_at_position(self, position: int, may_wait: bool = True) -> OffsetIndex:
+        """As `index_at_offset`, for a position."""
+        return self._index_at(BY_POSITION, position, may_wait)
+
+    def _index_at(self, field: int, value: int, may_wait: bool) -> OffsetIndex:
+        if self._offset_index is None and self.sealed:
+            page = None if self._pages is None else self._pages.get(field, value)
+            if page is not None or (page := self._read_page(field, value, may_wait)) is not None:
+                return page
+        if not may_wait:
+            self.require_indexes()
+        return self.offset_index
+
+    def _read_page(self, field: int, value: int, may_wait: bool) -> OffsetIndex | None:
+        """Return None for an index that is small, or that loading must trim or rebuild."""
+        try:
+            leased = LeasedFile(self._disk.open_readonly(self.path(INDEX_SUFFIX)))
+        except FileNotFoundError:
+            return None
+        try:
+            file_bytes = leased.file.size()
+            read_at = leased.file.read_at if may_wait else partial(cold_lookup.try_read_index, leased)
+            if not has_pages(file_bytes):
+                return None
+            if self._pages is None:
+                last = OffsetIndex.decode(
+                    bytes(read_at(file_bytes - ENTRY_BYTES, ENTRY_BYTES)), self.base_offset
+                )
+                if not last or not last_entry_fits(last, self.leased.file, self.size, self._reader(may_wait)):
+                    return None
+                self._pages = IndexPages(self.base_offset)
+            page = self._pages.read(read_at, file_bytes, field, value)
+        finally:
+            leased.release()
+        self._cache.loaded(self)
+        return page
+
+    def _reader(self, may_wait: bool) -> ReadAt:
+        leased = self.leased
+        return leased.file.read_at if may_wait else partial(cold_lookup.try_read_at, leased, self.size)
 
     def _load_indexes(self) -> None:
         """Load the offset and time indexes, or rebuild them if they are missing or inconsistent."""
@@ -245,7 +293,7 @@ class LogSegment:
     def drop_indexes(self) -> None:
         """Unload the indexes of a sealed segment."""
         assert self.sealed
-        self._offset_index = self._time_index = self._transaction_index = None
+        self._offset_index = self._pages = self._time_index = self._transaction_index = None
         self._forget_recent()
 
     @property
@@ -277,8 +325,16 @@ class LogSegment:
     def max_timestamp(self) -> int:
         """Largest record timestamp, -1 when no record has one."""
         if self._max_timestamp is None:
-            self._max_timestamp, self._max_timestamp_offset = self.time_index.last_entry()
+            self._max_timestamp, self._max_timestamp_offset = self._last_time_entry()
         return self._max_timestamp
+
+    def _last_time_entry(self) -> tuple[int, int]:
+        self.index_at_position(self.size)  # loads both indexes if they are small or do not match the log
+        if self._time_index is None:
+            with suppress(FileNotFoundError):
+                if entry := TimeIndex.load_last(self._disk, self.path(TIME_INDEX_SUFFIX), self.base_offset):
+                    return entry
+        return self.time_index.last_entry()
 
     @property
     def knows_max_timestamp(self) -> bool:
@@ -388,11 +444,8 @@ class LogSegment:
             positions = self._recent_positions
             position = positions[at]
             return position, (positions[at + 1] if at + 1 < len(recent) else self.size) - position
-        if not may_wait:
-            self.require_indexes()
-        _, start = self.offset_index.lookup(offset)
-        file = self.leased.file
-        read_at = file.read_at if may_wait else partial(cold_lookup.try_read_at, self.leased, self.size)
+        _, start = self.index_at_offset(offset, may_wait).lookup(offset)
+        file, read_at = self.leased.file, self._reader(may_wait)
         try:
             place = batch_scan.find_offset(file, start, self.size, offset, read_at)
         except ApiError:

@@ -5,17 +5,14 @@ index that a crash left padded ends in zeros, which read as 1970. The fallbacks 
 every batch header.
 """
 
-from struct import Struct
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_scan import parse_head, read_heads
-from barnabas.storage.indexes.time_index import ENTRY_BYTES, NO_TIMESTAMP, TimeIndex
+from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.segment import LOG_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from barnabas.system.disk import Disk
-
-_ENTRY = Struct(">qI")
 
 
 class SegmentAge(NamedTuple):
@@ -51,15 +48,8 @@ def _first_timestamp(disk: Disk, path: str, size: int) -> int:
 
 
 def _last_entry(disk: Disk, path: str, base_offset: int) -> SegmentAge | None:
-    file = disk.open_readonly(path)
-    try:
-        length = file.size()
-        if length < ENTRY_BYTES or length % ENTRY_BYTES:
-            return None
-        timestamp, relative = _ENTRY.unpack(file.read_at(length - ENTRY_BYTES, ENTRY_BYTES))
-    finally:
-        file.close()
-    return SegmentAge(timestamp, base_offset + relative) if timestamp > 0 else None
+    entry = TimeIndex.load_last(disk, path, base_offset)
+    return None if entry is None else SegmentAge(*entry)
 
 
 def _whole_index(disk: Disk, path: str, base_offset: int) -> SegmentAge:

@@ -1,11 +1,14 @@
 """Bounds the open files and index memory of all segments together."""
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from barnabas.storage.segment import LogSegment
+
+_NEWEST_FILES = 32
+_OLDEST_CLOSED_EVERY = 8
 
 
 class SegmentCache:
@@ -18,7 +21,16 @@ class SegmentCache:
         used: marks an open file as recently used. The fast path calls it on every append and read.
     """
 
-    __slots__ = ("_files_max", "_held", "_index_bytes", "_index_bytes_max", "_open", "used")
+    __slots__ = (
+        "_files_max",
+        "_held",
+        "_index_bytes",
+        "_index_bytes_max",
+        "_misses",
+        "_newest",
+        "_open",
+        "used",
+    )
 
     def __init__(self, index_bytes_max: int = 64 * 1024 * 1024, files_max: int = 512) -> None:
         self._index_bytes_max = index_bytes_max
@@ -26,13 +38,24 @@ class SegmentCache:
         self._index_bytes = 0
         self._held: OrderedDict[LogSegment, int] = OrderedDict()
         self._open: OrderedDict[LogSegment, None] = OrderedDict()
+        self._newest: deque[LogSegment] = deque(maxlen=_NEWEST_FILES)
+        self._misses = 0
         self.used: Callable[[LogSegment], None] = self._open.move_to_end
 
     def opened(self, segment: "LogSegment") -> None:
-        """Register an open file, and close the least recently used ones above the limit."""
+        """Register an open file, and close another if that exceeds the limit.
+
+        Clients visit their partitions in turn, so the least recently used file is often the next one needed:
+        always closing it would make every access miss. Mostly a file that was opened lately is closed.
+        """
         self._open[segment] = None
-        while len(self._open) > self._files_max and len(self._open) > 1:
-            self._open.popitem(last=False)[0].close_file()
+        if len(self._open) > max(self._files_max, 1):
+            self._misses += 1
+            is_oldest = len(self._newest) < _NEWEST_FILES or self._misses % _OLDEST_CLOSED_EVERY == 0
+            closed = next(iter(self._open if is_oldest else self._newest))
+            self.closed(closed)
+            closed.close_file()
+        self._newest.append(segment)
 
     def loaded(self, segment: "LogSegment") -> None:
         """Register a sealed segment's indexes, and unload the least recently loaded ones above the limit."""
@@ -47,6 +70,8 @@ class SegmentCache:
     def closed(self, segment: "LogSegment") -> None:
         """Unregister a closed file."""
         self._open.pop(segment, None)
+        if segment in self._newest:
+            self._newest.remove(segment)
 
     def forget(self, segment: "LogSegment") -> None:
         """Stop counting the indexes of a segment that is deleted or active again."""

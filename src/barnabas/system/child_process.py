@@ -1,7 +1,7 @@
-"""Running a module of this package in a process of its own: one message in, lines out.
+"""Running a module of this package in a process of its own: messages in, lines out.
 
-For work that would hold the interpreter's lock for long. The child gets its message, a line, on standard
-input and answers in lines on standard output, until it ends; its errors go where the broker's do. It is
+For work that would hold the interpreter's lock for long. The child gets each message, a line, on standard
+input and responds in lines on standard output; its errors go where the broker's do. It is
 minded by the thread that reads the lines, and may be killed from any other.
 
 A child that outlives the broker would work beside the next one's. Its standard input is a pipe whose other
@@ -15,6 +15,7 @@ to act on. Ignoring the signal in the child was rejected: it may come while the 
 
 import fcntl
 import os
+import queue
 import signal
 import sys
 import threading
@@ -43,7 +44,7 @@ class ChildProcess:
         self._module = module
         self._lock = threading.Lock()  # between killing and reaping, or another process could be hit
         self._is_killed = False
-        self._output = -1
+        self._input = self._output = -1
         self.pid = 0
 
     def run(self, message: bytes) -> Iterator[bytes]:
@@ -54,16 +55,26 @@ class ChildProcess:
         Raises:
             OSError: it cannot be started.
         """
+        try:
+            yield from self.ask(message)
+        finally:
+            self.close()
+
+    def ask(self, message: bytes) -> Iterator[bytes]:
+        """As `run`, but the child stays for further messages until `close`. Stop at its last line."""
         with self._lock:
             if self._is_killed:
                 return
-            to_child, self._output = self._spawn()
-        try:
-            _write_all(to_child, message + b"\n")
-            yield from self._lines()
-        finally:
-            self.kill()
-            os.close(to_child)
+            if not self.pid:
+                self._input, self._output = self._spawn()
+        _write_all(self._input, message + b"\n")
+        yield from _lines(self._output, LINE_BYTES_MAX)
+
+    def close(self) -> None:
+        """Kill the child and wait for it. No thread may be reading its lines."""
+        self.kill()
+        if self.pid:
+            os.close(self._input)
             os.close(self._output)
             self._reap()
 
@@ -73,14 +84,6 @@ class ChildProcess:
             self._is_killed = True
             if self.pid:
                 os.kill(self.pid, signal.SIGKILL)
-
-    def _lines(self) -> Iterator[bytes]:
-        pending = b""
-        while data := os.read(self._output, _READ_BYTES):
-            *whole, pending = (pending + data).split(b"\n")
-            yield from whole
-            if len(pending) > LINE_BYTES_MAX:
-                return
 
     def _spawn(self) -> tuple[int, int]:
         """Start it; return what is written to it, and what it is read from."""
@@ -131,6 +134,15 @@ def spawn_module(arguments: Sequence[str], descriptors: Mapping[int, int]) -> in
         )
 
 
+def _lines(fd: int, line_bytes_max: int) -> Iterator[bytes]:
+    pending = bytearray()
+    while len(pending) <= line_bytes_max and (data := os.read(fd, _READ_BYTES)):
+        pending += data
+        if b"\n" in data:
+            *whole, pending = pending.split(b"\n")
+            yield from map(bytes, whole)
+
+
 def _write_all(fd: int, message: bytes) -> None:
     """Hand the message over; a child that has ended already shows when it is read from."""
     rest = memoryview(message)
@@ -142,19 +154,22 @@ def _write_all(fd: int, message: bytes) -> None:
 
 
 def read_message() -> bytes:
-    """In the child: return what it was given, and end with the parent from now on."""
-    pieces = []
-    while data := os.read(0, _READ_BYTES):
-        pieces.append(data)
-        if data.endswith(b"\n"):
-            break
-    threading.Thread(target=_end_with_the_parent, daemon=True).start()
-    return b"".join(pieces)
+    """In the child: return the first of `read_messages`."""
+    return next(read_messages())
 
 
-def _end_with_the_parent() -> None:
-    os.read(0, 1)
-    os._exit(1)
+def read_messages() -> Iterator[bytes]:
+    """In the child: yield the messages as they arrive, and end with the parent from now on."""
+    messages: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+
+    def receive() -> None:
+        for line in _lines(0, sys.maxsize):
+            messages.put(line)
+        os._exit(1)
+
+    threading.Thread(target=receive, daemon=True).start()
+    while True:
+        yield messages.get()
 
 
 def write_line(line: bytes) -> None:

@@ -96,7 +96,7 @@ def run_slice(
 
 def run_in_slices(
     steps: Steps[None],
-    call_soon: Callable[[Callable[[], None]], None],
+    call_soon: Callable[[Callable[[], None]], object],
     *,
     steps_max: int,
     now_us: Callable[[], int] = lambda: 0,

@@ -1,8 +1,8 @@
 """The compaction process: `python -m barnabas.storage.compaction`, started by `cleaning_process`.
 
-It reads a task from standard input, and writes progress lines and then the result to standard output. If the
-broker exits, so does this process, without deleting anything: another broker may own the directory by then,
-and its startup removes incomplete files.
+It reads tasks from standard input, and for each writes progress lines and then the result to standard output.
+If the broker exits, so does this process, without deleting anything: another broker may own the directory by
+then, and its startup removes incomplete files.
 """
 
 import sys
@@ -11,7 +11,7 @@ from barnabas.base.clock import SystemClock, sleep_ms
 from barnabas.storage.compaction.cleaning import InProcessCleaning
 from barnabas.storage.compaction.task import CleaningProgress
 from barnabas.storage.compaction.task_json import decode_task, encode_progress, encode_result
-from barnabas.system.child_process import be_humble, read_message, write_line
+from barnabas.system.child_process import be_humble, read_messages, write_line
 from barnabas.system.disk import OsDisk
 
 NICENESS = 10
@@ -29,8 +29,7 @@ def tell(line: bytes) -> None:
 
 
 def main() -> None:
-    """Compact one log."""
-    be_humble(NICENESS)
+    """Compact one log after another."""
     clock = SystemClock()
     reported_ms = clock.monotonic_ms()
 
@@ -41,9 +40,10 @@ def main() -> None:
             reported_ms = now_ms
             tell(encode_progress(progress))
 
-    task = decode_task(read_message())
-    result = InProcessCleaning(task, OsDisk(), clock, sleep_ms, on_progress).run()
-    tell(encode_result(result))
+    for task in map(decode_task, read_messages()):
+        if not task.is_small:
+            be_humble(NICENESS)  # cannot be undone, so the broker ends the process afterwards
+        tell(encode_result(InProcessCleaning(task, OsDisk(), clock, sleep_ms, on_progress).run()))
 
 
 if __name__ == "__main__":

@@ -1,8 +1,11 @@
 """Runs compaction in a child process.
 
 Compaction is Python work for every record. On a thread it would compete with requests for the GIL; a
-low-priority process takes only spare CPU.
+low-priority process takes only spare CPU. Starting one costs many times what a small run does, so the process
+of a small run is kept for the next.
 """
+
+from contextlib import suppress
 
 from barnabas.storage.compaction.cleaned_segment import remove_cleaned_files
 from barnabas.storage.compaction.task import (
@@ -25,12 +28,16 @@ class ProcessCleaning:
 
     Args:
         disk: used to clean up after a killed process. The process itself uses the real file system.
+        idle: the kept processes. The run takes one, and adds its own if that is kept.
     """
 
-    def __init__(self, task: CleaningTask, disk: Disk) -> None:
+    def __init__(self, task: CleaningTask, disk: Disk, idle: list[ChildProcess] | None = None) -> None:
         self._task = task
         self._disk = disk
-        self._child = ChildProcess(MODULE)
+        self._idle = idle
+        self._child = idle.pop() if idle else ChildProcess(MODULE)
+        # Whoever pops it first kills or keeps it, so that a late abort spares the process of the next run.
+        self._unclaimed = [self._child]
         self._progress = CleaningProgress(0, task.size_bytes)
         self._is_aborted = False
 
@@ -47,18 +54,13 @@ class ProcessCleaning:
     def abort(self) -> None:
         """Kill the process, or keep it from starting. Thread-safe."""
         self._is_aborted = True
-        self._child.kill()
+        with suppress(IndexError):
+            self._unclaimed.pop().kill()
 
     def run(self) -> CleaningResult:
         """Start the process and wait for its result."""
-        result: CleaningResult | None = None
         try:
-            for line in self._child.run(encode_task(self._task)):
-                report = decode_answer(line)
-                if isinstance(report, CleaningResult):
-                    result = report
-                else:
-                    self._progress = report
+            result = self._ask()
         except OSError as error:
             return self._failed(FailureKind.CRASHED, f"the cleaning process cannot be started: {error}")
         if result is not None:
@@ -66,6 +68,25 @@ class ProcessCleaning:
         if self._is_aborted:
             return self._failed(FailureKind.ABORTED, "aborted")
         return self._failed(FailureKind.CRASHED, "the cleaning process ended without a result")
+
+    def _ask(self) -> CleaningResult | None:
+        try:
+            for line in self._child.ask(encode_task(self._task)):
+                report = decode_answer(line)
+                if isinstance(report, CleaningResult):
+                    if self._task.is_small and report.failure is None:
+                        self._keep_child()
+                    return report
+                self._progress = report
+            return None
+        finally:
+            self._child.close()
+
+    def _keep_child(self) -> None:
+        if self._idle is not None:
+            with suppress(IndexError):
+                self._idle.append(self._unclaimed.pop())
+                self._child = ChildProcess(MODULE)
 
     def _failed(self, kind: FailureKind, message: str) -> CleaningResult:
         remove_cleaned_files(self._disk, self._task.path)

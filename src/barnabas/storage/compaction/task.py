@@ -14,6 +14,9 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 NO_DATA_OFFSET = -1
 
+SMALL_TASK_BYTES_MAX = 16 * 1024 * 1024
+"""Up to this size, starting an interpreter would be a large part of a run."""
+
 
 class SegmentToClean(NamedTuple):
     """A sealed segment.
@@ -87,6 +90,11 @@ class CleaningTask:
     def size_bytes(self) -> int:
         """The total size of the segments."""
         return sum(segment.size_bytes for segment in self.segments)
+
+    @property
+    def is_small(self) -> bool:
+        """Whether it runs at normal priority, in a process that is kept for the next run."""
+        return self.size_bytes <= SMALL_TASK_BYTES_MAX
 
 
 class CleanedGroup(NamedTuple):

@@ -5,12 +5,12 @@ An entry is a batch's relative last offset (u32) and its position (u32).
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_scan import parse_head
 from barnabas.storage.indexes.sparse_index import SparseIndex
-from barnabas.system.disk import DiskFile
+from barnabas.system.disk import Buffer, DiskFile
 
 ENTRY_BYTES = 8
 
@@ -84,13 +84,15 @@ class OffsetIndex(SparseIndex):
         return self.base_offset + self._offsets[number], self._positions[number]
 
 
-def last_entry_fits(index: OffsetIndex, file: DiskFile, size: int) -> bool:
+def last_entry_fits(
+    index: OffsetIndex, file: DiskFile, size: int, read_at: Callable[[int, int], Buffer] | None = None
+) -> bool:
     """Whether the last entry matches its batch in `file[:size]`. Other entries are checked when used."""
     offset, position = index.last_entry()
     if position == 0:
         return True
     if position + HEADER_BYTES > size:
         return False
-    header = file.read_at(position, HEADER_BYTES)
+    header = (read_at or file.read_at)(position, HEADER_BYTES)
     head = parse_head(header, 0, position) if len(header) == HEADER_BYTES else None
     return head is not None and head.last_offset == offset

@@ -44,7 +44,11 @@ class SparseIndex(ABC):
         Raises:
             OSError: the file is missing or unreadable.
         """
-        content = bytes(read_entries(disk, path))
+        return cls.decode(bytes(read_entries(disk, path)), base_offset)
+
+    @classmethod
+    def decode(cls, content: bytes, base_offset: int) -> Self:
+        """Return the entries in the bytes of an index file, or of a part of one."""
         entries = content[: len(content) - len(content) % cls.entry_bytes]
         index = cls(base_offset)
         words, field = array("I", entries), 0

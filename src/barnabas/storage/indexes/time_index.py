@@ -7,8 +7,10 @@ ascend strictly.
 from array import array
 from bisect import bisect_right
 from collections.abc import Sequence
+from contextlib import closing
 
 from barnabas.storage.indexes.sparse_index import SparseIndex
+from barnabas.system.disk import Disk
 
 ENTRY_BYTES = 12
 NO_TIMESTAMP = -1
@@ -31,6 +33,16 @@ class TimeIndex(SparseIndex):
     def _count_entries(self, nonzero_count: int, file_bytes: int, /) -> int:
         # Timestamp 0 at relative offset 0 is a real entry if the file has nothing else.
         return 1 if file_bytes == ENTRY_BYTES else nonzero_count
+
+    @classmethod
+    def load_last(cls, disk: Disk, path: str, base_offset: int) -> tuple[int, int] | None:
+        """Return `last_entry` of a file, or None if that takes `load`. Raises OSError."""
+        with closing(disk.open_readonly(path)) as file:
+            file_bytes = file.size()
+            if not file_bytes or file_bytes % ENTRY_BYTES:
+                return None
+            last = cls.decode(bytes(file.read_at(file_bytes - ENTRY_BYTES, ENTRY_BYTES)), base_offset)
+        return last.last_entry() if last.last_entry()[0] > 0 else None  # zeros may be padding
 
     def maybe_append(self, timestamp: int, offset: int) -> None:
         """Add an entry if the segment's max timestamp has grown. `offset` is its batch's last offset."""

@@ -22,18 +22,19 @@ from typing import TYPE_CHECKING, Final
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.storage.compaction.task import CleaningFactory, CleaningResult, FailureKind
+from barnabas.storage.compaction.task import ActiveProducer, CleaningFactory, CleaningResult, FailureKind
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner import selection
 from barnabas.storage.log_cleaner.config import CleanerConfig
 from barnabas.storage.log_cleaner.run import CleaningRun
 from barnabas.storage.log_cleaner.selection import LogToClean
 from barnabas.storage.log_cleaner.statistics import CleanerStatistics, RunningCleaning, describe
-from barnabas.storage.log_cleaner.task import make_task
+from barnabas.storage.log_cleaner.task import active_producers, make_task
 from barnabas.storage.log_cleaner.trouble import CleanerTrouble
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.steps import Steps, run_in_slices
 
 if TYPE_CHECKING:
     from barnabas.storage.log_registry import LogRegistry
@@ -45,6 +46,9 @@ LOGS_PER_PIECE: Final = 64
 
 LOGS_PASSED_PER_PIECE: Final = 5_000
 """Other logs skipped per event loop iteration."""
+
+PRODUCER_STEPS_PER_PIECE: Final = 32
+"""Of `map_in_steps`, per event loop iteration: about 8,000 producers."""
 
 REPORT_INTERVAL_MS: Final = 60_000
 """How often the progress of long runs is logged."""
@@ -95,6 +99,7 @@ class LogCleaner:
         self.running: dict[TopicPartition, CleaningRun] = {}
         self.trouble = CleanerTrouble(clock.monotonic_ms)
         self._candidates: list[tuple[TopicPartition, Log, LogToClean]] = []
+        self._waiting: deque[TopicPartition] = deque()  # candidates of the last scan that got no run
         self._scan: Iterator[None] | None = None
         self._timer = 0  # only the latest timer counts
         self._is_reporting = False
@@ -178,6 +183,7 @@ class LogCleaner:
         self._last_scan_ms = self._clock.monotonic_ms()
         self.trouble.forget_unless(self._registry.logs)
         self._candidates = []
+        self._waiting.clear()
         self._max_dirty_ratio, self._max_delay_ms = 0.0, 0
         self._scan = self._scan_logs()
         self._continue_scan()
@@ -190,6 +196,19 @@ class LogCleaner:
             return
         self._scan = None
         self._choose()
+
+    def _clean_next(self) -> None:
+        """Go on with the last scan's candidates while it is recent, because a scan visits every log."""
+        is_recent = self._clock.monotonic_ms() - self._last_scan_ms < self._config.backoff_ms
+        for _ in range(LOGS_PER_PIECE if is_recent and not self._is_stopped else 0):
+            if not self._waiting or len(self.running) >= self._config.threads:
+                break
+            key = self._waiting.popleft()
+            known = self._registry.logs.get(key)
+            if known is not None and known.config.compact:
+                self._examine(key, known)
+                self._start_candidates()
+        self._begin_scan()
 
     def _scan_logs(self) -> Iterator[None]:
         """Collect the candidates, yielding to the event loop between groups of logs."""
@@ -236,11 +255,18 @@ class LogCleaner:
 
     def _choose(self) -> None:
         """Start runs for the dirtiest candidates, and schedule the next scan."""
-        self._candidates.sort(key=_dirtiness, reverse=True)
+        self._start_candidates()
         wait_ms = self._config.backoff_ms
-        for key, known, found in self._candidates:
+        wait_ms = min(wait_ms, self.trouble.next_try_in_ms(wait_ms))
+        self._timer += 1
+        self._call_later(max(1, wait_ms), partial(self._on_timer, self._timer))
+
+    def _start_candidates(self) -> None:
+        candidates, self._candidates = self._candidates, []
+        for key, known, found in sorted(candidates, key=_dirtiness, reverse=True):
             if len(self.running) >= self._config.threads:
-                break
+                self._waiting.append(key)
+                continue
             if self._registry.logs.get(key) is not known or not known.directory.online:
                 continue
             if (
@@ -250,10 +276,6 @@ class LogCleaner:
                 continue  # it changed during the scan
             if self.trouble.may_try(key):
                 self._clean(key, known, found)
-        self._candidates = []
-        wait_ms = min(wait_ms, self.trouble.next_try_in_ms(wait_ms))
-        self._timer += 1
-        self._call_later(max(1, wait_ms), partial(self._on_timer, self._timer))
 
     def _on_timer(self, timer: int) -> None:
         if timer == self._timer:
@@ -292,13 +314,24 @@ class LogCleaner:
             self._begin(run)
 
     def _begin(self, run: CleaningRun) -> None:
-        """Start compacting a flushed log."""
+        """Start compacting a flushed log, once its producers are listed."""
+
+        def steps() -> Steps[None]:
+            producers = yield from active_producers(run.log)
+            if run.is_ended:
+                self._finish(run)
+            else:
+                self._start(run, producers)
+
+        run_in_slices(steps(), self._call_soon, steps_max=PRODUCER_STEPS_PER_PIECE)
+
+    def _start(self, run: CleaningRun, producers: tuple[ActiveProducer, ...]) -> None:
         known, found = run.log, run.found
         seed = int.from_bytes(self._entropy.random_bytes(8), "big")
         try:
             task = make_task(
                 known, found, self._config, now_ms=self._clock.wall_ms(), hash_seed=seed,
-                high_watermark=self._registry.retention_high_watermark(run.key),
+                high_watermark=self._registry.retention_high_watermark(run.key), producers=producers,
             )  # fmt: skip
         except OSError as error:
             known.directory.failed(error, f"reading the segments of {known.name}")
@@ -411,7 +444,7 @@ class LogCleaner:
         if run.log.cleaning is run:
             run.log.cleaning = None
         del self.running[run.key]
-        self._call_soon(self._begin_scan)
+        self._call_soon(self._clean_next)
 
     def _uncleanable_by_directory(self) -> dict[str, tuple[int, int]]:
         """Return the number of uncleanable logs and their dirty bytes, by directory."""

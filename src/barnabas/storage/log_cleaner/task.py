@@ -9,7 +9,9 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner.config import CleanerConfig
 from barnabas.storage.log_cleaner.selection import LogToClean
+from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
+from barnabas.timing.steps import Steps, map_in_steps
 
 
 def make_task(
@@ -20,14 +22,17 @@ def make_task(
     now_ms: int,
     hash_seed: int,
     high_watermark: int | None = None,
+    producers: tuple[ActiveProducer, ...] | None = None,
 ) -> CleaningTask:
     """Return the task that compacts `found`, which has at least one segment. Raises OSError.
 
-    The keyword arguments are those of CleaningTask.
+    The keyword arguments are those of CleaningTask; `producers` may come from `active_producers`.
     """
     limit = found.first_uncleanable_offset
     sealed = [segment for segment in cleaned.segments if segment.base_offset < limit]
     topic = cleaned.config
+    if producers is None:
+        producers = tuple(map(_active_producer, cleaned.producers.producers.values()))
     return CleaningTask(
         path=cleaned.path,
         segments=tuple([_to_clean(cleaned, segment) for segment in sealed]),
@@ -44,7 +49,7 @@ def make_task(
         dedupe_load_factor=config.dedupe_load_factor,
         io_buffer_bytes=config.share_of(config.io_buffer_bytes),
         io_bytes_per_second_max=config.io_bytes_per_second_max / max(1, config.threads),
-        active_producers=_active_producers(cleaned),
+        active_producers=producers,
         aborted_beyond=_aborted_beyond(cleaned, sealed[0].base_offset, limit),
         hash_seed=hash_seed,
         high_watermark=high_watermark,
@@ -56,15 +61,15 @@ def _to_clean(cleaned: Log, segment: LogSegment) -> SegmentToClean:
     return SegmentToClean(segment.base_offset, segment.size, modified_ms)
 
 
-def _active_producers(cleaned: Log) -> tuple[ActiveProducer, ...]:
-    states = cleaned.producers.producers.values()
-    return tuple(
-        [
-            # A producer without batches has last_offset NO_DATA_OFFSET.
-            ActiveProducer(state.producer_id, state.epoch, state.last_offset)
-            for state in states
-        ]
-    )
+def active_producers(cleaned: Log) -> Steps[tuple[ActiveProducer, ...]]:
+    """List a log's producers. One that arrives meanwhile has no batch in the sealed segments."""
+    states = list(cleaned.producers.producers.values())
+    return tuple((yield from map_in_steps(_active_producer, states)))
+
+
+def _active_producer(state: ProducerState) -> ActiveProducer:
+    # A producer without batches has last_offset NO_DATA_OFFSET.
+    return ActiveProducer(state.producer_id, state.epoch, state.last_offset)
 
 
 def _aborted_beyond(cleaned: Log, start_offset: int, limit: int) -> tuple[AbortedTransaction, ...]:

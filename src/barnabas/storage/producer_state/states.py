@@ -25,8 +25,11 @@ from barnabas.storage.producer_state.entry import NO_EPOCH, SEQUENCE_MAX, BatchM
 from barnabas.storage.producer_state.snapshots import SnapshotEntry
 from barnabas.storage.segment import file_stem
 from barnabas.system.disk import Buffer, Disk, rewrite
+from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
+
+_PRODUCERS_PER_STEP = 1000
 
 
 class AppendOrigin(Enum):
@@ -339,9 +342,17 @@ class ProducerStates:
 
     def remove_expired(self, now_ms: int) -> None:
         """Remove the expired producers. One with an open transaction never expires."""
-        gone = [pid for pid, state in self._producers.items() if self._expired(state, now_ms)]
-        for producer_id in gone:
-            del self._producers[producer_id]
+        for _ in self.remove_expired_in_steps(now_ms):
+            pass
+
+    def remove_expired_in_steps(self, now_ms: int) -> Steps[None]:
+        """As `remove_expired`. Batches may be applied between the steps."""
+        for number, producer_id in enumerate(list(self._producers)):
+            if number % _PRODUCERS_PER_STEP == 0:
+                yield None
+            state = self._producers.get(producer_id)
+            if state is not None and self._expired(state, now_ms):
+                del self._producers[producer_id]
 
     def _expired(self, state: ProducerState, now_ms: int) -> bool:
         return state.txn_first_offset is None and now_ms - state.last_timestamp >= self.expiration_ms

@@ -2,10 +2,13 @@
 
 import errno
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from barnabas.storage.checkpoints.checkpoint_file import write_offsets
+from barnabas.storage.log_cleaner import selection
+from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.topic_partition import TopicPartition
 from tests.support.cleaner_setup import BACKOFF_MS, Machine
 
@@ -290,3 +293,31 @@ def test_no_thread_cleans_nothing() -> None:
     machine.start()
     machine.sleep(10 * BACKOFF_MS)
     assert machine.tasks == []
+
+
+def test_one_scan_serves_many_dirty_logs(monkeypatch: pytest.MonkeyPatch) -> None:
+    machine, measure = Machine(), Mock(wraps=selection.measure)
+    monkeypatch.setattr(selection, "measure", measure)
+    logs = [machine.log(f"t{number}", 10) for number in range(20)]
+    machine.start()
+    logs[5].config = replace(logs[5].config, cleanup_policy=frozenset({"delete"}))
+    machine.work()
+    assert sorted(machine.cleaned_topics) == sorted(log.topic for log in logs if log is not logs[5])
+    assert measure.call_count <= 3 * len(logs)
+
+
+@pytest.mark.parametrize("is_truncated", [False, True])
+def test_many_producers_are_listed_in_steps(is_truncated: bool) -> None:
+    machine = Machine()
+    log = machine.log("t", 10)
+    log.producers.producers.update({one: ProducerState(one) for one in range(20_000)})
+    machine.cleaner.start()
+    machine._soon.pop(0)()
+    assert machine.cleaner.running
+    assert machine.tasks == []
+    if is_truncated:
+        log.truncation.truncate_to(0)
+    machine.turn()
+    assert [len(task.active_producers) for task in machine.tasks] == ([] if is_truncated else [20_000])
+    machine.work()
+    assert not machine.cleaner.running

@@ -6,6 +6,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state import snapshots
+from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates
 from tests.support.storage_setup import FIRST_TIMESTAMP, LogHarness, batch, marker
 
@@ -229,3 +230,14 @@ def test_stray_snapshots_go_but_the_newest_beyond_the_segments_stays() -> None:
     states.drop_stray_snapshots([0, 5, 10])
     assert states.snapshot_offsets == {5, 14}
     assert len(disk.list_dir("/p")) == 2
+
+
+def test_a_producer_that_returns_while_others_expire_is_kept() -> None:
+    log = LogHarness().open()
+    log.producers.producers.update({one: ProducerState(one) for one in range(3000)})
+    steps = log.producers.remove_expired_in_steps(FIRST_TIMESTAMP)
+    next(steps), next(steps)
+    assert len(log.producers.producers) == 2000
+    log.append([batch(producer_id=2500, producer_epoch=0, base_sequence=0)], leader_epoch=0)
+    list(steps)
+    assert list(log.producers.producers) == [2500]
