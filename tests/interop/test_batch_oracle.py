@@ -1,22 +1,33 @@
-"""Our batches of every codec and level, read by Apache Kafka's own classes."""
+"""Batches of every codec, level and framing, read by Apache Kafka's own classes and by ours."""
 
+import re
 import subprocess
 import zlib
 from pathlib import Path
 
 import pytest
 
-from barnabas.protocol.compression import LEVEL_RANGES, Codec
+from barnabas.base.errors import DecodeError
+from barnabas.protocol.compression import LEVEL_RANGES, Codec, decode
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
-from barnabas.protocol.record_batch import BatchHeader, TimestampType, parse_header, parse_records
+from barnabas.protocol.record_batch import (
+    HEADER_BYTES,
+    BatchHeader,
+    TimestampType,
+    parse_header,
+    parse_records,
+)
 from barnabas.protocol.records import Record
 from harness import toolchain
 from harness.jvm import java
 from tests.support.batch_records import BASE_TIMESTAMP, GOLDEN, build, golden_records, random_records
+from tests.support.framings import FRAMINGS, Read, generated_batches
 
 pytestmark = [pytest.mark.interop, pytest.mark.java]
 
 _TIMEOUT_S = 120
+_READ_BY_CHANCE = {Codec.LZ4: rb"\x01\0\0\0", Codec.SNAPPY: rb"\x82SNA(?!PPY\0)"}
+"""An empty block, and a further header with a wrong magic: Java skips them only in the middle of a read."""
 
 
 def _ask(*arguments: str) -> list[str]:
@@ -96,3 +107,31 @@ def test_the_golden_batches_are_what_kafka_writes(tmp_path: Path) -> None:
     assert sorted(file.name for file in tmp_path.iterdir()) == names
     for name in names:
         assert (tmp_path / name).read_bytes() == (GOLDEN / name).read_bytes(), name
+
+
+def _verdict(batch: bytes) -> str:
+    try:
+        records = parse_records(batch, 0, parse_header(batch))
+    except DecodeError:
+        return "refused"
+    lines = (
+        f"{r.offset} {r.timestamp} {_digest(r.key)} {_digest(r.value)} {len(r.headers)}" for r in records
+    )
+    return f"{zlib.crc32(''.join(lines).encode()):x}"
+
+
+@pytest.mark.parametrize("count", [4000, pytest.param(100_000, marks=pytest.mark.slow)])
+def test_we_read_every_framing_that_kafka_reads(tmp_path: Path, count: int) -> None:
+    """We read more only where Java's result depends on its buffers, and then recompress it at Produce."""
+    batches = [one.batch() for one in FRAMINGS] + list(generated_batches(seed=1, count=count))
+    (tmp_path / "batches").write_bytes(b"".join(batches))
+    verdicts = _ask("judge", str(tmp_path / "batches"))
+    refused = [one.name for one, verdict in zip(FRAMINGS, verdicts, strict=False) if verdict == "refused"]
+    assert refused == [one.name for one in FRAMINGS if one.read is Read.BY_NOBODY]
+    assert count / 4 < verdicts.count("refused") < count * 3 / 4
+    for batch, theirs in zip(batches, verdicts, strict=True):
+        if _verdict(batch) != theirs:
+            codec, stored = parse_header(batch).codec, batch[HEADER_BYTES:]
+            assert theirs == "refused", batch.hex()
+            assert re.search(_READ_BY_CHANCE[codec], stored), batch.hex()
+            assert not decode(codec, stored, 1 << 20)[1], batch.hex()

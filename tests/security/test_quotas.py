@@ -11,7 +11,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.handlers.metering import Metering
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages as m
-from barnabas.protocol.compression import Codec, decompress
+from barnabas.protocol.compression import Codec, decode
 from barnabas.protocol.records import encode_record
 from barnabas.quotas.clients import ClientQuotas, Window
 from barnabas.quotas.entities import PRODUCE
@@ -116,9 +116,9 @@ def test_small_fetches_do_not_starve_a_large_one(tmp_path):
 def test_time_on_a_worker_thread_counts_as_request_time(secured, monkeypatch):
     def slow(*args, **options):
         secured.clock.skipped_ms += 100_000
-        return decompress(*args, **options)
+        return decode(*args, **options)
 
-    monkeypatch.setattr("barnabas.storage.batch_validation.decompress", slow)
+    monkeypatch.setattr("barnabas.storage.batch_validation.decode", slow)
     set_quota(secured.admin, ADMIN, request_percentage=100)
     request = produce_request("a", batch_of(encode_record(0, 0, None, bytes(2_000_000)), 1, Codec.GZIP))
     assert secured.connect("admin").ask(request, 9).throttle_time_ms == 1000

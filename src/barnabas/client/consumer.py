@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from barnabas.base.errors import ErrorCode
+from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.client.cluster import Cluster
 from barnabas.client.connection import Connection
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
@@ -21,6 +21,7 @@ from barnabas.protocol.record_batch import (
     iter_batches,
     parse_records,
 )
+from barnabas.protocol.records import Record
 
 FETCH = 1
 DEFAULT_MAX_WAIT_MS = 500
@@ -52,6 +53,28 @@ class OffsetGoneError(ClientError):
         self.partition = partition
         self.offset = offset
         super().__init__(f"{topic}-{partition}: offset {offset} is out of range")
+
+
+def fetched_batches(
+    records: memoryview, partition: str, *, check_crc: bool
+) -> Iterator[tuple[int, BatchHeader]]:
+    """Yield the position and header of each whole batch, or raise ClientError."""
+    try:
+        for position, batch in iter_batches(records, allow_partial_tail=True):
+            if check_crc and not crc_matches(records, position, batch):
+                raise ClientError(f"{partition}: the batch at offset {batch.base_offset} fails its CRC")
+            yield position, batch
+    except DecodeError as error:
+        raise ClientError(f"{partition}: cannot read the fetched records: {error}") from None
+
+
+def fetched_records(records: memoryview, partition: str, position: int, batch: BatchHeader) -> list[Record]:
+    """Return the records of one of the `fetched_batches`, or raise ClientError."""
+    try:
+        return parse_records(records, position, batch)
+    except DecodeError as error:
+        offsets = f"{batch.base_offset} to {batch.last_offset}"
+        raise ClientError(f"{partition}: cannot read the batch at offsets {offsets}: {error}") from None
 
 
 class AbortedTransactions:
@@ -247,11 +270,9 @@ class Consumer:
             [(entry.first_offset, entry.producer_id) for entry in answer.aborted_transactions or ()]
         )
         records = answer.records
-        for position, batch in iter_batches(records, allow_partial_tail=True):
-            if self._check_crc and not crc_matches(records, position, batch):
-                raise ClientError(
-                    f"{self._topic}-{partition}: the batch at offset {batch.base_offset} fails its CRC"
-                )
+        for position, batch in fetched_batches(
+            records, f"{self._topic}-{partition}", check_crc=self._check_crc
+        ):
             if batch.is_control:
                 aborted.marker(batch)
             elif not (self._read_committed and aborted.hides(batch)):
@@ -264,7 +285,7 @@ class Consumer:
         self, partition: int, buffer: memoryview, position: int, batch: BatchHeader
     ) -> Iterator[ConsumedRecord]:
         log_append_time = batch.timestamp_type is TimestampType.LOG_APPEND_TIME
-        for record in parse_records(buffer, position, batch):
+        for record in fetched_records(buffer, f"{self._topic}-{partition}", position, batch):
             offset = record.offset
             if offset < self.positions[partition]:
                 continue

@@ -10,12 +10,18 @@ from typing import Any
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.client.cluster import Cluster
-from barnabas.client.consumer import DEFAULT_FETCH_BYTES, DEFAULT_MAX_WAIT_MS, ConsumedRecord
+from barnabas.client.consumer import (
+    DEFAULT_FETCH_BYTES,
+    DEFAULT_MAX_WAIT_MS,
+    ConsumedRecord,
+    fetched_batches,
+    fetched_records,
+)
 from barnabas.client.errors import RETRIABLE, BrokerError, ClientError
 from barnabas.client.groups import ask_coordinator
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.protocol.record_batch import TimestampType, crc_matches, iter_batches, parse_records
+from barnabas.protocol.record_batch import TimestampType
 
 _REJOIN = {ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH}
 _RETRIABLE = RETRIABLE | _REJOIN | {
@@ -185,13 +191,10 @@ class ShareConsumer:
         number = entry.partition_index
         held = [range(one.first_offset, one.last_offset + 1) for one in entry.acquired_records]
         found = []
-        for position, batch in iter_batches(entry.records, allow_partial_tail=True):
-            if self._check_crc and not crc_matches(entry.records, position, batch):
-                raise ClientError(
-                    f"{self._topic}-{number}: the batch at offset {batch.base_offset} fails its CRC"
-                )
+        name = f"{self._topic}-{number}"
+        for position, batch in fetched_batches(entry.records, name, check_crc=self._check_crc):
             is_append_time = batch.timestamp_type is TimestampType.LOG_APPEND_TIME
-            for one in () if batch.is_control else parse_records(entry.records, position, batch):
+            for one in () if batch.is_control else fetched_records(entry.records, name, position, batch):
                 if any(one.offset in offsets for offsets in held):
                     content = one.key, one.value, tuple(one.headers)
                     found.append(

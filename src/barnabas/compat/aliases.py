@@ -192,6 +192,7 @@ NAMES: dict[str, dict[str, str]] = {
         "encode_response_in_python=encode_produce_response",
         ".handlers.api.api_00_produce": "DIRECT_VERSIONS=NATIVE_VERSIONS FIRST_WITH_TOPIC_IDS",
     },
+    "protocol.compression_sizes": {".compat.codecs": "lz4_size_max zstd_size_max"},
     "protocol.fetch_codec": {
         ".compat.codecs": "empty_response plain_response=fetch_response request_decoder=fetch_decoder "
         "response_start",

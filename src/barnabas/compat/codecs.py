@@ -8,11 +8,12 @@ from typing import Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.compat import fetch
-from barnabas.protocol import messages, schema
+from barnabas.protocol import compression_sizes, messages, schema
 from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.native_decoder import native_decoder
 from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
+from barnabas.system.disk import Buffer
 from barnabas.system.region import FileSlice
 
 
@@ -53,3 +54,11 @@ def produce_response(
     requested = messages.ProduceRequestTopicProduceData(name=topic, topic_id=topic_id, partition_data=[data])
     result = AppendPartitionResult(error_code, base_offset, -1, log_append_time_ms, log_start_offset)
     return fetch.encode_produce_response(version, prefix, [requested], [result])
+
+
+def lz4_size_max(data: Buffer) -> int:
+    return compression_sizes.lz4_blocks(data)[0]
+
+
+def zstd_size_max(data: Buffer) -> tuple[int, int]:
+    return compression_sizes.zstd_frames(data)[:2]

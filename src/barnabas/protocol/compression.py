@@ -4,14 +4,17 @@ Kafka compresses the records section of a batch as one stream: gzip; snappy in t
 snappy-java; lz4 frames; zstd frames. A batch tells nothing about its unpacked size, so a megabyte on
 the wire may ask for gigabytes. Decompression therefore first works out, without unpacking, what the
 stream can amount to (compression_sizes.py), refuses what is above the bound, and unpacks into a buffer
-of that size, which cramjam never grows. A streaming decoder fed in pieces was rejected: one piece of a
-few bytes can already unpack to megabytes, and its output list doubles the memory when it is joined.
+of that size, which cramjam never grows.
+
+Everything that Kafka's Java libraries read is read here too. They are more lenient than other clients'
+decoders, so `decode` also reports whether the framing is portable. A leader recompresses what is not.
 
 cramjam holds all codecs but the gzip compressor, where zlib is twice as fast at the default level. It
 is imported on first use: 4 MB of code that a broker of uncompressed batches never needs.
 """
 
 import zlib
+from contextlib import suppress
 from enum import IntEnum
 from struct import Struct
 from types import ModuleType
@@ -20,17 +23,23 @@ from typing import Any
 from barnabas.base import limits
 from barnabas.base.errors import DecodeError
 from barnabas.protocol.compression_sizes import (
+    GZIP_BYTES_MIN,
     XERIAL_HEADER,
+    gzip_body,
     gzip_size,
     is_xerial,
-    lz4_size_max,
+    lz4_blocks,
+    lz4_unchecked_header,
     snappy_block_size,
     xerial_chunks,
-    zstd_size_max,
+    zstd_frames,
 )
 from barnabas.system.disk import Buffer
 
 _GZIP_WINDOW_BITS = 31  # 15 bits of window, and 16: with gzip's header and trailer
+_GZIP_PIECE_BYTES = 1024  # unpacks to about a megabyte at most
+_GZIP_LIKELY_RATIO_MAX = 64
+_GZIP_TRAILER = Struct("<II")
 _SNAPPY_BLOCK_BYTES = 32 * 1024
 _LZ4_BLOCK_BYTES = 64 * 1024
 _LZ4_STORED_BIT = 0x80000000
@@ -42,8 +51,9 @@ _U32 = Struct("<I")
 _U32_BIG = Struct(">I")
 # A window that every zstd reader must support: allowed under smaller bounds as well.
 _ZSTD_WINDOW_BYTES_FREE = 8 * 1024 * 1024
-# What cramjam says when its output buffer is full; there is no type or code to tell it by.
+# What cramjam says when its output buffer is full or its input ends; there is no type or code to tell it by.
 _BUFFER_FULL = "failed to write whole buffer"
+_ZSTD_TRUNCATED = "incomplete frame"
 
 
 class Codec(IntEnum):
@@ -95,46 +105,51 @@ def compress(codec: Codec, data: Buffer, level: int | None = None) -> bytes:
     )
 
 
-def decompress(
-    codec: Codec, data: Buffer, *, decompressed_bytes_max: int = limits.DECOMPRESSED_BATCH_BYTES_MAX
-) -> Buffer:
-    """Unpack a records section within a bound.
+def decode(codec: Codec, data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
+    """Unpack a records section within a bound, and tell whether all common clients can read its framing.
 
     The output never grows above the bound. zstd may also hold its history window while it works, which
-    is refused above the bound too, so two bounds are the most that is ever in memory.
+    is refused above the bound too.
 
     Raises:
-        DecompressedTooLargeError: more than `decompressed_bytes_max`.
-        DecodeError: not a stream of that codec, cut, or with bytes left over.
+        DecompressedTooLargeError: more than `bytes_max`.
+        DecodeError: Apache Kafka cannot read it either.
     """
     if codec is Codec.NONE:
-        if len(data) > decompressed_bytes_max:
-            raise DecompressedTooLargeError(f"{len(data)} bytes, {decompressed_bytes_max} are allowed")
-        return data
+        if len(data) > bytes_max:
+            raise DecompressedTooLargeError(f"{len(data)} bytes, {bytes_max} are allowed")
+        return data, True
     if codec is Codec.GZIP:
-        return _decompress_gzip(data, decompressed_bytes_max)
+        return _decode_gzip(data, bytes_max)
     if codec is Codec.SNAPPY:
-        return _decompress_snappy(data, decompressed_bytes_max)
+        return _decode_snappy(data, bytes_max)
     if codec is Codec.LZ4:
-        return _decompress_into(_cramjam().lz4, data, lz4_size_max(data), decompressed_bytes_max)
-    size_max, window = zstd_size_max(data)
-    if window > max(decompressed_bytes_max, _ZSTD_WINDOW_BYTES_FREE):
-        raise DecompressedTooLargeError(
-            f"zstd window of {window} bytes, {decompressed_bytes_max} are allowed"
-        )
-    return _decompress_into(_cramjam().zstd, data, size_max, decompressed_bytes_max)
+        return _decode_lz4(data, bytes_max)
+    return _decode_zstd(data, bytes_max)
 
 
-def decompress_quickly(codec: Codec, data: Buffer, records_count: int) -> Buffer | None:
-    """As `decompress`, but return None for records that are too much work for the event loop."""
+def decode_quickly(codec: Codec, data: Buffer, records_count: int) -> tuple[Buffer | None, bool]:
+    """As `decode`, but the records are None if they are too much work for the event loop."""
     if records_count > limits.INLINE_BATCH_RECORDS_MAX or (
         codec and len(data) > limits.INLINE_COMPRESSED_BYTES_MAX
     ):
-        return None
+        return None, False
     try:
-        return decompress(codec, data, decompressed_bytes_max=limits.INLINE_BATCH_BYTES_MAX)
+        return decode(codec, data, limits.INLINE_BATCH_BYTES_MAX)
     except DecompressedTooLargeError:
-        return None
+        return None, False
+
+
+def decompress(
+    codec: Codec, data: Buffer, *, decompressed_bytes_max: int = limits.DECOMPRESSED_BATCH_BYTES_MAX
+) -> Buffer:
+    """As `decode`, for readers to whom the framing does not matter."""
+    return decode(codec, data, decompressed_bytes_max)[0]
+
+
+def decompress_quickly(codec: Codec, data: Buffer, records_count: int) -> Buffer | None:
+    """As `decode_quickly`, for readers to whom the framing does not matter. An emptied batch has none."""
+    return decode_quickly(codec, data, records_count)[0] if records_count else b""
 
 
 def _cramjam() -> Any:
@@ -156,23 +171,86 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
     return output
 
 
-def _decompress_gzip(data: Buffer, bytes_max: int) -> bytearray:
-    """Unpack gzip, whose members may be several: only the last one's size is known beforehand."""
-    capacity, size_max = gzip_size(data)
-    while True:
+def _decode_gzip(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
+    """Unpack gzip members, and ignore what follows them. Only a single member is portable."""
+    size, _ = gzip_size(data)
+    # cramjam is faster. If the last member's size suffices and the first is not empty, there is only one.
+    if size <= min(bytes_max, len(data) * _GZIP_LIKELY_RATIO_MAX):
+        with suppress(DecodeError, zlib.error):
+            if zlib.decompressobj(_GZIP_WINDOW_BITS).decompress(data[:_GZIP_PIECE_BYTES], 1):
+                return _decompress_into(_cramjam().gzip, data, size, bytes_max), True
+    data, output = bytes(data), bytearray()
+    body = gzip_body(data, 0)
+    if body is None:
+        raise DecodeError("no gzip header")
+    end = _inflate_member(data, body, output, bytes_max)
+    is_portable = end == len(data) and data[3] < 0x20  # no reserved flag
+    while len(data) - end > GZIP_BYTES_MIN and (body := gzip_body(data, end)):
+        end = _inflate_member(data, body, output, bytes_max)
+    return output, is_portable
+
+
+def _inflate_member(data: bytes, position: int, output: bytearray, bytes_max: int) -> int:
+    """Append the gzip member whose deflate stream is at `position` to `output`, and return its end."""
+    inflater = zlib.decompressobj(-zlib.MAX_WBITS)
+    start, crc = len(output), 0
+    while not inflater.eof and (piece := data[position : position + _GZIP_PIECE_BYTES]):
         try:
-            return _decompress_into(_cramjam().gzip, data, capacity, bytes_max)
+            inflated = inflater.decompress(piece)
+        except zlib.error as error:
+            raise DecodeError(f"malformed compressed records: {error}") from None
+        if len(output) + len(inflated) > bytes_max:
+            raise DecompressedTooLargeError(f"unpacks to more than {bytes_max} bytes")
+        output += inflated
+        crc = zlib.crc32(inflated, crc)
+        position += len(piece) - len(inflater.unused_data)
+    if not data.startswith(_GZIP_TRAILER.pack(crc, (len(output) - start) & 0xFFFFFFFF), position):
+        raise DecodeError(f"gzip member is truncated or fails its checksum at byte {position}")
+    return position + _GZIP_TRAILER.size
+
+
+def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
+    """Unpack the first frame. It is portable if it is well-formed and liblz4 accepts it as it is."""
+    size_max, start, blocks_end, is_well_formed = lz4_blocks(data)
+    if is_well_formed:
+        try:
+            return _decompress_into(_cramjam().lz4, data, size_max, bytes_max), True
         except DecompressedTooLargeError:
             raise
-        except DecodeError as error:
-            if not str(error).endswith(_BUFFER_FULL) or capacity >= size_max:
-                raise
-        capacity = min(max(capacity * 4, 64 * 1024), size_max)
+        except DecodeError:
+            pass
+    frame = lz4_unchecked_header(data[:start]) + data[start:blocks_end] + _LZ4_END_MARK
+    return _decompress_into(_cramjam().lz4, frame, size_max, bytes_max), False
 
 
-def _decompress_snappy(data: Buffer, bytes_max: int) -> bytearray:
+def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
+    """Unpack all frames. Only a single one is portable."""
+    size_max, window, is_single, is_truncated = zstd_frames(data)
+    if window > max(bytes_max, _ZSTD_WINDOW_BYTES_FREE):
+        raise DecompressedTooLargeError(f"zstd window of {window} bytes, {bytes_max} are allowed")
+    cramjam = _cramjam()
+    if not is_truncated:
+        return _decompress_into(cramjam.zstd, data, size_max, bytes_max), is_single
+    if size_max > bytes_max:
+        raise DecompressedTooLargeError(f"may unpack to {size_max} bytes, {bytes_max} are allowed")
+    output = cramjam.Buffer()  # unlike a bytearray, it tells how much was written before an error
+    try:
+        cramjam.zstd.decompress_into(data, output)
+    except cramjam.DecompressionError as error:
+        if str(error) != _ZSTD_TRUNCATED:
+            raise DecodeError(f"malformed compressed records: {error}") from None
+    return bytes(output), False
+
+
+def _decode_snappy(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
+    """Unpack a raw block, or snappy-java streams. Only the usual header with whole blocks is portable."""
     view = memoryview(data)
-    chunks = xerial_chunks(data) if is_xerial(data) else [(0, len(data), snappy_block_size(data))]
+    if is_xerial(data):
+        chunks = xerial_chunks(data)
+        framed_bytes = len(XERIAL_HEADER) + sum(_U32_BIG.size + end - start for start, end, _ in chunks)
+        is_portable = framed_bytes == len(data) and view[: len(XERIAL_HEADER)] == XERIAL_HEADER
+    else:
+        chunks, is_portable = [(0, len(data), snappy_block_size(data))], True
     total = sum(size for _, _, size in chunks)
     if total > bytes_max:
         raise DecompressedTooLargeError(f"unpacks to {total} bytes, {bytes_max} are allowed")
@@ -187,7 +265,7 @@ def _decompress_snappy(data: Buffer, bytes_max: int) -> bytearray:
             written += size
     except _cramjam().DecompressionError as error:
         raise DecodeError(f"malformed compressed records: {error}") from None
-    return output
+    return output, is_portable
 
 
 def _compress_snappy(data: Buffer) -> bytes:

@@ -5,9 +5,13 @@ by the frame's header, so that walking the chain bounds the whole within one blo
 size. The walk touches a few bytes per block and checks every length, so a malformed chain is found here
 already. Trusting the optional content size of a frame was rejected: Java's and librdkafka's streams do
 not carry it, and a hostile one lies.
+
+The walks accept what Apache Kafka's Java libraries accept, since its logs can hold any of that.
 """
 
+import zlib
 from struct import Struct
+from typing import NamedTuple
 
 from barnabas.base.errors import DecodeError
 from barnabas.system.disk import Buffer
@@ -17,6 +21,10 @@ _U32_BIG = Struct(">I")
 _U64 = Struct("<Q")
 
 GZIP_BYTES_MIN = 18
+_GZIP_START = b"\x1f\x8b\x08"
+_GZIP_HEADER_CRC_BIT = 0x02
+_GZIP_EXTRA_BIT = 0x04
+_GZIP_TEXT_BITS = (0x08, 0x10)  # file name, comment
 _DEFLATE_RATIO_MAX = 1032
 _LZ4_RATIO_MAX = 255
 
@@ -26,7 +34,7 @@ _LZ4_INDEPENDENT_BIT = 0x20
 _LZ4_BLOCK_CHECKSUM_BIT = 0x10
 _LZ4_CONTENT_SIZE_BIT = 0x08
 _LZ4_CONTENT_CHECKSUM_BIT = 0x04
-_LZ4_DICTIONARY_BIT = 0x01
+_LZ4_RESERVED_BITS = 0x03  # one of them announces a dictionary
 _LZ4_STORED_BIT = 0x80000000
 
 ZSTD_MAGIC = 0xFD2FB528
@@ -37,7 +45,7 @@ _ZSTD_SIZE_BYTES = (0, 2, 4, 8)
 
 XERIAL_HEADER = b"\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01"
 """What snappy-java puts in front of its stream: magic, version 1, oldest compatible version 1."""
-_XERIAL_MAGIC_BYTES = 8
+_XERIAL_MAGIC = XERIAL_HEADER[:8]
 
 
 def gzip_size(data: Buffer) -> tuple[int, int]:
@@ -47,6 +55,24 @@ def gzip_size(data: Buffer) -> tuple[int, int]:
     most = len(data) * _DEFLATE_RATIO_MAX
     claimed: int = _U32.unpack_from(data, len(data) - 4)[0]
     return min(claimed, most), most
+
+
+def gzip_body(data: bytes, start: int) -> int | None:
+    """Return where the deflate stream of the member at `start` begins; None without a valid header."""
+    position = start + 10
+    if not data.startswith(_GZIP_START, start) or position > len(data):
+        return None
+    flags = data[start + 3]  # Java ignores the reserved ones, which zlib refuses
+    if flags & _GZIP_EXTRA_BIT:
+        position += 2 + int.from_bytes(data[position : position + 2], "little")
+    for bit in _GZIP_TEXT_BITS:
+        if flags & bit and not (position := data.find(0, position) + 1):
+            return None
+    if flags & _GZIP_HEADER_CRC_BIT:
+        if data[position : position + 2] != _U32.pack(zlib.crc32(data[start:position]))[:2]:
+            return None
+        position += 2
+    return position if position <= len(data) else None
 
 
 def snappy_block_size(data: Buffer) -> int:
@@ -62,17 +88,21 @@ def snappy_block_size(data: Buffer) -> int:
 
 
 def xerial_chunks(data: Buffer) -> list[tuple[int, int, int]]:
-    """Return (start, end, unpacked size) of each block of a snappy-java stream."""
-    if len(data) < len(XERIAL_HEADER):
-        raise DecodeError("snappy stream is truncated in its header")
+    """Return (start, end, unpacked size) of each block of one or more snappy-java streams.
+
+    Like snappy-java, it ignores the versions in the first header, and a truncated length at the end.
+    """
     view = memoryview(data)
-    if bytes(view[: len(XERIAL_HEADER)]) != XERIAL_HEADER:
-        raise DecodeError("snappy stream of an unknown version")
     chunks: list[tuple[int, int, int]] = []
-    position = len(XERIAL_HEADER)
-    while position < len(data):
-        if len(data) - position < 4:
-            raise DecodeError(f"snappy stream is truncated at byte {position}")
+    position = 0
+    while len(data) - position >= 4:
+        if view[position : position + 4] == _XERIAL_MAGIC[:4]:
+            header = view[position : position + len(XERIAL_HEADER)]
+            version = int.from_bytes(header[8:12], "big", signed=True)
+            if len(header) < len(XERIAL_HEADER) or (position and is_xerial(header) and version < 1):
+                raise DecodeError(f"snappy header at byte {position} is truncated or of an unknown version")
+            position += len(header)
+            continue
         size = _U32_BIG.unpack_from(data, position)[0]
         start = position + 4
         position = start + size
@@ -84,76 +114,104 @@ def xerial_chunks(data: Buffer) -> list[tuple[int, int, int]]:
 
 def is_xerial(data: Buffer) -> bool:
     """Tell whether a snappy payload is framed as snappy-java does; else it is one raw block."""
-    return bytes(memoryview(data)[:_XERIAL_MAGIC_BYTES]) == XERIAL_HEADER[:_XERIAL_MAGIC_BYTES]
+    return memoryview(data)[: len(_XERIAL_MAGIC)] == _XERIAL_MAGIC
 
 
-def lz4_size_max(data: Buffer) -> int:
-    """Return an upper bound of what one lz4 frame unpacks to; the frame must fill `data`.
+def lz4_blocks(data: Buffer) -> tuple[int, int, int, bool]:
+    """Return (size bound, start of the blocks, their end, is well-formed) of the first lz4 frame.
 
-    Linked blocks are refused, as Java's reader refuses them: a consumer could not read them.
+    A well-formed frame fills `data`, has the usual end mark, and has no empty block: Java takes one for the
+    end, unless it is in the middle of a record. Linked blocks are refused, as Java's reader refuses them.
     """
     end = len(data)
     if end < 7 or _U32.unpack_from(data, 0)[0] != LZ4_MAGIC:
         raise DecodeError("no lz4 frame")
     flags, descriptor = data[4], data[5]
     block_bytes_max = _LZ4_BLOCK_BYTES_MAX.get(descriptor >> 4)
-    if flags >> 6 != 1 or block_bytes_max is None or flags & _LZ4_DICTIONARY_BIT:
+    if flags >> 6 != 1 or block_bytes_max is None or flags & _LZ4_RESERVED_BITS:
         raise DecodeError(f"lz4 frame with flags {flags:#04x} and block descriptor {descriptor:#04x}")
     if not flags & _LZ4_INDEPENDENT_BIT:
         raise DecodeError("lz4 frame with linked blocks")
-    position = 15 if flags & _LZ4_CONTENT_SIZE_BIT else 7
+    position = start = blocks_end = 15 if flags & _LZ4_CONTENT_SIZE_BIT else 7
     checksum_bytes = 4 if flags & _LZ4_BLOCK_CHECKSUM_BIT else 0
     total = 0
-    while True:
-        if end - position < 4:
-            raise DecodeError(f"lz4 frame is truncated at byte {position}")
-        size = _U32.unpack_from(data, position)[0]
-        position += 4
+    before_empty = 0
+    while end - position >= 4:
+        word = _U32.unpack_from(data, position)[0]
+        size = word & ~_LZ4_STORED_BIT
         if size == 0:
+            left = end - position - (8 if flags & _LZ4_CONTENT_CHECKSUM_BIT else 4)
+            if left < 0:
+                break
+            return total, start, blocks_end, not (left or word or before_empty)
+        if size > end - position - 4 - checksum_bytes or size > block_bytes_max:
             break
-        stored = size & _LZ4_STORED_BIT
-        size &= ~_LZ4_STORED_BIT
-        if size > end - position or size > block_bytes_max:
-            raise DecodeError(f"lz4 block of {size} bytes at byte {position}, {end - position} are left")
-        total += size if stored else min(block_bytes_max, size * _LZ4_RATIO_MAX)
-        position += size + checksum_bytes
-    if flags & _LZ4_CONTENT_CHECKSUM_BIT:
-        position += 4
-    if position != end:
-        raise DecodeError(f"lz4 frame ends at byte {position} of {end}")
-    return total
+        total += size if word & _LZ4_STORED_BIT else min(block_bytes_max, size * _LZ4_RATIO_MAX)
+        position += 4 + size + checksum_bytes
+        if word == 1:  # one compressed byte holds no literal
+            before_empty = blocks_end
+        else:
+            blocks_end = position
+    if not before_empty:
+        raise DecodeError(f"lz4 frame is truncated or has too large a block at byte {position}")
+    return total, start, before_empty, False
 
 
-def zstd_size_max(data: Buffer) -> tuple[int, int]:
-    """Return (upper bound of what all frames unpack to, largest history window); they must fill `data`."""
-    position = total = window_max = 0
+def lz4_unchecked_header(header: Buffer) -> bytes:
+    """Return a frame's header without the content size and the content checksum, which Java ignores."""
+    from xxhash import xxh32_intdigest  # noqa: PLC0415 - no usual frame comes here
+
+    if xxh32_intdigest(header[4:-1]) >> 8 & 0xFF != header[-1]:
+        raise DecodeError("lz4 frame header with a wrong checksum")
+    descriptor = bytes((header[4] & ~(_LZ4_CONTENT_SIZE_BIT | _LZ4_CONTENT_CHECKSUM_BIT), header[5]))
+    return _U32.pack(LZ4_MAGIC) + descriptor + bytes((xxh32_intdigest(descriptor) >> 8 & 0xFF,))
+
+
+class ZstdFrames(NamedTuple):
+    """What the frames of a zstd stream need."""
+
+    size_max: int
+    window_max: int
+    is_single: bool
+    """It is one frame, and not a skippable one."""
+    is_truncated: bool
+    """The last frame is. Java ignores that after a complete frame."""
+
+
+def zstd_frames(data: Buffer) -> ZstdFrames:
+    """Walk the frames that fill `data`."""
+    position = total = window_max = frames = magic = 0
     end = len(data)
     while position < end:
-        if end - position < 8:
-            raise DecodeError(f"zstd frame is truncated at byte {position}")
-        magic, skipped = _U32.unpack_from(data, position)[0], _U32.unpack_from(data, position + 4)[0]
-        if magic & 0xFFFFFFF0 == _ZSTD_SKIPPABLE_MAGIC:
-            position += 8 + skipped
+        magic = int.from_bytes(data[position : position + 4], "little")
+        if end - position < 6:
+            position = end + 1
+        elif magic & 0xFFFFFFF0 == _ZSTD_SKIPPABLE_MAGIC:
+            position += 8 + int.from_bytes(data[position + 4 : position + 8], "little")
         elif magic == ZSTD_MAGIC:
             size, window, position = _zstd_frame(data, position + 4, end)
             total += size
             window_max = max(window_max, window)
         else:
             raise DecodeError(f"no zstd frame at byte {position}")
-    if position != end or not end:
-        raise DecodeError(f"zstd frame ends at byte {position} of {end}")
-    return total, window_max
+        frames += 1
+    if not end or (position > end and frames == 1):
+        raise DecodeError("zstd frame is truncated")
+    return ZstdFrames(total, window_max, frames == 1 and magic == ZSTD_MAGIC, position > end)
 
 
 def _zstd_frame(data: Buffer, position: int, end: int) -> tuple[int, int, int]:
-    """Return (size bound, window, position behind) of the frame whose descriptor is at `position`."""
-    window, content_size, has_checksum, position = _zstd_frame_header(data, position, end)
+    """Return (size bound, window, end) of the frame whose descriptor is at `position`.
+
+    A truncated frame ends after `end`.
+    """
+    window, content_size, has_checksum, position = _zstd_frame_header(data, position)
+    if position > end:
+        return 0, 0, position
     block_bytes_max = min(window, _ZSTD_BLOCK_BYTES_MAX)
     total = 0
     last = 0
-    while not last:
-        if end - position < 3:
-            raise DecodeError(f"zstd frame is truncated at byte {position}")
+    while not last and end - position >= 3:
         block = data[position] | data[position + 1] << 8 | data[position + 2] << 16
         position += 3
         last, kind, size = block & 1, block >> 1 & 3, block >> 3
@@ -161,32 +219,23 @@ def _zstd_frame(data: Buffer, position: int, end: int) -> tuple[int, int, int]:
             raise DecodeError(f"zstd block of kind {kind} and {size} bytes at byte {position}")
         total += block_bytes_max if kind == 2 else size
         position += 1 if kind == 1 else size
-        if position > end:
-            raise DecodeError(f"zstd block at byte {position - size} is truncated")
-    position += 4 if has_checksum else 0
-    if position > end:
-        raise DecodeError("zstd frame is truncated in its checksum")
+    position = position + 4 * has_checksum if last else end + 1
     return total if content_size is None else min(total, content_size), window, position
 
 
-def _zstd_frame_header(data: Buffer, position: int, end: int) -> tuple[int, int | None, bool, int]:
-    """Return (window, content size, checksum follows, position behind)."""
+def _zstd_frame_header(data: Buffer, position: int) -> tuple[int, int | None, bool, int]:
+    """Return (window, content size, checksum follows, end) of a header of which two bytes are there."""
     descriptor = data[position]
     position += 1
     single_segment = bool(descriptor & 0x20)
     window = 0
     if not single_segment:
-        if position >= end:
-            raise DecodeError("zstd frame is truncated in its header")
         exponent, mantissa = data[position] >> 3, data[position] & 7
         base = 1 << (10 + exponent)
         window = base + (base >> 3) * mantissa
         position += 1
-    dictionary_bytes = _ZSTD_FIELD_BYTES[descriptor & 3]
+    position += _ZSTD_FIELD_BYTES[descriptor & 3]  # the dictionary id
     size_bytes = _ZSTD_SIZE_BYTES[descriptor >> 6] or (1 if single_segment else 0)
-    if end - position < dictionary_bytes + size_bytes:
-        raise DecodeError("zstd frame is truncated in its header")
-    position += dictionary_bytes
     content_size = None
     if size_bytes:
         content_size = int.from_bytes(data[position : position + size_bytes], "little")

@@ -237,6 +237,8 @@ def records_section(
         raise DecodeError(
             f"batch at byte {position} is truncated: {len(buffer) - position} of {header.size_bytes} bytes"
         )
+    if not header.records_count:  # Kafka does not look at what follows the header of an emptied batch
+        return b""
     section = memoryview(buffer)[position + HEADER_BYTES : end]
     codec = header.codec
     if codec is Codec.NONE:

@@ -21,7 +21,7 @@ from barnabas.base.uuids import NULL_UUID
 from barnabas.native import extension
 from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol.checksum import crc32c
-from barnabas.protocol.compression import Codec, decompress_quickly
+from barnabas.protocol.compression import Codec, decode_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.replica.fetch import UNTOLD_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
@@ -255,7 +255,7 @@ class Grants:
         return grant
 
     def decompress(self, codec: int, stored: bytes, count: int) -> Buffer | None:
-        """Return the records of a batch; None if they are malformed or too much work for the event loop."""
+        """Return the records of a batch; None if they need more than a quick check on the event loop."""
         # Size does not bound the time: a stream can consist of thousands of empty blocks.
         now_us = self._clock.monotonic_us()
         if self._decompressing[0] != self.visit:
@@ -263,6 +263,7 @@ class Grants:
         elif now_us - self._decompressing[1] > limits.STEP_US:
             return None
         try:
-            return decompress_quickly(_CODECS[codec], stored, count)
+            section, is_portable = decode_quickly(_CODECS[codec], stored, count)
         except DecodeError:
             return None
+        return section if is_portable else None

@@ -2,14 +2,14 @@
 
 The order of checks and the error codes are those of Apache Kafka 4.4. A typical batch goes to disk as a view
 of the request frame. If its timestamp fields change, it gets a new header before the same records. Only a
-different `compression.type` or wrong offset deltas rewrite the records.
+different `compression.type`, an unportable framing or wrong offset deltas rewrite the records.
 
 `walk_records` summarizes the records without creating objects. They are visited one by one only if the
 summary shows that some break a rule.
 
 Deliberate differences from Kafka:
-- Malformed records or compressed streams are INVALID_RECORD. Kafka returns UNKNOWN_SERVER_ERROR for some, and
-  accepts bytes after a compressed stream.
+- Malformed records or compressed streams are INVALID_RECORD. Kafka returns UNKNOWN_SERVER_ERROR for some.
+- A compressed stream in a framing that only some clients read is recompressed. Kafka stores it as sent.
 - An unknown codec is UNSUPPORTED_COMPRESSION_TYPE, not UNKNOWN_SERVER_ERROR.
 - Records whose offset deltas are not 0, 1, 2, ... are renumbered. Unless it recompresses, Kafka stores an
   uncompressed batch as sent, so that consumers see offsets of other batches, and fails a compressed one with
@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from barnabas.base import limits
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.protocol.checksum import crc32c
-from barnabas.protocol.compression import LEVEL_RANGES, Codec, compress, decompress, decompress_quickly
+from barnabas.protocol.compression import LEVEL_RANGES, Codec, compress, decode, decode_quickly
 from barnabas.protocol.record_batch import (
     ATTRIBUTES_POSITION,
     CODEC_MASK,
@@ -175,10 +175,11 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
     codec = _CODECS[attributes & CODEC_MASK]
     try:
         section: Buffer | None = stored
+        is_portable = True
         if quickly and (codec is not Codec.NONE or size_bytes > QUICK_BYTES_MAX):
-            section = decompress_quickly(codec, stored, count)
+            section, is_portable = decode_quickly(codec, stored, count)
         elif codec is not Codec.NONE:
-            section = decompress(codec, stored, decompressed_bytes_max=decompressed_bytes_max)
+            section, is_portable = decode(codec, stored, decompressed_bytes_max)
         if section is None:
             raise SlowValidationError
         delta_max, delta_min, keyless_index, misplaced_index = walk_records(section, count)
@@ -213,7 +214,7 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
                 ErrorCode.INVALID_RECORD, f"some of {count} records were refused", [first]
             )
 
-    if misplaced_index >= 0 or (rules.codec is not None and rules.codec is not codec):
+    if misplaced_index >= 0 or not is_portable or (rules.codec is not None and rules.codec is not codec):
         if quickly and _is_slow_to_rewrite(len(section), rules):
             raise SlowValidationError
         if misplaced_index >= 0:

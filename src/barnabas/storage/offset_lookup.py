@@ -12,7 +12,7 @@ from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
-from barnabas.protocol.compression import decompress_quickly
+from barnabas.protocol.compression import DecompressedTooLargeError, decompress_quickly
 from barnabas.protocol.record_batch import (
     HEADER_BYTES,
     TIMESTAMP_TYPE_BIT,
@@ -164,7 +164,7 @@ def _search_segment(
             if section is None:
                 raise SearchPausedError(partial(search_slowly, batch, place))
             return _search_records(header, section, wanted)
-        except RecordTooLargeError as error:
+        except (RecordTooLargeError, DecompressedTooLargeError) as error:
             raise ApiError(ErrorCode.INVALID_RECORD, str(error)) from None
         except DecodeError as error:
             raise corrupt(file, place.position, str(error)) from None
@@ -197,7 +197,7 @@ def search_batches(
                 found = _search_records(header, records_section(batches, position, header), wanted)
                 if found is not None:
                     return found
-    except RecordTooLargeError as error:
+    except (RecordTooLargeError, DecompressedTooLargeError) as error:
         raise ApiError(ErrorCode.INVALID_RECORD, str(error)) from None
     except DecodeError as error:
         raise ApiError(ErrorCode.CORRUPT_MESSAGE, str(error)) from None

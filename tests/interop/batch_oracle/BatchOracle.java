@@ -23,6 +23,7 @@ import org.apache.kafka.common.record.internal.RecordBatch;
  *
  * write DIR writes the golden batches, one file each: the records are those of tests/batch_records.py.
  * read FILE... prints what Kafka reads in each file, a line a batch and a record.
+ * judge FILE prints a line for each batch in the file: the checksum of what Kafka reads in it, or "refused".
  */
 public class BatchOracle {
     static final long BASE_TIMESTAMP = 1700000000000L;
@@ -30,6 +31,8 @@ public class BatchOracle {
     public static void main(String[] arguments) throws Exception {
         if (arguments[0].equals("write")) {
             write(Path.of(arguments[1]));
+        } else if (arguments[0].equals("judge")) {
+            judge(Path.of(arguments[1]));
         } else {
             for (String file : Arrays.asList(arguments).subList(1, arguments.length)) {
                 read(new File(file));
@@ -94,6 +97,22 @@ public class BatchOracle {
                     line.append(" ").append(header.key()).append("=").append(digest(value));
                 }
                 System.out.println(line);
+            }
+        }
+    }
+
+    static void judge(Path file) throws Exception {
+        for (MutableRecordBatch batch : MemoryRecords.readableRecords(ByteBuffer.wrap(Files.readAllBytes(file))).batches()) {
+            batch.ensureValid();
+            try {
+                CRC32 crc = new CRC32();
+                for (Record record : batch) {
+                    crc.update((record.offset() + " " + record.timestamp() + " " + digest(record.key()) + " "
+                        + digest(record.value()) + " " + record.headers().length).getBytes(StandardCharsets.UTF_8));
+                }
+                System.out.println(Long.toHexString(crc.getValue()));
+            } catch (RuntimeException | org.xerial.snappy.SnappyError | OutOfMemoryError error) {
+                System.out.println("refused");
             }
         }
     }

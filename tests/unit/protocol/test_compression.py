@@ -18,10 +18,12 @@ from barnabas.protocol.compression import (
     Codec,
     DecompressedTooLargeError,
     compress,
+    decode,
     decompress,
 )
-from barnabas.protocol.compression_sizes import lz4_size_max, zstd_size_max
+from barnabas.protocol.compression_sizes import lz4_blocks, zstd_frames
 from tests.support.compression_bombs import BOMBS, MIB
+from tests.support.framings import FRAMINGS, READABLE, SECTION, Read
 
 COMPRESSED = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
 ROOT = Path(__file__).parents[3]
@@ -86,8 +88,7 @@ def test_lz4_frames_with_and_without_content_checksum() -> None:
     assert decompress(Codec.LZ4, lz4_frame(data, content_checksum=True)) == data
     broken = bytearray(lz4_frame(data, content_checksum=True))
     broken[-1] ^= 1
-    with pytest.raises(DecodeError):
-        decompress(Codec.LZ4, broken)
+    assert decode(Codec.LZ4, broken, MIB) == (data, False)  # Java ignores it
 
 
 def test_lz4_linked_blocks_are_refused_as_java_refuses_them() -> None:
@@ -105,7 +106,7 @@ def test_lz4_blocks_that_do_not_shrink_are_stored() -> None:
 def test_zstd_without_content_size() -> None:
     data = b"zstd stream " * 60000
     packed = zstd_stream(data)
-    size_max, _ = zstd_size_max(packed)
+    size_max = zstd_frames(packed).size_max
     assert len(data) <= size_max <= len(data) + 128 * 1024
     assert decompress(Codec.ZSTD, packed, decompressed_bytes_max=len(data)) == data
 
@@ -124,15 +125,32 @@ def test_zstd_and_gzip_streams_of_several_frames() -> None:
 
 
 @pytest.mark.parametrize("codec", COMPRESSED)
-def test_cut_and_continued_streams_are_refused(codec: Codec) -> None:
+def test_truncated_streams_are_refused(codec: Codec) -> None:
     packed = compress(codec, b"some records, some records, some records" * 30)
     for cut in range(len(packed)):
-        if codec is Codec.SNAPPY and cut == 16:
+        if codec is Codec.SNAPPY and 16 <= cut < 20:
             continue  # a snappy-java header alone is an empty stream
         with pytest.raises(DecodeError):
             decompress(codec, packed[:cut])
-    with pytest.raises(DecodeError):
-        decompress(codec, packed + b"garbage!")
+
+
+@pytest.mark.parametrize("framing", FRAMINGS, ids=lambda one: one.name)
+def test_framings(framing) -> None:
+    """The interop suite checks this table against Apache Kafka's classes and real clients."""
+    if framing.read is Read.BY_NOBODY:
+        with contextlib.suppress(DecodeError):
+            assert decompress(framing.codec, framing.stored) != SECTION
+    else:
+        assert decode(framing.codec, memoryview(framing.stored), 128 * MIB) == (
+            SECTION,
+            framing.read is Read.BY_ALL,
+        )
+
+
+def test_the_bound_holds_for_every_framing() -> None:
+    for framing in READABLE:
+        with pytest.raises(DecompressedTooLargeError):
+            decompress(framing.codec, framing.stored, decompressed_bytes_max=len(SECTION) - 1)
 
 
 @given(data=st.data())
@@ -200,5 +218,5 @@ def test_hostile_sizes_allocate_nothing() -> None:
 
 def test_size_bounds_hold() -> None:
     for data in (b"", b"x", b"abc" * 100000, bytes(cramjam.zstd.compress(bytes(range(256)) * 99))):
-        assert lz4_size_max(compress(Codec.LZ4, data)) >= len(data)
-        assert zstd_size_max(compress(Codec.ZSTD, data))[0] >= len(data)
+        assert lz4_blocks(compress(Codec.LZ4, data))[0] >= len(data)
+        assert zstd_frames(compress(Codec.ZSTD, data)).size_max >= len(data)

@@ -169,7 +169,7 @@ def with_records(batch: bytes, **changes: int) -> bytes:
     return HEADER.pack(*header._replace(crc=crc)) + batch[HEADER_BYTES:]
 
 
-@pytest.mark.parametrize("count", [-1, 0, 99, 101, 2**31 - 1])
+@pytest.mark.parametrize("count", [-1, 99, 101, 2**31 - 1])
 def test_a_wrong_count_is_refused(count: int) -> None:
     batch = with_records(build(golden_records()), records_count=count)
     with pytest.raises(DecodeError):

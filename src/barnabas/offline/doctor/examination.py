@@ -22,6 +22,8 @@ from barnabas.offline.doctor.directory import (
 from barnabas.offline.doctor.findings import Finding, PartitionReport, Severity
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionQuestion, examine_partition
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
+from barnabas.storage.loading.directory_check import check_formats
+from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.producer_state.snapshots import SUFFIX as SNAPSHOT_SUFFIX
@@ -124,6 +126,7 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
         found.roots = [look_at_root(disk, root) for root in roots]
         for root, lock in zip(found.roots, locks, strict=True):
             root.lock = lock
+        check_formats(disk, roots)  # or valid old messages would be reported as corrupt batches
         found.cluster = read_cluster(disk, roots)
         asked: list[PartitionQuestion] = []
         for root in found.roots:
@@ -133,7 +136,7 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
             [(TopicPartition(q.topic, q.partition), q.path) for q in asked if not _is_future(q)]
         )
         _examine_all(asked, found, jobs, tell)
-    except OSError as error:
+    except (OSError, UnsupportedLogError) as error:
         found.release()
         raise CannotExamineError(str(error)) from error
     for root in found.roots:

@@ -12,6 +12,7 @@ from struct import Struct
 from barnabas.base.errors import DecodeError
 from barnabas.offline.doctor.findings import Patch
 from barnabas.protocol.checksum import crc32c
+from barnabas.protocol.compression import DecompressedTooLargeError
 from barnabas.protocol.record_batch import (
     ATTRIBUTES_POSITION,
     CRC_POSITION,
@@ -79,13 +80,16 @@ def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
 
 
 def records_are_whole(batch: bytes) -> bool:
-    """Whether the records of a batch can be read and are as many as its header says."""
+    """Whether the records of a batch can be read and are as many as its header says.
+
+    Records that decompress to more than our limit count as whole: Apache Kafka has no such limit.
+    """
     try:
         header = BatchHeader._make(HEADER.unpack_from(batch, 0))
-        section = records_section(batch, 0, header)
-        if header.records_count == 0:
-            return len(section) == 0
-        summarize_records(section, header.records_count)
+        if header.records_count:
+            summarize_records(records_section(batch, 0, header), header.records_count)
+    except DecompressedTooLargeError:
+        return True
     except DecodeError:
         return False
     return True

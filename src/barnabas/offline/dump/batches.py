@@ -10,6 +10,7 @@ from typing import Any
 
 from barnabas.base.errors import DecodeError
 from barnabas.offline.dump.findings import Findings, Problem, Row
+from barnabas.protocol.compression import DecompressedTooLargeError
 from barnabas.protocol.control_records import parse_control_type
 from barnabas.protocol.message_json import bytes_to_json
 from barnabas.protocol.record_batch import (
@@ -145,7 +146,11 @@ def _dump_records(data: bytes, header: BatchHeader, position: int, options: Batc
     try:
         records = parse_records(data, 0, header)
     except DecodeError as error:
-        yield Problem(text=f"records of the batch at offset {header.base_offset}: {error}", position=position)
+        yield Problem(
+            text=f"records of the batch at offset {header.base_offset}: {error}",
+            position=position,
+            damage=not isinstance(error, DecompressedTooLargeError),
+        )
         return
     previous = header.base_offset - 1
     for record in records:
