@@ -3,6 +3,7 @@
 import gc
 import sys
 import threading
+import tracemalloc
 import weakref
 from contextlib import suppress
 
@@ -15,10 +16,12 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.records import encode_record
+from barnabas.security.sasl.client import Credentials
 from harness.large_requests import array_paths, batch_of, filled
+from harness.security import IdentityProvider, sasl_listener
 from harness.share import RENEW, ShareRequests, reset_request
 from harness.waiting import wait_until
-from harness.wire import fetch_request, frame_of, produce_request
+from harness.wire import Wire, fetch_request, frame_of, produce_request
 from tests.security.secured import Secured
 from tests.support.asker import UNKNOWN_ID
 
@@ -372,3 +375,69 @@ def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
         secured.running.broker._reactor.call_soon_threadsafe(lambda: connection.memory.evict("test"))
         assert wire.hung_up()
         wait_until(lambda: slices[0].leased.holders == 1, "the lease")
+
+
+def traced_bytes(secured):
+    """Return the Python heap once the broker has noticed every disconnect."""
+    connections = secured.running.broker._listeners["SASL_PLAINTEXT"].traffic.connections
+    wait_until(lambda: not connections, "the disconnects")
+    secured.skip(0)
+    return tracemalloc.get_traced_memory()[0]
+
+
+@pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "PLAIN", "SCRAM-SHA-256"])
+def test_a_login_keeps_nothing_after_its_connection(tmp_path, mechanism):
+    """It waits for a key set, for the delay of a failure, or for the client's second message."""
+    padding = "x" * 400_000
+    with IdentityProvider(tmp_path).serving() as provider:
+        settings = sasl_listener("SASL_PLAINTEXT", "alice", provider=provider)
+        settings["connection.failed.authentication.delay.ms"] = "600000"
+        with Secured(tmp_path, settings) as secured:
+            secured.connect(Credentials("OAUTHBEARER", token=lambda: provider.token("alice"))).close()
+            provider.responsive.clear()
+            secured.callback(provider.responsive.set)
+            provider.rotate()
+            message = {
+                "OAUTHBEARER": f"n,,\1auth=Bearer {provider.token('alice')}\1pad={padding}\1\1",
+                "PLAIN": f"\0alice\0{padding}",
+                "SCRAM-SHA-256": f"n,,n=alice,r={padding}",
+            }[mechanism]
+            gc.disable()  # the broker collects cycles rarely
+            secured.callback(gc.enable)
+            tracemalloc.start()
+            secured.callback(tracemalloc.stop)
+            for _ in range(20):
+                with Wire(secured.port) as wire:
+                    assert wire.ask(m.SaslHandshakeRequest(mechanism=mechanism), 1).error_code == 0
+                    wire.send(m.SaslAuthenticateRequest(auth_bytes=message.encode()), 1)
+                    wait_until(lambda wire=wire: secured.in_flight() or wire.is_readable(0), "the request")
+                held_bytes = traced_bytes(secured)
+            assert held_bytes < 5 * len(padding)
+
+
+def test_a_produce_that_parks_after_its_connection_closed_is_dropped(tmp_path, monkeypatch):
+    started, go_on = threading.Event(), threading.Event()
+    validate = api_00_produce.validate_produced_records
+
+    def blocked(records, *args, quickly=False, **options):
+        if quickly:
+            raise api_00_produce.SlowValidationError
+        started.set()
+        go_on.wait(60)
+        return validate(records, *args, **options)
+
+    with Secured(tmp_path) as secured:
+        secured.callback(go_on.set)
+        secured.admin.make_topic("a", flush_messages="1")
+        secured.admin.produce_values("a", [b"first"])
+        monkeypatch.setattr(api_00_produce, "validate_produced_records", blocked)
+        monkeypatch.setattr("barnabas.replica.partition.Partition.has_synced", lambda *_: None)
+        request = produce_request("a", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP))
+        request.timeout_ms = 10**9
+        with secured.connect("admin") as wire:
+            wire.send(request, 9)
+            assert started.wait(60)
+        traced_bytes(secured)
+        go_on.set()
+        wait_until(lambda: secured.admin.end_offset("a") == 2, "the append")
+        assert secured.running.broker.services.replicas._produces.statistics().num_delayed_operations == 0

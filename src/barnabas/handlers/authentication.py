@@ -18,7 +18,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.principal_rules import PrincipalRules
-from barnabas.security.sasl.exchange import ServerExchange
+from barnabas.security.sasl.exchange import Cancel, ServerExchange
 
 _log = logging.getLogger(__name__)
 
@@ -101,7 +101,7 @@ class SaslGate:
             self.inner.request_waiting(connection, frame)
 
     def connection_closed(self, connection: Connection) -> None:
-        connection.sasl.deadline.cancel()
+        connection.sasl.close()
         connection.sasl = None
         self.inner.connection_closed(connection)
 
@@ -116,6 +116,7 @@ class SaslSession:
     """
 
     __slots__ = (
+        "_cancel_wait",
         "_connection",
         "_exchange",
         "_expires_ms",
@@ -134,6 +135,7 @@ class SaslSession:
         self._gate = gate
         self._connection = connection
         self._exchange: ServerExchange | None = None
+        self._cancel_wait: Cancel | None = None
         self._mechanism = ""
         self._user: str | None = None
         self._expires_ms = 0
@@ -145,6 +147,13 @@ class SaslSession:
         self.is_authenticated = False
         self.deadline = self._gate.call_later(self._gate.timeout_ms, self._timed_out)
         self._requests_left = LOGIN_REQUESTS_MAX
+
+    def close(self) -> None:
+        """Cancel what waits with a login's message, which no limit counts once its connection is closed."""
+        self.deadline.cancel()
+        if self._cancel_wait is not None:
+            self._cancel_wait()
+        self._cancel_wait = self._exchange = None
 
     def _timed_out(self) -> None:
         self._log_failure("no login within sasl.authentication.timeout.ms")
@@ -215,7 +224,8 @@ class SaslSession:
             text = message.decode()
         except UnicodeDecodeError:
             text = ""  # malformed in every mechanism
-        exchange.prepare(text, lambda: self._evaluate(exchange, text, reply))
+        if cancel := exchange.prepare(text, lambda: self._evaluate(exchange, text, reply)):
+            self._cancel_wait = cancel
 
     def _evaluate(self, exchange: ServerExchange, message: str, reply: Reply) -> None:
         response = messages.SaslAuthenticateResponse()
@@ -258,10 +268,11 @@ class SaslSession:
         """Delay the response. The request stays in flight meanwhile, so no other is read."""
 
         def finish() -> None:
+            self._cancel_wait = None
             respond()
             self._connection.close_after_flush("authentication failed")
 
-        self._gate.call_later(self._gate.failure_delay_ms, finish)
+        self._cancel_wait = self._gate.call_later(self._gate.failure_delay_ms, finish).cancel
 
     def _log_failure(self, reason: str) -> None:
         self._connection.traffic.handshakes_failed += 1

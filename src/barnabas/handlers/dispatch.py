@@ -76,11 +76,7 @@ class Dispatcher:
 
     def connection_closed(self, connection: "ClientConnection") -> None:
         """Drop what is parked for a closed connection (F31)."""
-        self.services.replicas.connection_gone(connection)
-        if self.services.metering is not None:
-            self.services.metering.connection_gone(connection)
-        if self.services.made_shares is not None:
-            self.services.made_shares.service.connection_gone(connection)
+        self.services.connection_gone(connection)
 
     def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
         """Serve one request, now or later.

@@ -195,6 +195,12 @@ class RequestContext:
             is_ours = not isinstance(raised, ProtocolError)
             _log.warning("Closing the connection of %s: %s", self, raised, exc_info=is_ours)
             self.hang_up(str(raised))
+        self.drop_if_disconnected()
+
+    def drop_if_disconnected(self) -> None:
+        """Cancel what a request has parked after its connection closed, since nothing else would."""
+        if self.is_whole and not self.connection.is_open:
+            self.services.connection_gone(self.connection)
 
     def refuse(self, request: "Message", error: ApiError) -> Steps[None]:
         """Send the error response to a request of any size."""

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from barnabas.handlers.metering import Metering
     from barnabas.handlers.routes import Handle
     from barnabas.metadata.image import Endpoint, MetadataImage
+    from barnabas.net.contracts import ClientConnection
     from barnabas.quotas.clients import ClientQuotas
     from barnabas.replica.replica_manager import ReplicaManager
     from barnabas.security.authorizer import Authorizer
@@ -99,6 +100,15 @@ class Services:
 
     def __post_init__(self) -> None:
         self.fetches = self.fetches or cast("FetchService", self.replicas)
+
+    def connection_gone(self, connection: ClientConnection) -> None:
+        """Drop what is parked for a closed connection (F31)."""
+        if self.replicas is not None:  # a controller has none
+            self.replicas.connection_gone(connection)
+        if self.metering is not None:
+            self.metering.connection_gone(connection)
+        if self.made_shares is not None:
+            self.made_shares.service.connection_gone(connection)
 
     @property
     def groups(self) -> GroupCoordinator:

@@ -9,6 +9,7 @@ from base64 import b64decode
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import jwt
@@ -17,6 +18,7 @@ from cryptography.hazmat.primitives import hashes
 from jwt.utils import base64url_decode, base64url_encode
 
 from barnabas.security.errors import AuthenticationError
+from barnabas.security.sasl.exchange import Cancel
 from barnabas.system.worker import RunBlocking
 
 _log = logging.getLogger(__name__)
@@ -111,7 +113,7 @@ class KeySet:
         self._call_later = call_later
         self._backoff_min_ms, self._backoff_max_ms = backoff_ms
         self._backoff_ms = self._backoff_min_ms
-        self._waiting: list[Callable[[], None]] = []
+        self._waiting: dict[object, Callable[[], None]] = {}
         self._is_busy = False
 
     def refresh_every(self, interval_ms: int) -> None:
@@ -119,18 +121,23 @@ class KeySet:
 
         def again() -> None:
             self._backoff_ms = self._backoff_min_ms
-            self._call_later(interval_ms, lambda: self.refresh(again))
+            self._call_later(interval_ms, start)
 
-        self.refresh(again)
+        def start() -> None:
+            self.refresh(again)
 
-    def refresh(self, done: Callable[[], None]) -> None:
-        """Call `done` after a download that has not started yet."""
-        self._waiting.append(done)
+        start()
+
+    def refresh(self, done: Callable[[], None]) -> Cancel:
+        """Call `done` after a download that has not started yet, unless the result is called first."""
+        waiting, ticket = self._waiting, object()
+        waiting[ticket] = done
         if not self._is_busy:
             self._download()
+        return partial(waiting.pop, ticket, None)
 
     def _download(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting, self._waiting = self._waiting, {}
         self._is_busy = bool(waiting)
         found = [self.keys]
 
@@ -145,8 +152,9 @@ class KeySet:
             )
             self.keys = found[-1]
             self._call_later(self._backoff_ms, self._download)
-            for done in waiting:
-                done()
+            for ticket in list(waiting):  # one call may cancel others
+                if done := waiting.pop(ticket, None):
+                    done()
 
         if waiting:
             self._run_blocking(lambda: found.append(parse_keys(self._read())), finished)
@@ -163,16 +171,16 @@ class TokenValidator:
     scope_claim: str = "scope"
     clock_skew_s: int = 30
 
-    def prepare(self, token: str, done: Callable[[], None]) -> None:
-        """Call `done`, after refreshing the keys if the token names an unknown one."""
+    def prepare(self, token: str, done: Callable[[], None]) -> Cancel | None:
+        """Call `done`, after a refresh of the keys if the token names an unknown one."""
         try:
             is_unknown = self._key(token) is None
         except _MALFORMED:
             is_unknown = False
         if is_unknown:
-            self.key_set.refresh(done)
-        else:
-            done()
+            return self.key_set.refresh(done)
+        done()
+        return None
 
     def validate(self, token: str) -> tuple[str, int]:
         """Return the subject and the expiry in ms since 1970, or raise AuthenticationError."""

@@ -206,6 +206,8 @@ class _PendingProduce:
         )
         if self.is_complete:
             return
+        if self.transactional:  # it may have waited for the coordinator
+            context.drop_if_disconnected()
         idempotent = [one for one in partitions if _has_producer_id(one.records)]
         if not context.is_whole or survive_failover(context, idempotent):
             context.allow_pipelining(is_idempotent=bool(idempotent))

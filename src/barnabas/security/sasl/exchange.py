@@ -12,6 +12,8 @@ MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", OAUTHBEARER, PLAIN)
 NO_DELEGATION_TOKENS: Final = "delegation tokens are not supported; use SCRAM users or OAUTHBEARER"
 GS2_HEADER: Final = r"(?P<header>[ny],(?:a=(?P<authzid>[^,]*))?,)"
 
+Cancel = Callable[[], object]
+
 ClientExchange = Generator[bytes | Callable[[], object], Any, None]
 """Yields a message and receives the server's reply, or yields a blocking call and receives its result."""
 
@@ -29,9 +31,10 @@ class ServerExchange(ABC):
     expires_ms: int | None = None
     failure: str | None = None
 
-    def prepare(self, message: str, done: Callable[[], None]) -> None:  # noqa: ARG002
-        """Call `done` when `evaluate` has what it needs for this message."""
+    def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:  # noqa: ARG002
+        """Call `done` when `evaluate` has what it needs for this message. A wait returns how to cancel it."""
         done()
+        return None
 
     @abstractmethod
     def evaluate(self, message: str) -> str:

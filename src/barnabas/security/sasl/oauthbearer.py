@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.exchange import (
     GS2_HEADER,
+    Cancel,
     ClientExchange,
     ServerExchange,
     check_authorization_id,
@@ -29,9 +30,9 @@ class OAuthBearerServer(ServerExchange):
     def __init__(self, validator: "TokenValidator") -> None:
         self._validator = validator
 
-    def prepare(self, message: str, done: Callable[[], None]) -> None:
+    def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:
         found = _MESSAGE.match(message)
-        self._validator.prepare(found["token"] if found else "", done)
+        return self._validator.prepare(found["token"] if found else "", done)
 
     def evaluate(self, message: str) -> str:
         if self.failure is not None:
