@@ -9,9 +9,11 @@ from barnabas.cli.root import root
 from barnabas.client import configs, transactions
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.processes import wait_while
 from harness.batches import build_batch
+from harness.kafka import running as running_kafka
 from harness.wire import Wire, fetch_request, produce_request
 
 FEW_PARTITIONS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
@@ -117,3 +119,60 @@ def test_a_transaction_times_out_at_the_next_ten_second_check(kafka):
 
 def now_ms(kafka):
     return kafka.brokers[0]._ask("faults")["now_ms"]
+
+
+def controller_writes(timeout_ms):
+    partitions = [m.AlterPartitionReassignmentsRequestReassignablePartition(partition_index=0, replicas=[1])]
+    requests = [
+        m.CreateTopicsRequest(
+            topics=[m.CreateTopicsRequestCreatableTopic(name="new", num_partitions=1, replication_factor=1)]
+        ),
+        m.CreatePartitionsRequest(
+            topics=[m.CreatePartitionsRequestCreatePartitionsTopic(name="kept", count=2, assignments=None)]
+        ),
+        m.ElectLeadersRequest(topic_partitions=None),
+        m.AlterPartitionReassignmentsRequest(
+            topics=[m.AlterPartitionReassignmentsRequestReassignableTopic(name="kept", partitions=partitions)]
+        ),
+        m.DeleteTopicsRequest(topic_names=["kept"]),
+    ]
+    for request, version in zip(requests, (7, 3, 2, 0, 5), strict=True):
+        request.timeout_ms = timeout_ms
+        yield request, version
+
+
+@pytest.fixture(
+    params=["standalone", "cluster", pytest.param("kafka", marks=[pytest.mark.slow, pytest.mark.java])]
+)
+def strict_port(request, tmp_path):
+    if request.param == "kafka":
+        with running_kafka(tmp_path) as started:
+            yield started.port
+    else:
+        with (
+            KafkaCluster(2, strict=True)
+            if request.param == "cluster"
+            else KafkaBroker(strict=True) as started
+        ):
+            yield started.brokers[0].port
+
+
+def test_an_admin_request_without_time_changes_nothing(strict_port):
+    def errors(timeout_ms):
+        created, grown, elected, moved, deleted = (wire.ask(*one) for one in controller_writes(timeout_ms))
+        results = created.topics[0], grown.results[0], elected, moved, deleted.responses[0]
+        return {one.error_code for one in results}
+
+    with Wire(strict_port) as wire:
+        wire.make_topic("kept")
+        assert errors(0) == errors(-1) == {ErrorCode.REQUEST_TIMED_OUT}
+        for unaffected in (
+            m.ElectLeadersRequest(timeout_ms=0, topic_partitions=[]),
+            m.AlterPartitionReassignmentsRequest(timeout_ms=0),
+            m.ListPartitionReassignmentsRequest(timeout_ms=0),
+            m.UpdateFeaturesRequest(timeout_ms=0),
+        ):
+            assert (
+                wire.ask(unaffected, 1 if unaffected.api_key == ApiKey.ELECT_LEADERS else 0).error_code == 0
+            )
+        assert errors(30_000) == {0}  # each would fail if it had been applied before

@@ -97,12 +97,27 @@ def _join_group(handle: Handle, context: RequestContext, request: m.JoinGroupReq
     return handle(context, request)
 
 
+def _controller_write(handle: Handle, context: RequestContext, request: Any) -> m.Message | None:
+    """Apache Kafka's controller drops a change whose deadline has passed before its turn comes."""
+    entries = request.topic_partitions if request.api_key == ApiKey.ELECT_LEADERS else request.topics
+    if request.timeout_ms <= 0 and (entries != [] or getattr(request, "topic_names", None)):
+        raise ApiError(
+            ErrorCode.REQUEST_TIMED_OUT, f"a timeout of {request.timeout_ms} ms has already passed"
+        )
+    return handle(context, request)
+
+
 _WRAPPERS: Final[dict[int, Callable[[Handle, RequestContext, Any], m.Message | None]]] = {
     ApiKey.PRODUCE: _produce,
     ApiKey.FETCH: _fetch,
     ApiKey.DELETE_RECORDS: _delete_records,
     ApiKey.FIND_COORDINATOR: _find_coordinator,
     ApiKey.JOIN_GROUP: _join_group,
+    ApiKey.CREATE_TOPICS: _controller_write,
+    ApiKey.DELETE_TOPICS: _controller_write,
+    ApiKey.CREATE_PARTITIONS: _controller_write,
+    ApiKey.ELECT_LEADERS: _controller_write,
+    ApiKey.ALTER_PARTITION_REASSIGNMENTS: _controller_write,
 }
 
 

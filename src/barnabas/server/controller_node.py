@@ -26,6 +26,7 @@ from barnabas.handlers.controller.dispatch import CONTROLLER_ROUTES, FORWARDED_R
 from barnabas.handlers.controller.memory_connection import MemoryConnection
 from barnabas.handlers.controller.services import ControllerServices
 from barnabas.handlers.dispatch import Dispatcher
+from barnabas.handlers.strict import strict_routes
 from barnabas.metadata.formatting import open_log_dirs, read_bootstrap_checkpoint
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.metadata_log import MetadataLog
@@ -118,6 +119,8 @@ class ControllerNode:
         broker_parts: dict[str, Any] = dict.fromkeys(
             ("replicas", "logs", "producer_ids", "fetch_sessions", "rack")
         )
+        strict = strict_routes() if settings.is_strict else {}
+        forwarded = {key: strict.get(key, route) for key, route in FORWARDED_ROUTES.items()}
         self.services = ControllerServices(
             cluster_id=cluster_id,
             node_id=settings.node_id,
@@ -129,7 +132,7 @@ class ControllerNode:
             advertised={endpoint.name: endpoint},
             members=Membership(controller, self._clock, session_ms),
             feed=MetadataFeed(controller, self._clock, self._wheel),
-            forwarded=Dispatcher(routes=FORWARDED_ROUTES),
+            forwarded=Dispatcher(routes=forwarded),
             **broker_parts,
         )
         self.dispatcher.services = self.services.forwarded.services = self.services
