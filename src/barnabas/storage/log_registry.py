@@ -34,6 +34,9 @@ if TYPE_CHECKING:  # imported when a log moves
 
 log = logging.getLogger("barnabas.storage.partition_logs")
 
+STALE_NAMES_MAX = 1000
+"""How many deleted partitions are remembered. Beyond it, the next new log rewrites the checkpoints."""
+
 
 class LogRegistry:
     """The logs of a broker by partition. The arguments are described at LogManager.
@@ -91,6 +94,7 @@ class LogRegistry:
         self.deletions = PendingDeletions(disk, run_housekeeping)
         self.deletions.on_error = self._on_unlink_error
         self._stale: set[TopicPartition] = set()  # still in a checkpoint, although their logs are gone
+        self._is_any_stale = False  # too many to list, so any name may be
 
     # Logs --------------------------------------------------------------------------------------
 
@@ -171,11 +175,12 @@ class LogRegistry:
 
     def _forget_stale(self, key: TopicPartition) -> None:
         """A new log must not inherit the checkpointed offsets of an older one of its name."""
-        if key in self._stale:
+        if self._is_any_stale or key in self._stale:
             for directory in self.directories:
                 if directory.online:
                     self.checkpoints.write_all_now(directory, self.high_watermarks)
             self._stale.clear()
+            self._is_any_stale = False
 
     def delete(self, topic: str, partition: int) -> None:
         """Rename a log's directory now, and unlink it after file.delete.delay.ms.
@@ -209,7 +214,10 @@ class LogRegistry:
             self.made_future_logs.forget(key)
         self.high_watermarks.pop(key, None)
         self.checkpoints.forget_cleaned(key, gone.directory)
-        self._stale.add(key)
+        if len(self._stale) < STALE_NAMES_MAX:
+            self._stale.add(key)
+        else:
+            self._is_any_stale = True
         gone.directory.log_count -= 1
         gone.directory.check()
         gone.move_directory(f"{gone.directory.path}/{name}")

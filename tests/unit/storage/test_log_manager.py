@@ -130,6 +130,21 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
     assert not [name for name in machine.disk.list_dir("/a") if name.endswith("-delete")]
 
 
+def test_few_deleted_logs_are_remembered_and_none_passes_on_its_checkpoint(monkeypatch) -> None:
+    monkeypatch.setattr("barnabas.storage.log_registry.STALE_NAMES_MAX", 3)
+    machine = Machine()
+    manager = machine.start()
+    for partition in range(10):
+        machine.log(manager, partition=partition, batches=7).flush()
+    manager.registry.checkpoints.write_recovery_points()
+    for partition in range(10):
+        manager.registry.delete("t", partition)
+    assert len(manager.registry._stale) == 3
+    assert "t 9 7" in machine.text("/a/recovery-point-offset-checkpoint")
+    machine.log(manager, partition=9)
+    assert "t 9 7" not in machine.text("/a/recovery-point-offset-checkpoint")
+
+
 def test_what_is_no_partition_is_left_alone_and_half_deleted_logs_go() -> None:
     machine = Machine()
     for name in ("lost+found", "t-0.ffff-delete", "x-1.ffff-stray", "__cluster_metadata-0"):
