@@ -23,6 +23,7 @@ from harness.broker import BarnabasBroker
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.support.mounts import small_file_system
 
 DEADLINE_S = 60
 COORDINATOR_NOT_AVAILABLE = 15
@@ -56,12 +57,8 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     """`b` as a file system of its own, of 8 MiB."""
     mount = tmp_path / "b"
     mount.mkdir()
-    command = ["mount", "-t", "tmpfs", "-o", "size=8m", "barnabas-test", str(mount)]
-    tried = subprocess.run(command, capture_output=True, text=True, check=False)
-    if tried.returncode:
-        pytest.skip(f"no file system can be mounted here: {tried.stderr.strip()}")
-    yield mount
-    subprocess.run(["umount", "-l", str(mount)], check=False, capture_output=True)
+    with small_file_system(mount):
+        yield mount
 
 
 def create(peer: Wire, topic: str = TOPIC, partitions: int = PARTITIONS) -> None:

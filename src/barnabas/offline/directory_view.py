@@ -28,7 +28,6 @@ from barnabas.metadata.image import ConfigResourceType, MetadataDelta, MetadataI
 from barnabas.metadata.metadata_log import DIRECTORY_NAME, MetadataLog
 from barnabas.metadata.topic_configs import LogConfigs
 from barnabas.net.listener_traffic import ListenerTraffic
-from barnabas.offline.overlay_disk import OverlayDisk
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.server import component_configs as configs
 from barnabas.server.security import make_authorizer, make_quotas
@@ -38,6 +37,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.disk import Disk
+from barnabas.system.overlay_disk import OverlayDisk
 
 ENCRYPTED = (SecurityProtocol.SSL, SecurityProtocol.SASL_SSL)
 

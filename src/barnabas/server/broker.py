@@ -287,6 +287,8 @@ class Broker:
             if not plan.is_new:
                 controller.load(read_bootstrap_checkpoint(self._disk, metadata_dir))
                 directories.check(plan, controller.image)
+                self._log_configs = LogConfigs(controller.broker_configs)
+                self._logs.free_full_directories()
             directories.prepare(plan)
             deleted_topic_ids = controller.start().topic_ids_deleted
             self._every(METADATA_TICK_MS, controller.tick)

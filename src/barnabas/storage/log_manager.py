@@ -41,6 +41,8 @@ if TYPE_CHECKING:  # imported when compaction is first needed
 log = logging.getLogger(__name__)
 
 LOCK_FILE = ".lock"
+_STARTUP_BYTES_RANGE = 2 * 1024 * 1024, 1024 * 1024 * 1024
+"""A volume is full if less than 1% is free, within this range. Rebuilt indexes take less than that."""
 
 
 class LogManager:
@@ -161,6 +163,19 @@ class LogManager:
             raise LogManagerError(
                 f"none of the log directories works: {_describe_failure(failure)}"
             ) from failure
+
+    def free_full_directories(self) -> None:
+        """Apply retention to each locked directory that lacks the space to start; see `full_disk.py`."""
+        for directory in self.directories:
+            self._load(directory, partial(self._free_if_full, directory))
+
+    def _free_if_full(self, directory: LogDirectory) -> None:
+        total_bytes, free_bytes = self._disk.space(directory.path)
+        low, high = _STARTUP_BYTES_RANGE
+        if total_bytes and free_bytes < min(max(total_bytes // 100, low), high):
+            from barnabas.storage.loading.full_disk import free_space  # noqa: PLC0415 - rarely needed
+
+            free_space(directory, self._opening(), self.registry.config.trusts_future_timestamps)
 
     def start(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
         """Lock the directories and open their logs. Raises as `lock_directories`.

@@ -90,6 +90,7 @@ MODULES: Final = (
     "barnabas.storage.flush.scheduler",
     "barnabas.storage.loading.directory_check",
     "barnabas.storage.loading.directory_loading",
+    "barnabas.storage.loading.full_disk",
     "barnabas.storage.loading.recovery",
     "barnabas.storage.log_cleaner.cleaner",
     "barnabas.storage.log_cleaner.selection",

@@ -21,12 +21,12 @@ from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.metadata.metadata_log import DIRECTORY_NAME, MetadataLog, MetadataLogConfig
 from barnabas.metadata.records import MetadataError
 from barnabas.offline.doctor.findings import Finding, Severity
-from barnabas.offline.overlay_disk import OverlayDisk
 from barnabas.storage.loading.directory_check import cluster_of_last_use
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.system.disk import Disk
+from barnabas.system.overlay_disk import OverlayDisk
 
 _INTERNAL_COMPACTED = frozenset(("__consumer_offsets", "__transaction_state", "__share_group_state"))
 

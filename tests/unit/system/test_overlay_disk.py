@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from barnabas.offline.overlay_disk import OverlayDisk
 from barnabas.sim.disk import MemoryDisk
 from barnabas.system.disk import Disk
+from barnabas.system.overlay_disk import OverlayDisk
 
 NAMES = ("/d/a", "/d/b", "/d/c")
 

@@ -1,0 +1,94 @@
+"""A standalone broker whose only disk is full to the last byte."""
+
+import errno
+import shutil
+import time
+from contextlib import suppress
+from itertools import count
+
+import pytest
+
+from barnabas.server.broker import StartError
+from harness.batches import build_batch
+from harness.threaded_broker import ThreadedBroker
+from harness.wire import ClosedError, Wire
+from tests.support.mounts import small_file_system
+
+FOR_EVER = "log.retention.ms=-1"
+
+
+@pytest.fixture
+def disk(tmp_path):
+    with small_file_system(tmp_path):
+        yield tmp_path
+
+
+def batch(sequence):
+    recently_ms = time.time_ns() // 1_000_000 - 60_000
+    return build_batch(
+        [bytes(50_000)], timestamp=recently_ms, producer_id=7, producer_epoch=0, base_sequence=sequence
+    )
+
+
+def take_the_rest(disk):
+    with pytest.raises(OSError, match=rf"Errno {errno.ENOSPC}"):
+        (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free + 1))
+
+
+def produce_until_full(wire):
+    """Return how many records were acknowledged."""
+    for sequence in count():
+        with suppress(ClosedError, ConnectionError):
+            if not wire.produce("t", batch(sequence)).error_code:
+                continue
+        return sequence
+    raise AssertionError
+
+
+@pytest.mark.parametrize(
+    ("segment_bytes", "retention"),
+    [(1 << 30, "log.retention.ms=1"), (1 << 20, "log.retention.ms=1"), (1 << 20, "log.retention.bytes=1")],
+)
+def test_a_shorter_retention_brings_the_broker_back(disk, segment_bytes, retention):
+    with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", segment_bytes=str(segment_bytes))
+        wire.make_topic("kept", retention_ms="-1", retention_bytes="-1")
+        wire.produce_values("kept", [b"kept"])
+        acknowledged = produce_until_full(wire)
+    take_the_rest(disk)
+    before = {path: path.read_bytes() for path in disk.glob("data/t-0/*.log")}
+    with pytest.raises(StartError, match="No space left"):
+        ThreadedBroker(disk / "data", FOR_EVER)
+    assert {path: path.read_bytes() for path in before} == before
+
+    with ThreadedBroker(disk / "data", FOR_EVER, retention) as broker, Wire(broker.port) as wire:
+        assert shutil.disk_usage(disk).free > 5_000_000
+        assert b"kept" in bytes(wire.fetch("kept", 0).records)
+        assert wire.end_offset("t") == acknowledged
+        # The producer's state has outlived its records.
+        assert wire.produce("t", batch(acknowledged - 2)).base_offset == acknowledged - 2
+        assert wire.produce("t", batch(acknowledged)).base_offset == acknowledged
+
+
+def test_deletions_that_were_still_delayed_make_room(disk):
+    with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
+        wire.make_topic("gone")
+        wire.produce_values("gone", [bytes(500_000)])
+        wire.delete_topic("gone")
+    take_the_rest(disk)
+    with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t")
+        assert wire.produce_values("t", [b"v"]) == 0
+
+
+def test_only_logs_that_the_metadata_knows_are_expired(disk):
+    with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
+        for topic in "t", "other":
+            wire.make_topic(topic)
+            wire.produce_values(topic, [bytes(500_000)])
+    shutil.copytree(disk / "data" / "t-0", disk / "data" / "unknown-0")
+    shutil.copy(disk / "data" / "t-0" / "partition.metadata", disk / "data" / "other-0")
+    take_the_rest(disk)
+    with ThreadedBroker(disk / "data", "log.retention.ms=1") as broker, Wire(broker.port) as wire:
+        assert wire.produce("t", build_batch([b"v"])).base_offset == 1
+    assert [path.stat().st_size > 500_000 for path in disk.glob("data/*-stray/*.log")] == [True, True]
