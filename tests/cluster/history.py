@@ -145,26 +145,37 @@ class History:
 
 
 def equally_compacted(logs):
-    """Return the replicas of a compacted topic without superseded records that one of them has dropped."""
-    replicas = [
-        {
-            record.offset: (
-                header.partition_leader_epoch,
-                bytes(record.key),
-                record.value and bytes(record.value),
-            )
-            for position, header in iter_batches(log)
-            for record in parse_records(log, position, header)
-        }
-        for log in logs
+    """Return the replicas of a compacted topic without what compaction may have dropped from one of them.
+
+    That is an aborted record, or one that a committed record supersedes. Markers and tombstones go only after
+    `delete.retention.ms`, which no run lasts.
+    """
+    replicas = list(map(_compactable, logs))
+    everywhere = set.intersection(*(set(records) for records, _ in replicas))
+    return [
+        tuple(one for one in records.items() if one[0] in everywhere or one[0] not in removable)
+        for records, removable in replicas
     ]
-    everywhere = set.intersection(*map(set, replicas))
 
-    def kept(records):
-        latest = {key: offset for offset, (_, key, _) in records.items()}
-        return tuple(one for one in records.items() if one[0] in everywhere or latest[one[1][1]] == one[0])
 
-    return list(map(kept, replicas))
+def _compactable(log):
+    """Return all that is stored of each record by offset, and the offsets that compaction may remove."""
+    records, undecided, committed, removable = {}, defaultdict(list), [], set()
+    for position, header in iter_batches(log):
+        producer = header.producer_id, header.producer_epoch, header.is_transactional, header.is_control
+        for record in parse_records(log, position, header):
+            sequence = header.base_sequence + record.offset - header.base_offset
+            content = record.timestamp, record.key, record.value, tuple(record.headers)
+            records[record.offset] = header.partition_leader_epoch, producer, sequence, content
+            if not header.is_control:
+                pending = undecided[header.producer_id] if header.is_transactional else committed
+                pending.append((record.offset, record.key))
+            elif parse_control_type(record.key) is ControlType.COMMIT:
+                committed += undecided.pop(header.producer_id, ())
+            else:
+                removable.update(offset for offset, _ in undecided.pop(header.producer_id, ()))
+    latest = {key: offset for offset, key in sorted(committed)}
+    return records, removable | {offset for offset, key in committed if latest[key] != offset}
 
 
 def _scan(partition, log, batch_of, committed):

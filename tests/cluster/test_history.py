@@ -7,6 +7,7 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas import testing
+from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA
 from tests.cluster.history import CHECKED, TOPIC, History, Refusal, ViolationError, equally_compacted
@@ -129,16 +130,46 @@ def test_a_gap_is_read_from_the_log_of_librdkafka():
     assert {(one.partition, one.epoch, one.base_sequence) for one in refusals} == {(0, 0, 2), (0, 0, 3)}
 
 
-@pytest.mark.parametrize(
-    ("other", "is_equal"),
-    [("- b1 a2", True), ("a0 b1 a2", True), ("a0 - a2", False), ("a9 b1 a2", False), ("a0 b1", False)],
-)
-def test_only_compaction_may_make_replicas_differ(other, is_equal):
-    def keyed(text):
-        return b"".join(
-            offset.to_bytes(8, "big") + build_batch([word[1:].encode()], key=word[:1].encode())[8:]
-            for offset, word in enumerate(text.split())
-            if word != "-"
-        )
+def keyed(text):
+    """Return a log of words: key and value, with `@id` or `@id.epoch` in a transaction. `-` is a gap."""
+    log = b""
+    for offset, word in enumerate(text.split()):
+        content, _, producer = word.partition("@")
+        producer_id, _, epoch = producer.partition(".")
+        fields = {"producer_id": int(producer_id), "producer_epoch": int(epoch or 0)} if producer else {}
+        if content in ControlType.__members__:
+            batch = build_end_txn_batch(
+                control_type=ControlType[content], coordinator_epoch=0, timestamp=0, **fields
+            )
+        else:
+            fields |= {"is_transactional": True, "base_sequence": 0} if producer else {}
+            batch = build_batch([content[1:].encode()], key=content[:1].encode(), **fields)
+        log += b"" if word == "-" else offset.to_bytes(8, "big") + batch[8:]
+    return log
 
-    assert (len(set(equally_compacted([keyed("a0 b1 a2"), keyed(other)]))) == 1) is is_equal
+
+@pytest.mark.parametrize(
+    ("one", "other", "is_equal"),
+    [
+        ("a0 b1 a2", "- b1 a2", True),
+        ("a0 b1 a2", "a0 b1 a2", True),
+        ("a0 b1 a2", "a0 - a2", False),
+        ("a0 b1 a2", "a9 b1 a2", False),
+        ("a0 b1 a2", "a0 b1", False),
+        ("a0@1 COMMIT@1 a2@1 COMMIT@1", "- COMMIT@1 a2@1 COMMIT@1", True),
+        ("a0@1 COMMIT@1 a2@1 COMMIT@1", "a0@1 - a2@1 COMMIT@1", False),
+        ("a0@1 COMMIT@1 a2@1 COMMIT@1", "- - a2@1 COMMIT@1", False),
+        ("a0@1 COMMIT@1", "a0@1 COMMIT@2", False),
+        ("a0@1 COMMIT@1", "a0@1 COMMIT@1.1", False),
+        ("a0@1 COMMIT@1", "a0@1 ABORT@1", False),
+        ("a0@1 COMMIT@1", "a0@2 COMMIT@1", False),
+        ("a0@1 COMMIT@1", "a0 COMMIT@1", False),
+        ("a0 a1@1 ABORT@1", "a0 - ABORT@1", True),
+        ("a0 a1@1 ABORT@1", "- a1@1 ABORT@1", False),
+        ("a0 a1@1", "- a1@1", False),
+        ("a0@1 a1 COMMIT@1", "- a1 COMMIT@1", True),
+        ("a0@1 a1 COMMIT@1", "a0@1 - COMMIT@1", False),
+    ],
+)
+def test_only_compaction_may_make_replicas_differ(one, other, is_equal):
+    assert (len(set(equally_compacted([keyed(one), keyed(other)]))) == 1) is is_equal
