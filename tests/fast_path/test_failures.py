@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from barnabas import native
+from barnabas.handlers.request import RequestContext
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
@@ -113,7 +114,9 @@ def failing_allocations():
             log, now_ms = steady.partition.log, broker.services.clock.wall_ms()
             frame = bytes(steady.produce_request(base_sequence=1, **producer).encode(PRODUCE))
             plain = bytes(steady.produce_request().encode(PRODUCE))
-            requests = tuple((one, 0, PRODUCE, 1, None, None) for one in (plain, frame))
+            context = object.__new__(RequestContext)
+            context.api_version, context.correlation_id = PRODUCE, 1
+            requests = tuple((context, one, 0, None) for one in (plain, frame))
             served = with_failing_allocation(number, native.extension.produce, grants, requests, now_ms)
             outcomes.add((served is not None, log.directory.online))
             if log.directory.online:
@@ -133,11 +136,11 @@ def failing_fetch(number, steady):
     fast, context = steady.broker.services.fast_path._fetches, steady.client
     frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
     with_failing_allocation(number, fast.native.decode_fetch, fast.grants, frame, 0, FETCH, 2**20)
-    requests = fast.native.decode_fetch(fast.grants, frame, 0, FETCH, 2**20)[0]
+    requests = fast.native.decode_fetch(fast.grants, frame, 0, FETCH, 2**20).requests
     params = FetchParams(0, 1, 1 << 20, FetchIsolation.TXN_COMMITTED)
     arguments = fast.grants, params, requests, False, None, None, FETCH, 1, 0, context.traffic
     if result := with_failing_allocation(number, fast.native.fetch, *arguments):
-        result[0][1].release()
+        result.parts[1].release()
     assert not steady.partition.log.segments.active.may_be_leased
 
 

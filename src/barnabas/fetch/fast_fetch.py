@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError
 from barnabas.fetch.context import FetchContext
@@ -18,6 +17,7 @@ from barnabas.fetch.request import PendingFetch
 from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session import FINAL_EPOCH, FetchSession
+from barnabas.replica.fast_results import Read
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchReason, bounded_limits
 from barnabas.replica.grants import Decline, Grants
 from barnabas.replica.partition import Partition
@@ -25,12 +25,8 @@ from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
 
-Requests = list[FetchPartition] | bytes
-"""A consumer's fetch without a session stays encoded unless it parks."""
-
-Read = tuple[list[Any], tuple[Partition, ...], tuple[LogOffsetMetadata, ...], list[Any], list[int]]
-"""The requests, their partitions and the positions of their fetch offsets; of a session also those that had
-records, and the indexes of those that have read everything committed."""
+if TYPE_CHECKING:
+    from barnabas.native._speedups import Extension
 
 
 class FastFetches:
@@ -41,7 +37,7 @@ class FastFetches:
     """
 
     def __init__(
-        self, native: ModuleType, grants: Grants, replicas: ReplicaManager, fetches: FetchService
+        self, native: Extension, grants: Grants, replicas: ReplicaManager, fetches: FetchService
     ) -> None:
         self.native = native
         self.grants = grants
@@ -57,8 +53,8 @@ class FastFetches:
         decoded = self.native.decode_fetch(self.grants, frame, offset, version, fetch_max_bytes)
         if isinstance(decoded, str):
             return decoded
-        requests, params, session_id, session_epoch, has_rack = decoded
-        if self._fetches.verifier is not None or (has_rack and self._fetches.selects_replicas):
+        requests, params = decoded.requests, decoded.params
+        if self._fetches.verifier is not None or (decoded.has_rack and self._fetches.selects_replicas):
             return Decline.CONFIG
         if params.is_from_follower and not context.admit_follower():
             return Decline.CONFIG
@@ -71,10 +67,10 @@ class FastFetches:
         permitted = None
         if context.services.authorizer is not None:
             permitted = permitted_topics(context, params.is_from_follower)
-        session = None
-        if session_id or session_epoch != FINAL_EPOCH:
+        if decoded.session_id or decoded.session_epoch != FINAL_EPOCH:
+            assert isinstance(requests, list)
             session, _ = context.services.fetch_sessions.resume(
-                session_id, session_epoch, uses_topic_ids=version >= FIRST_WITH_TOPIC_IDS
+                decoded.session_id, decoded.session_epoch, uses_topic_ids=version >= FIRST_WITH_TOPIC_IDS
             )
             if (
                 session is None
@@ -82,40 +78,43 @@ class FastFetches:
                 or not _prepare(context, session, params, requests, permitted)
             ):
                 return Decline.SESSION
-            requests = session.reading.changed()
-        elif not requests:
-            return Decline.REQUEST
-        return self._begin(context, params, requests, session, permitted)
+            return self._begin(context, params, session.reading.changed(), session, permitted)
+        return self._begin(context, params, requests, None, permitted) if requests else Decline.REQUEST
 
     def _begin(
         self,
         context: FetchContext,
         params: FetchParams,
-        requests: Requests,
+        requests: Sequence[FetchPartition] | bytes,
         session: FetchSession | None,
         permitted: Permitted | None,
     ) -> str | None:
         may_wait = params.max_wait_ms > 0
-        result = self.read(context, params, requests, session, permitted, may_wait)
-        if isinstance(result, str):
-            return result
-        parts, _, read = result
+        read = self.read(context, params, requests, session, permitted, may_wait)
+        if isinstance(read, str):
+            return read
         if session is not None:
             context.services.fetch_sessions.advance(session, context.received_us // 1000)
             session.reading.count_read()
         if params.is_from_follower:
             self._update_followers(params, read)
-        if parts is not None:
+        if read.parts is not None:
             self._replicas.fetch_reasons[FetchReason.ENOUGH_BYTES if may_wait else FetchReason.NO_WAIT] += 1
-            self.respond(context, params, session, result)
+            self.respond(context, params, session, read)
             return None
         context.connection.outlives_peer = False
-        waiting, partitions, positions, _, _ = read
-        parked = ParkedFastFetch(self, context, params, waiting, session, permitted)
+        parked = ParkedFastFetch(self, context, params, read.requests, session, permitted)
         respond = parked.respond if context.fetch_quota is None else parked.respond_within_quota
         reading = None if session is None else session.reading
         self._fetches.park(
-            params, reading, waiting, partitions, positions, respond, context.connection, parked
+            params,
+            reading,
+            read.requests,
+            read.partitions,
+            read.positions,
+            respond,
+            context.connection,
+            parked,
         )
         return None
 
@@ -127,17 +126,13 @@ class FastFetches:
         session: FetchSession | None,
         permitted: Permitted | None,
         may_wait: bool,
-    ) -> Any:
-        """Return a `Decline`, or the response (None to wait), the bytes of its records and a `Read`.
-
-        There is no `Read` with the response to a consumer without a session.
-        """
-        quota = context.fetch_quota
+    ) -> Read | str:
+        """Read the partitions, or return a `Decline`."""
+        pay = None if (quota := context.fetch_quota) is None else quota.pay_for_fetch
         try:
             return self.native.fetch(
-                self.grants, params, requests, may_wait, permitted, quota and quota.pay_for_fetch,
-                context.api_version, context.correlation_id, session.id if session else 0,
-                context.connection.traffic,
+                self.grants, params, requests, may_wait, permitted, pay, context.api_version,
+                context.correlation_id, session.id if session else 0, context.connection.traffic,
             )  # fmt: skip
         except ColdReadError as cold:
             cold.release()
@@ -147,7 +142,7 @@ class FastFetches:
 
     def _update_followers(self, params: FetchParams, read: Read) -> None:
         now_ms = self._replicas.clock.monotonic_ms()
-        for request, partition, position in zip(*read[:3], strict=True):
+        for request, partition, position in zip(read.requests, read.partitions, read.positions, strict=True):
             if partition.update_follower_fetch_state(
                 partition.replica_set.followers[params.replica_id],
                 position,
@@ -163,20 +158,20 @@ class FastFetches:
         context: FetchContext,
         params: FetchParams,
         session: FetchSession | None,
-        result: tuple[list[Any], int, Read],
+        read: Read,
     ) -> None:
         """Send a response of `read`, and note in the session what the client then knows (F37)."""
-        parts, records_bytes, read = result
+        assert read.parts is not None
         self.paths[None] += 1
         if params.is_from_follower:
-            self._replicas.replication_bytes_out += records_bytes
+            self._replicas.replication_bytes_out += read.records_bytes
         if session is not None:
-            requests, partitions, positions, with_records, at_end = read
-            session.move_behind(with_records)
+            requests, partitions, positions = read.requests, read.partitions, read.positions
+            session.move_behind(read.with_records)
             changes = self._fetches.quiet_changes
-            for index in at_end:
+            for index in read.at_end:
                 session.reading.make_quiet(requests[index], partitions[index], positions[index], changes)
-        context.respond_parts(parts)
+        context.respond_parts(read.parts)
 
 
 def _prepare(
@@ -209,14 +204,8 @@ class ParkedFastFetch(PendingFetch):
         session: FetchSession | None,
         permitted: Permitted | None,
     ) -> None:
+        super().__init__(context, requests, params, session, permitted)
         self._fast = fast
-        self._context = context
-        self._session = session
-        self._from_follower = params.is_from_follower
-        self._permitted = permitted
-        self._failed = ()
-        self._epoch = FINAL_EPOCH if session is None else session.epoch
-        self.readable = requests if session is None else session.reading
 
     def available_bytes(
         self,
@@ -226,11 +215,11 @@ class ParkedFastFetch(PendingFetch):
         positions: tuple[LogOffsetMetadata, ...],
     ) -> int:
         fast = self._fast
-        return int(fast.native.available_bytes(fast.grants, params, requests, watched, positions))
+        return fast.native.available_bytes(fast.grants, params, requests, watched, positions)
 
     def complete(self, params: FetchParams, requests: Sequence[FetchPartition]) -> bool:
         fast, context, session, permitted = self._fast, self._context, self._session, self._permitted
-        result: Any
+        result: Read | str
         if session is not None and session.epoch != self._epoch:
             result = Decline.SESSION
         elif permitted is not None and permitted is not permitted_topics(context, self._from_follower):

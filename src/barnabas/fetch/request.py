@@ -15,7 +15,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import FAILED_SESSION_CHARS_MAX, FAILED_SESSION_PARTITIONS_MAX, FETCH_PARTITIONS_MAX
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.partitions import PartitionKey, asked_partitions, sort_out
-from barnabas.fetch.permissions import NOTHING, log_denials, permitted_topics, without_revoked
+from barnabas.fetch.permissions import NOTHING, Permitted, log_denials, permitted_topics, without_revoked
 from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, Failed, write_internal_error, write_response
 from barnabas.fetch.service import Requested, Respond
 from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, FetchSession
@@ -138,7 +138,9 @@ class PendingFetch:
     """A fetch between its request and its response.
 
     Args:
+        request: from the fast path, only its partitions, which have passed the checks.
         session: the session that an incremental request continues, already updated by it.
+        permitted: the topics by which the fast path checked them.
 
     Attributes:
         readable: the partitions to read.
@@ -152,13 +154,19 @@ class PendingFetch:
     def __init__(
         self,
         context: FetchContext,
-        request: messages.FetchRequest,
+        request: messages.FetchRequest | list[FetchPartition],
         params: FetchParams,
         session: FetchSession | None,
+        permitted: Permitted | None = None,
     ) -> None:
         self._context = context
         self._session = session
         self._from_follower = in_order = params.is_from_follower
+        if isinstance(request, list):
+            self._permitted, self._failed = permitted, ()
+            self._epoch = FINAL_EPOCH if session is None else session.epoch
+            self.readable = request if session is None else session.reading
+            return
         image = context.services.image
         self._permitted = permitted = (
             None if context.services.authorizer is None else permitted_topics(context, in_order)

@@ -5,8 +5,7 @@ See docs/internals/fast-path.md.
 
 from __future__ import annotations
 
-from types import ModuleType
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
 from barnabas.fetch.fast_fetch import FastFetches
@@ -15,6 +14,9 @@ from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYT
 from barnabas.handlers.services import Services
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.grants import Decline
+
+if TYPE_CHECKING:
+    from barnabas.native._speedups import Extension
 
 _FETCH_BYTES_MAX: Final = ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 _PRODUCE: Final = int(ApiKey.PRODUCE)
@@ -30,7 +32,7 @@ class FastPath:
         python_path: serves a Produce request that is declined.
     """
 
-    def __init__(self, services: Services, native: ModuleType | None, python_path: PythonPath) -> None:
+    def __init__(self, services: Services, native: Extension | None, python_path: PythonPath) -> None:
         self._native = native
         self.produces = FastProduces(native, services, python_path)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]

@@ -7,25 +7,24 @@ write is most of what a small batch costs.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
-from types import ModuleType
-from typing import Any
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
 
 from barnabas.handlers.pipeline import survive_failover
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import Services
-from barnabas.replica.partition import Partition
+from barnabas.replica.fast_results import Appended
 from barnabas.replica.produce import AppendOutcome, AppendPartitionResult
+
+if TYPE_CHECKING:
+    from barnabas.native._speedups import Extension
 
 _UNCOUNTED_PARTITIONS_MAX = 4
 
 PythonPath = Callable[[RequestContext, memoryview, int], None]
 
-_Request = tuple[memoryview, int, int, int, Any, RequestContext]
-"""The frame, the offset of its body, the version, the correlation id, the writable topics and the context."""
-
-_Waiting = list[tuple[int, Partition, int]]
-"""The position of a partition's error code in the response, the partition, and the offset it must reach."""
+DeferredProduce = tuple[RequestContext, memoryview, int, Mapping[str, bool] | None]
+"""The arguments of the Python path, and the topics that the client may write to; None for all."""
 
 
 class FastProduces:
@@ -36,8 +35,8 @@ class FastProduces:
         paths: counts requests by their `Decline`; None is the fast path.
     """
 
-    def __init__(self, native: ModuleType, services: Services, python_path: PythonPath) -> None:
-        self.deferred: list[_Request] = []
+    def __init__(self, native: Extension, services: Services, python_path: PythonPath) -> None:
+        self.deferred: list[DeferredProduce] = []
         self.paths: defaultdict[str | None, int] = defaultdict(int)
         self._native = native
         self._services = services
@@ -49,7 +48,7 @@ class FastProduces:
         writable = None
         if services.authorizer is not None:
             writable = services.authorizer.access(connection.principal, connection.peer_host).writable
-        self.deferred.append((frame, offset, context.api_version, context.correlation_id, writable, context))
+        self.deferred.append((context, frame, offset, writable))
         # A request quota would charge the time of other clients' requests to this one.
         if services.metering is not None or not connection.defer(self.serve_deferred):
             self.serve_deferred()
@@ -63,9 +62,9 @@ class FastProduces:
                 results = self._native.produce(services.replicas.grants, requests, services.clock.wall_ms())
             except Exception as error:
                 for request in requests:
-                    request[-1].connection.request_failed(error)
+                    request[0].connection.request_failed(error)
                 return
-            for (frame, offset, _, _, _, context), result in zip(requests, results, strict=False):
+            for (context, frame, offset, _), result in zip(requests, results, strict=False):
                 try:
                     if isinstance(result, str):
                         self.paths[result] += 1
@@ -78,28 +77,27 @@ class FastProduces:
             requests = requests[len(results) :]
 
 
-def _complete(context: RequestContext, frame_bytes: int, appended: tuple[Any, ...]) -> None:
-    response, acks, timeout_ms, waiting, idempotent, watched = appended
-    for partition in watched:
+def _complete(context: RequestContext, frame_bytes: int, appended: Appended) -> None:
+    for partition in appended.watched:
         context.services.replicas.appended(partition)
-    if waiting:
-        _respond_when_replicated(context, response, timeout_ms, waiting, idempotent)
-    elif acks:
-        context.respond_parts((response,))
+    if appended.waiting:
+        _respond_when_replicated(context, appended)
+    elif appended.acks:
+        context.respond_parts((appended.response,))
     else:
         context.respond_nothing()
     if context.connection.requests_in_flight:
-        context.connection.outlives_peer = not acks
+        context.connection.outlives_peer = not appended.acks
         context.parked_us = context.services.clock.monotonic_us()
         if frame_bytes > UNCOUNTED_BYTES_MAX:
             context.hold(frame_bytes)
 
 
-def _respond_when_replicated(
-    context: RequestContext, response: bytes, timeout_ms: int, waiting: _Waiting, idempotent: list[Partition]
-) -> None:
+def _respond_when_replicated(context: RequestContext, appended: Appended) -> None:
+    waiting, idempotent = appended.waiting, appended.idempotent
+
     def respond(outcome: AppendOutcome) -> None:
-        encoded = response
+        encoded = appended.response
         for (at, _, _), result in zip(waiting, outcome.results, strict=True):
             if result.error_code:
                 encoded = encoded[:at] + result.error_code.to_bytes(2, "big", signed=True) + encoded[at + 2 :]
@@ -107,7 +105,7 @@ def _respond_when_replicated(
 
     undecided = [(AppendPartitionResult(), partition, offset) for _, partition, offset in waiting]
     is_complete = context.services.replicas.when_replicated(
-        undecided, timeout_ms, respond, context.connection
+        undecided, appended.timeout_ms, respond, context.connection
     )
     if not is_complete and len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
         context.hold(ENTRY_BYTES * len(waiting))

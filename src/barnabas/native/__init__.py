@@ -3,20 +3,24 @@
 Policy and state stay in Python. `BARNABAS_PURE=1` selects the references even where the extension is built.
 """
 
+from __future__ import annotations
+
 import os
 from importlib import import_module
-from types import ModuleType
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
+
+if TYPE_CHECKING:
+    from barnabas.native._speedups import Extension
 
 _Function = TypeVar("_Function")
 
 
-def _load() -> tuple[ModuleType | None, str | None]:
+def _load() -> tuple[Extension | None, str | None]:
     if os.environ.get("BARNABAS_PURE") == "1":
         reason = "BARNABAS_PURE=1 is set"
     else:
         try:
-            return import_module("barnabas.native._speedups"), None
+            return cast("Extension", import_module("barnabas.native._speedups")), None
         except ModuleNotFoundError:
             reason = (
                 "the C extension is not built; install a C compiler and the Python headers, "

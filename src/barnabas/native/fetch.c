@@ -49,24 +49,24 @@ static void count_read(const Fetch *f, bool is_sent) {
     }
 }
 
-/* What Python needs to park the fetch or to update a session or a follower: `Read` in fetch/fast_fetch.py. */
-static PyObject *describe(const Fetch *f) {
+/* Sets what Python needs to park the fetch or to update a session or a follower. */
+static void describe(const Fetch *f, PyObject *read) {
     bool is_read_committed = SLOT(f->params, isolation) == SLOT(f->response.grants, read_committed);
-    PyObject *requests = list_requests(&f->requests, f->response.grants);
-    PyObject *partitions, *positions, *with_records, *at_end;
-    PyObject *result = Py_BuildValue("NNN[][]", requests, PyTuple_New(f->count), PyTuple_New(f->count));
-    if (!result || !PyArg_ParseTuple(result, "OOOOO", &requests, &partitions, &positions, &with_records, &at_end))
-        return result;
+    SET(read, requests, list_requests(&f->requests, f->response.grants));
+    SET(read, partitions, PyTuple_New(f->count));
+    SET(read, positions, PyTuple_New(f->count));
+    SET(read, with_records, PyList_New(0));
+    SET(read, at_end, PyList_New(0));
+    if (PyErr_Occurred()) return;
     for (Py_ssize_t i = 0; i < f->count; i++) {
         const Fetched *one = &f->fetched[i];
-        PyTuple_SetItem(partitions, i, Py_XNewRef(SLOT(one->grant, partition)));
-        PyTuple_SetItem(positions, i, Py_NewRef(one->position));
+        PyTuple_SetItem(SLOT(read, partitions), i, Py_XNewRef(SLOT(one->grant, partition)));
+        PyTuple_SetItem(SLOT(read, positions), i, Py_NewRef(one->position));
         int64_t end = is_read_committed ? one->last_stable_offset : one->high_watermark;
         if (!f->response.session_id) continue;
-        if (one->length) PyList_Append(with_records, one->request->object);
-        else if (one->request->offset == end) append_new(at_end, PyLong_FromSsize_t(i));
+        if (one->length) PyList_Append(SLOT(read, with_records), one->request->object);
+        else if (one->request->offset == end) append_new(SLOT(read, at_end), PyLong_FromSsize_t(i));
     }
-    return result;
 }
 
 static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
@@ -82,16 +82,17 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
         return PyErr_Occurred() ? NULL : Py_NewRef(TEXT("quota"));
     for (Py_ssize_t i = 0; f->response.session_id && i < f->count; i++)
         f->fetched[i].is_skipped = is_unchanged(&f->fetched[i]);
-    bool is_described = waits || f->response.session_id || IS_TRUE(f->params, is_from_follower);
-    PyObject *read = is_described ? describe(f) : Py_NewRef(Py_None);
+    PyObject *read = new_instance(SLOT(f->response.grants, read));
+    if (waits || f->response.session_id || IS_TRUE(f->params, is_from_follower)) describe(f, read);
+    SET_INT(read, records_bytes, f->records_bytes);
     bool responds = !waits && !PyErr_Occurred();
     PyObject *parts = responds ? encode_fetched(&f->response, f->fetched, f->count) : Py_NewRef(Py_None);
+    SET(read, parts, Py_XNewRef(parts));
     if (!PyErr_Occurred()) count_read(f, !waits);
-    PyObject *result = PyErr_Occurred() ? NULL : Py_BuildValue("OLO", parts, (long long)f->records_bytes, read);
-    if (!result && parts && parts != Py_None) release_slices(parts);
+    if (PyErr_Occurred()) Py_CLEAR(read);
+    if (!read && parts && parts != Py_None) release_slices(parts);
     Py_XDECREF(parts);
-    Py_XDECREF(read);
-    return result;
+    return read;
 }
 
 PyObject *fetch(PyObject *Py_UNUSED(module), PyObject *args) {

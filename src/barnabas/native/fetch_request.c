@@ -16,11 +16,6 @@ static int64_t get_epoch(Reader *r, bool is_present) {
     return epoch < 0 ? -1 : epoch;
 }
 
-/* An instance whose slots are all unset. */
-static PyObject *new_instance(PyObject *type) {
-    return type && PyType_Check(type) ? PyType_GenericAlloc((PyTypeObject *)type, 0) : NULL;
-}
-
 static int64_t partition_bytes(int version) {
     return 16 + 8 * (version >= FIRST_WITH_LOG_START) + 4 * (version >= FIRST_WITH_LEADER_EPOCH) +
            5 * (version >= FIRST_FLEXIBLE);
@@ -192,7 +187,13 @@ static PyObject *get_request(Reader *r, PyObject *grants, int version, int64_t b
         store(&requests, decode_topics(grants, version, requests));
     if (PyErr_Occurred() || PyUnicode_Check(requests)) return requests;
     PyObject *params = make_params(grants, version, &limits, broker_max_bytes);
-    return Py_BuildValue("NNiiO", requests, params, session_id, session_epoch, has_rack);
+    PyObject *decoded = new_instance(SLOT(grants, decoded_fetch));
+    SET(decoded, requests, requests);
+    SET(decoded, params, params);
+    SET_INT(decoded, session_id, session_id);
+    SET_INT(decoded, session_epoch, session_epoch);
+    SET(decoded, has_rack, Py_NewRef(has_rack));
+    return decoded;
 }
 
 PyObject *decode_fetch(PyObject *Py_UNUSED(module), PyObject *args) {

@@ -1,4 +1,4 @@
-/* Access to the broker's Python objects from the fast path.
+/* Access to the broker's Python objects from the fast path. slots.toml lists every slot and method that is used.
  *
  * The first exception is kept: every helper accepts NULL and then returns NULL or -1. A caller therefore checks
  * PyErr_Occurred once, before it changes anything.
@@ -91,6 +91,11 @@ typedef struct {
 
 static inline Position position_of(PyObject *metadata) {
     return (Position){field_of(metadata, 0), field_of(metadata, 1), field_of(metadata, 2)};
+}
+
+/* An instance whose slots are all unset. */
+static inline PyObject *new_instance(PyObject *type) {
+    return type && PyType_Check(type) ? PyType_GenericAlloc((PyTypeObject *)type, 0) : NULL;
 }
 
 /* A new named tuple. Consumes the fields. */

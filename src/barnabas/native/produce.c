@@ -13,10 +13,7 @@ typedef struct {
     Write *writes;
     Py_ssize_t count, capacity;
     /* Of the current request */
-    PyObject *writable;
-    PyObject *waiting;    /* (position of the error code in the response, partition, required offset) */
-    PyObject *idempotent; /* partitions whose batch has a producer id */
-    PyObject *watched;    /* partitions that somebody waits for */
+    PyObject *context, *writable, *appended;
     int version;
     int64_t acks, bytes_left;
     Py_ssize_t first;
@@ -122,10 +119,10 @@ static void put_result(Produce *p, int64_t index, PyObject *grant, const Batch *
     put_int(&p->out, 4, index);
     if (p->acks == -1 && !IS_TRUE(grant, is_only_replica)) {
         long long required_offset = batch->base_offset + batch->count;
-        append_new(p->waiting, Py_BuildValue("nOL", p->out.size, partition, required_offset));
+        append_new(SLOT(p->appended, waiting), Py_BuildValue("nOL", p->out.size, partition, required_offset));
     }
-    if (batch->producer_id >= 0) PyList_Append(p->idempotent, partition);
-    if (is_watched(grant)) PyList_Append(p->watched, partition);
+    if (batch->producer_id >= 0) PyList_Append(SLOT(p->appended, idempotent), partition);
+    if (is_watched(grant)) PyList_Append(SLOT(p->appended, watched), partition);
     put_int(&p->out, 2, 0); /* no error */
     put_int(&p->out, 8, batch->base_offset);
     put_int(&p->out, 8, -1); /* no log append time */
@@ -184,10 +181,11 @@ static Decline check_topic(Produce *p) {
     return decline;
 }
 
-static Decline check_request(Produce *p, int64_t *timeout_ms) {
+static Decline check_request(Produce *p) {
     if (get_nullable_length(&p->in, 2) != -1) return TEXT("transaction");
     p->acks = get_int(&p->in, 2);
-    *timeout_ms = get_int(&p->in, 4);
+    SET_INT(p->appended, acks, p->acks);
+    SET_INT(p->appended, timeout_ms, get_int(&p->in, 4));
     int64_t count = get_length(&p->in, 4);
     if (count == 0 || p->acks < -1 || p->acks > 1) return TEXT("request");
     if ((p->bytes_left -= p->in.in.end - p->in.in.at) < 0) return TEXT("size");
@@ -200,33 +198,28 @@ static Decline check_request(Produce *p, int64_t *timeout_ms) {
     return decline || is_finished(&p->in) ? decline : TEXT("request");
 }
 
-/* A new reference to the decline of a request, or to its response and what Python has to do for it. */
+/* A new reference to the decline of a request, or to its `Appended`. */
 static PyObject *prepare(Produce *p, PyObject *request) {
     Py_buffer frame;
     Py_ssize_t offset;
-    int correlation_id;
-    PyObject *context;
-    if (!PyArg_ParseTuple(request, "y*niiOO", &frame, &offset, &p->version, &correlation_id, &p->writable, &context))
-        return NULL;
+    if (!PyArg_ParseTuple(request, "Oy*nO", &p->context, &frame, &offset, &p->writable)) return NULL;
+    p->version = (int)INT(p->context, api_version);
     p->first = p->count;
     p->bytes_left = INT(p->grants, produce_bytes_max);
     p->in = reader_of(&frame, offset, p->version >= FIRST_FLEXIBLE);
     p->out.compact = p->in.compact;
-    put_int(&p->out, 4, correlation_id);
+    put_int(&p->out, 4, INT(p->context, correlation_id));
     put_no_tags(&p->out);
     ADD(p->grants, visit, 1);
-    p->waiting = PyList_New(0), p->idempotent = PyList_New(0), p->watched = PyList_New(0);
-    int64_t timeout_ms = 0;
-    Decline decline = PyErr_Occurred() ? NULL : check_request(p, &timeout_ms);
-    PyObject *result = NULL;
-    if (!PyErr_Occurred())
-        result = decline ? Py_NewRef(decline)
-                         : Py_BuildValue("NLLOOO", take_bytes(&p->out), (long long)p->acks, (long long)timeout_ms,
-                                         p->waiting, p->idempotent, p->watched);
+    p->appended = new_instance(SLOT(p->grants, appended));
+    SET(p->appended, waiting, PyList_New(0));
+    SET(p->appended, idempotent, PyList_New(0));
+    SET(p->appended, watched, PyList_New(0));
+    Decline decline = PyErr_Occurred() ? NULL : check_request(p);
+    if (!decline) SET(p->appended, response, take_bytes(&p->out));
+    PyObject *result = PyErr_Occurred() ? NULL : Py_NewRef(decline ? decline : p->appended);
     if (decline) drop_writes(p, p->first);
-    Py_XDECREF(p->waiting);
-    Py_XDECREF(p->idempotent);
-    Py_XDECREF(p->watched);
+    Py_XDECREF(p->appended);
     PyBuffer_Release(&frame); /* `request` keeps the memoryview, and so the bytes */
     return result;
 }

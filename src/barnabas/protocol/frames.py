@@ -51,7 +51,7 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
         DecodeError: truncated, malformed, or an API key without a known header.
     """
     if extension is not None:
-        header: RequestHeader | None = extension.decode_header(FLEXIBLE_FROM, RequestHeader, frame)
+        header = extension.decode_header(FLEXIBLE_FROM, RequestHeader, frame)
         if header is not None:
             return header
     try:

@@ -23,6 +23,7 @@ from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decode_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.replica.fast_results import Appended, DecodedFetch, Read
 from barnabas.replica.fetch import UNTOLD_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
@@ -199,10 +200,10 @@ class Grants:
     """
 
     __slots__ = (
-        "_clock", "_decompressing", "appends_max", "batch_metadata", "client_without_rack", "cold_reads",
-        "copy_bytes_max", "crc32c", "fetch_params", "fetch_partition", "image", "interrupted", "null_uuid",
-        "partitions", "produce_bytes_max", "read_committed", "read_to_end", "read_uncommitted", "reads_max",
-        "recent_batches_max", "visit", "watchers",
+        "_clock", "_decompressing", "appended", "appends_max", "batch_metadata", "client_without_rack",
+        "cold_reads", "copy_bytes_max", "crc32c", "decoded_fetch", "fetch_params", "fetch_partition", "image",
+        "interrupted", "null_uuid", "partitions", "produce_bytes_max", "read", "read_committed",
+        "read_to_end", "read_uncommitted", "reads_max", "recent_batches_max", "visit", "watchers",
     )  # fmt: skip
 
     def __init__(
@@ -230,6 +231,9 @@ class Grants:
         self.read_uncommitted = FetchIsolation.HIGH_WATERMARK
         self.read_to_end = FetchIsolation.LOG_END
         self.client_without_rack = UNTOLD_CLIENT
+        self.appended = Appended
+        self.decoded_fetch = DecodedFetch
+        self.read = Read
         self.fetch_params = FetchParams
         self.fetch_partition = FetchPartition
         self.batch_metadata = BatchMetadata(0, 0, 0, 0)
@@ -240,7 +244,7 @@ class Grants:
 
     def append_fetched(self, partition: Partition, records: Buffer) -> int:
         """As `Partition.append_as_follower`, but return 0 and change nothing unless a grant covers it."""
-        size_bytes: int = 0 if extension is None else extension.append_fetched(self, partition, records)
+        size_bytes = 0 if extension is None else extension.append_fetched(self, partition, records)
         if size_bytes:
             partition.log.watch.advanced()
         return size_bytes

@@ -1,0 +1,102 @@
+"""The functions of the C extension. module.c names their references; slots.toml lists what they use."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Protocol, type_check_only
+
+from barnabas.fetch.permissions import Permitted
+from barnabas.handlers.fast_produce import DeferredProduce
+from barnabas.handlers.request_times import RequestTimes
+from barnabas.net.bulk_send import Span
+from barnabas.net.listener_traffic import ListenerTraffic
+from barnabas.protocol import messages
+from barnabas.protocol.frames import RequestHeader
+from barnabas.replica.fast_results import Appended, DecodedFetch, Read
+from barnabas.replica.fetch import FetchParams, FetchPartition, FetchPartitionResult
+from barnabas.replica.grants import Grants
+from barnabas.replica.partition import Partition
+from barnabas.replica.produce import AppendPartitionResult
+from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.system.disk import Buffer
+from barnabas.system.region import FileSlice
+
+@type_check_only
+class Extension(Protocol):
+    """The module as a type, because it is optional and is passed as an argument. A str is a `Decline`."""
+
+    # The fast path
+    def produce(
+        self, grants: Grants, requests: tuple[DeferredProduce, ...], now_ms: int, /
+    ) -> list[Appended | str]: ...
+    def append_fetched(self, grants: Grants, partition: Partition, records: Buffer, /) -> int: ...
+    def decode_fetch(
+        self, grants: Grants, frame: Buffer, offset: int, version: int, fetch_max_bytes: int, /
+    ) -> DecodedFetch | str: ...
+    def fetch(
+        self,
+        grants: Grants,
+        params: FetchParams,
+        requests: Sequence[FetchPartition] | bytes,
+        may_wait: bool,
+        permitted: Permitted | None,
+        pay: Callable[[int], bool] | None,
+        version: int,
+        correlation_id: int,
+        session_id: int,
+        traffic: ListenerTraffic | None,
+        /,
+    ) -> Read | str: ...
+    def available_bytes(
+        self,
+        grants: Grants,
+        params: FetchParams,
+        requests: Sequence[FetchPartition],
+        watched: tuple[Partition, ...],
+        positions: tuple[LogOffsetMetadata, ...],
+        /,
+    ) -> int: ...
+
+    # Messages. None leaves the work to the generated codecs.
+    def decode_header(
+        self, flexible_from: Mapping[int, int], kind: type[RequestHeader], frame: Buffer, /
+    ) -> RequestHeader | None: ...
+    def decode_message(
+        self,
+        plan: tuple[int, object],
+        is_flexible: bool,
+        reference: Callable[..., Any],
+        frame: Buffer,
+        position: int,
+        budget: int,
+        /,
+    ) -> tuple[Any, int]: ...
+    def encode_fetch_response(
+        self,
+        version: int,
+        header: bytes,
+        session_id: int,
+        partitions: Sequence[FetchPartition],
+        results: Sequence[FetchPartitionResult],
+        /,
+    ) -> list[Buffer | FileSlice] | None: ...
+    def encode_produce_response(
+        self,
+        version: int,
+        header: bytes,
+        topics: Sequence[messages.ProduceRequestTopicProduceData],
+        results: Sequence[AppendPartitionResult],
+        /,
+    ) -> bytes | None: ...
+    def encode_offset_commit(self, key: Any, value: Any, /) -> tuple[bytes, bytes] | None: ...
+
+    # Records
+    def walk_records(self, section: Buffer, count: int, /) -> tuple[int, int, int, int]: ...
+    def locate_records(
+        self, section: bytes, position: int, count: int, wants_keys: bool, /
+    ) -> tuple[list[int], list[int], list[bytes | None], list[int]]: ...
+    def encode_records(self, pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]: ...
+
+    # Connections
+    def count_request(
+        self, times: RequestTimes, received_us: int, parked_us: int, responded_us: int, sent_us: int, /
+    ) -> None: ...
+    def send_spans(self, socket: int, spans: list[Span], yields: bool, /) -> tuple[int, bool]: ...

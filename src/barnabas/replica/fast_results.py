@@ -1,0 +1,67 @@
+"""What the extension returns for a request that it accepts. It sets the slots and calls no constructor."""
+
+from typing import Any
+
+from barnabas.replica.fetch import FetchParams, FetchPartition
+from barnabas.replica.partition import Partition
+from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.system.disk import Buffer
+from barnabas.system.region import FileSlice
+
+Requests = list[FetchPartition] | bytes
+"""A consumer's fetch without a session stays encoded unless it parks."""
+
+
+class Appended:
+    """A Produce request whose batches were appended.
+
+    Attributes:
+        waiting: for each partition that awaits its replicas, the position of its error code in the response,
+            the partition, and the offset that it must reach.
+        idempotent: the partitions whose batch has a producer id.
+        watched: the partitions that something waits for.
+    """
+
+    __slots__ = ("acks", "idempotent", "response", "timeout_ms", "waiting", "watched")
+
+    response: bytes
+    acks: int
+    timeout_ms: int
+    waiting: list[tuple[int, Partition, int]]
+    idempotent: list[Partition]
+    watched: list[Partition]
+
+
+class DecodedFetch:
+    """A Fetch request."""
+
+    __slots__ = ("has_rack", "params", "requests", "session_epoch", "session_id")
+
+    requests: Requests
+    params: FetchParams
+    session_id: int
+    session_epoch: int
+    has_rack: bool
+
+
+class Read:
+    """One read of a fetch's partitions.
+
+    The lists and tuples are set only if the fetch must wait, has a session or is a follower's.
+
+    Attributes:
+        parts: the response, or None if the fetch must wait.
+        partitions, positions: for each request, its partition and the position of its fetch offset.
+        with_records: of a session, the requests that had records.
+        at_end: of a session, the indexes of the requests that have read everything committed.
+    """
+
+    __slots__ = ("at_end", "partitions", "parts", "positions", "records_bytes", "requests", "with_records")
+
+    parts: list[Buffer | FileSlice] | None
+    records_bytes: int
+    requests: list[Any]
+    partitions: tuple[Partition, ...]
+    positions: tuple[LogOffsetMetadata, ...]
+    with_records: list[Any]
+    at_end: list[int]
