@@ -7,6 +7,7 @@ runs send the same requests for as long as the two brokers are in the same state
 import random
 from collections import Counter
 from dataclasses import dataclass, field
+from functools import partial
 
 from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
@@ -22,6 +23,8 @@ from tests.fast_path.stage import Client, running
 from tests.fuzz.native_cases import corrupted, unpadded
 
 TOPICS = {"a": 3, "b": 1}
+TRANSACTIONAL = (9, 10)
+"""Producer ids."""
 AUTHORIZER = (
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
@@ -86,9 +89,12 @@ class Script:
 
     # Appending
 
-    def batch(self, partition, **options):
+    def batch(self, partition, producer_ids=(-1, 7, 8), **options):
         rng = self.rng
-        producer_id = rng.choice((-1, 7, 8))
+        producer_id = rng.choice(producer_ids)
+        options.setdefault(
+            "is_transactional", self.rarely(producer_id in TRANSACTIONAL, producer_id >= 0, False)
+        )
         if producer_id >= 0 and "producer_id" not in options:
             known = partition.log.producers.producers.get(producer_id)
             first = rng.choice((0, 2**31 - 20))
@@ -96,7 +102,8 @@ class Script:
             options["producer_id"] = producer_id
             options["producer_epoch"] = epoch + self.rarely(0, 1, -1)
             options["base_sequence"] = self.rarely(sequence, 0, sequence - 1, sequence + 1, rate=0.03) % 2**31
-        builder = BatchBuilder(codec=self.rarely(Codec.NONE, *Codec, rate=0.3), **options)
+        codec = partition.validation_rules().codec or Codec.NONE
+        builder = BatchBuilder(codec=self.rarely(codec, *Codec, rate=0.3), **options)
         now_ms = self.broker.services.clock.wall_ms()
         for _ in range(rng.choice((1, 1, 2, 6))):
             timestamp = self.rarely(now_ms + rng.randint(-22, 22), -1, 0, now_ms + 10**7, rate=0.003)
@@ -124,15 +131,19 @@ class Script:
         led = [
             one for one in self.partitions() if self.rarely(one.is_leader, True, rate=0.1)
         ] or self.partitions()
+        in_transaction = [one for one in led if open_transactions(one)] if rng.random() < 0.5 else []
+        led = in_transaction or led
         chosen = rng.sample(led, min(len(led), rng.choice((1, 1, 2, 3))))
         for partition in self.rarely(chosen, chosen * 2):
-            records = self.batch(partition)
+            producer_ids = self.rarely(open_transactions(partition), TRANSACTIONAL) if in_transaction else ()
+            records = self.batch(partition, producer_ids or (-1, 7, 8))
             data = m.ProduceRequestPartitionProduceData(
                 index=self.rarely(partition.partition, -1, 9),
                 records=self.rarely(records, None, records * 2, records + b"x"),
             )
             topics.setdefault(partition.topic, []).append(data)
         return m.ProduceRequest(
+            transactional_id=self.rarely("a" if in_transaction else None, None, "a", "é", rate=0.05),
             acks=self.rarely(rng.choice((-1, -1, 1, 0)), 2),
             timeout_ms=rng.choice((50, 400)),
             topic_data=[
@@ -150,7 +161,9 @@ class Script:
         for _ in range(self.rng.randint(1, 3)):
             epoch = partition.leader_epoch + self.rarely(0, 1)
             offset = max(0, offset + self.rarely(0, -1, 5, 2**31, rate=0.03))
-            records += (batch := self.batch(partition, base_offset=offset, partition_leader_epoch=epoch))
+            producer_ids = (-1, 7, 8, *open_transactions(partition))
+            batch = self.batch(partition, producer_ids, base_offset=offset, partition_leader_epoch=epoch)
+            records += batch
             offset += batch[26] + 1
         records = self.maybe_corrupted(records[: self.rarely(None, -5, -70, rate=0.2)])
         try:
@@ -164,22 +177,20 @@ class Script:
         self.broker.replicas.bounds_moved(partition)
 
     def transact(self):
-        partition = self.rng.choice(self.partitions())
-        if partition.is_leader:
-            self._append(
-                partition,
-                self.batch(
-                    partition, producer_id=9, producer_epoch=0, base_sequence=0, is_transactional=True
-                ),
-            )
+        """Open a transaction as if its coordinator had admitted it."""
+        producer_id = self.rng.choice(TRANSACTIONAL)
+        producer = {"producer_id": producer_id, "producer_epoch": 0}
+        for partition in self.rng.sample(self.partitions(), 2):
+            self._append(partition, self.batch(partition, base_sequence=0, is_transactional=True, **producer))
+            if self.rng.random() < 0.1:
+                partition.log.producers.start_verification(producer_id, 0, 1)
             marker = build_end_txn_batch(
                 control_type=self.rng.choice((ControlType.ABORT, ControlType.COMMIT)),
                 coordinator_epoch=0,
-                producer_id=9,
-                producer_epoch=0,
                 timestamp=self.broker.services.clock.wall_ms(),
+                **producer,
             )
-            self.undo.append(lambda: self._append(partition, marker))
+            self.undo.append(partial(self._append, partition, marker))
 
     def _append(self, partition, batch):
         one = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
@@ -307,7 +318,7 @@ class Script:
 
     def deny(self):
         acl = {
-            "resource_type": 2,
+            "resource_type": self.rng.choice((2, 2, 5)),  # a topic or a transactional id
             "principal": "User:app",
             "host": "*",
             "operation": self.rng.choice((3, 4)),
@@ -369,8 +380,8 @@ class Script:
     def step(self):
         """Do one thing, and return its name, the responses since the last step and the broker's state."""
         weights = {
-            self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3,
-            self.transact: 0.4, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2, self.limit: 0.2,
+            self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3.5,
+            self.transact: 0.6, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2, self.limit: 0.2,
             self.cut: 0.8, self.roll: 0.2, self.evict: 0.3, self.recreate: 0.1,
         }  # fmt: skip
         (action,) = self.rng.choices(list(weights), list(weights.values()))
@@ -387,11 +398,17 @@ class Script:
         )
 
 
+def open_transactions(partition):
+    return [one for one in TRANSACTIONAL if partition.log.producers.open_transaction_start(one) is not None]
+
+
 def state_of(partition):
     log, traffic = partition.log, partition.traffic
     return (
         log.log_end_offset_metadata,
         log.producers.map_end_offset,
+        log.first_unstable_offset,
+        list(log.producers._verifications),
         partition.high_watermark,
         partition.fetches,
         [getattr(traffic, name) for name in traffic.__slots__],

@@ -121,6 +121,10 @@ class RequestContext:
                 self.log_entry.denied(operation.name, resource.name, name)
         return False
 
+    def may_transact(self, transactional_id: str) -> bool:
+        """Return whether the client may produce in this transaction, for the fast path."""
+        return self.allows(Operation.WRITE, Resource.TRANSACTIONAL_ID, transactional_id, quiet=True)
+
     def admit_follower(self) -> bool:
         """Treat this as a follower's Fetch. False if it is forbidden or a replication throttle is set."""
         replication = self.services.replication

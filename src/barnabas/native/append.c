@@ -1,7 +1,7 @@
 /* What leaders and followers do alike for an appended batch. The reference is Log._index_batch in storage/log.py. */
 #include "fast_path.h"
 
-enum { LOG_OVERHEAD_BYTES = 12, CRC_END = 21 };
+enum { LOG_OVERHEAD_BYTES = 12 };
 
 bool read_batch(Cursor *in, Batch *batch) {
     Reader r = {*in, false, false};
@@ -26,7 +26,7 @@ bool read_batch(Cursor *in, Batch *batch) {
 }
 
 bool has_valid_crc(PyObject *grants, const Batch *batch) {
-    PyObject *covered = view_of(batch->bytes.at + CRC_END, batch->size - CRC_END);
+    PyObject *covered = view_of(batch->bytes.at + ATTRIBUTES_AT, batch->size - ATTRIBUTES_AT);
     PyObject *crc = call_with(SLOT(grants, crc32c), covered);
     bool is_valid = as_int(crc) == batch->crc;
     Py_XDECREF(crc);
@@ -34,10 +34,14 @@ bool has_valid_crc(PyObject *grants, const Batch *batch) {
 }
 
 PyObject *producer_of(PyObject *grant, const Batch *batch) {
-    PyObject *id = PyLong_FromLongLong(batch->producer_id);
-    PyObject *producer = look_up(SLOT(SLOT(SLOT(grant, log), producers), _producers), id);
+    PyObject *producers = SLOT(SLOT(grant, log), producers);
+    PyObject *producer = look_up(SLOT(producers, _producers), PyLong_FromLongLong(batch->producer_id));
+    bool is_transactional = batch->attributes & TRANSACTIONAL;
+    /* A pending verification belongs to a later transaction, and the batch would end it. */
+    if (is_transactional && look_up(SLOT(producers, _verifications), PyLong_FromLongLong(batch->producer_id)))
+        return NULL;
     bool continues = producer && batch->base_sequence >= 0 && INT(producer, epoch) == batch->producer_epoch &&
-                     SLOT(producer, txn_first_offset) == Py_None;
+                     is_transactional == (SLOT(producer, txn_first_offset) != Py_None);
     return continues ? producer : NULL;
 }
 

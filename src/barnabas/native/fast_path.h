@@ -3,7 +3,11 @@
 #include "objects.h"
 #include "wire.h"
 
-enum { MAGIC = 2, BATCH_HEADER_BYTES = 61, BATCH_PREFIX_BYTES = 16, FIRST_WITH_TOPIC_IDS = 13 };
+enum { MAGIC = 2, BATCH_HEADER_BYTES = 61, FIRST_WITH_TOPIC_IDS = 13 };
+
+/* Positions in a batch header, and its attributes. */
+enum { LEADER_EPOCH_AT = 12, CRC_AT = 17, ATTRIBUTES_AT = 21, MAX_TIMESTAMP_AT = 35, PRODUCER_AT = 43 };
+enum { CODEC_MASK = 0x07, LOG_APPEND_TIME = 0x08, TRANSACTIONAL = 0x10, CONTROL = 0x20 };
 
 /* grants.c */
 
@@ -23,7 +27,7 @@ typedef struct {
     PyObject *grant, *descriptor;
     int fd;
     int64_t position;
-    uint8_t prefix[BATCH_PREFIX_BYTES];
+    uint8_t prefix[PRODUCER_AT];
     int64_t prefix_size;
     Cursor body;
     Py_ssize_t follows; /* how far back in the array the previous write to this segment is; 0 for none */
@@ -52,7 +56,7 @@ typedef struct {
 bool read_batch(Cursor *in, Batch *batch);
 bool has_valid_crc(PyObject *grants, const Batch *batch);
 
-/* The ProducerState that a batch continues in the same epoch, borrowed; NULL if there is none. */
+/* The ProducerState that a batch continues in the same epoch and transaction, if any. Borrowed, or NULL. */
 PyObject *producer_of(PyObject *grant, const Batch *batch);
 
 /* Whether a batch may be written at `position` of the grant's segment without a roll. */

@@ -22,7 +22,7 @@ static bool is_first_visit(PyObject *grants, PyObject *grant) {
     return true;
 }
 
-/* Whether the fetch is from an in-sync follower, and not from an earlier run of it (KIP-903). */
+/* Whether the fetch is from a follower, and not from an earlier run of it (KIP-903). */
 static bool is_known_follower(PyObject *grant, PyObject *params) {
     PyObject *follower = look_up(SLOT(grant, followers), Py_XNewRef(SLOT(params, replica_id)));
     int64_t broker_epoch = INT(params, replica_epoch);

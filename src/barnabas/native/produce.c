@@ -14,6 +14,8 @@ typedef struct {
     Py_ssize_t count, capacity;
     /* Of the current request */
     PyObject *context, *writable, *appended;
+    bool may_transact;
+    int64_t transactional_producer, transactional_epoch; /* -1 before the first transactional batch */
     int version;
     int64_t acks, bytes_left;
     Py_ssize_t first;
@@ -21,22 +23,27 @@ typedef struct {
     Writer out;
 } Produce;
 
-static bool has_valid_records(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
-    RecordSummary summary;
+static bool has_valid_timestamps(const Produce *p, PyObject *grant, const Batch *batch, const RecordSummary *summary) {
     int64_t highest, lowest;
-    return summarize_records(&section, batch->count, &summary) == batch->count && section.at == section.end &&
-           summary.misplaced < 0 && (summary.keyless < 0 || !IS_TRUE(grant, needs_keys)) &&
-           !__builtin_add_overflow(batch->base_timestamp, summary.highest, &highest) &&
-           !__builtin_add_overflow(batch->base_timestamp, summary.lowest, &lowest) && lowest >= 0 &&
+    return !__builtin_add_overflow(batch->base_timestamp, summary->highest, &highest) &&
+           !__builtin_add_overflow(batch->base_timestamp, summary->lowest, &lowest) && lowest >= 0 &&
            highest == batch->max_timestamp && highest - p->now_ms <= INT(grant, after_max_ms) &&
            p->now_ms - lowest <= INT(grant, before_max_ms);
 }
 
+static bool has_valid_records(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
+    RecordSummary summary;
+    return summarize_records(&section, batch->count, &summary) == batch->count && section.at == section.end &&
+           summary.misplaced < 0 && (summary.keyless < 0 || !IS_TRUE(grant, needs_keys)) &&
+           (batch->attributes & LOG_APPEND_TIME || has_valid_timestamps(p, grant, batch, &summary));
+}
+
 static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
     Cursor stored = {batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end};
-    if (batch->attributes == 0) return has_valid_records(p, grant, batch, stored) ? NULL : TEXT("records");
+    int codec = batch->attributes & CODEC_MASK;
+    if (codec == 0) return has_valid_records(p, grant, batch, stored) ? NULL : TEXT("records");
     PyObject *copy = PyBytes_FromStringAndSize((const char *)stored.at, stored.end - stored.at);
-    PyObject *section = CALL(p->grants, "decompress", "iOi", (int)batch->attributes, copy, (int)batch->count);
+    PyObject *section = CALL(p->grants, "decompress", "iOi", codec, copy, (int)batch->count);
     Py_XDECREF(copy);
     Decline decline = TEXT("size");
     Py_buffer view;
@@ -63,6 +70,14 @@ static bool is_next_of_producer(PyObject *grant, const Batch *batch) {
     return last_sequence >= 0 && batch->base_sequence == ((last_sequence + 1) & INT32_MAX);
 }
 
+/* Whether the request may continue a transaction with this batch. All must be of one producer and epoch. */
+static bool joins_transaction(Produce *p, const Batch *batch) {
+    if (p->transactional_producer < 0)
+        p->transactional_producer = batch->producer_id, p->transactional_epoch = batch->producer_epoch;
+    return p->may_transact && batch->producer_id >= 0 && batch->producer_id == p->transactional_producer &&
+           batch->producer_epoch == p->transactional_epoch;
+}
+
 /* Puts a batch after the end of the log, and after those of earlier requests that are not written yet. */
 static Decline place_batch(Produce *p, Batch *batch, Write *write) {
     PyObject *grant = write->grant, *partition = SLOT(grant, partition);
@@ -86,22 +101,42 @@ static Decline place_batch(Produce *p, Batch *batch, Write *write) {
     return fits_segment(grant, batch, write->position) ? NULL : TEXT("segment");
 }
 
+/* Gives the write the start of the batch's header, with what the broker sets in it (P3). */
+static void stamp(const Produce *p, const Batch *batch, Write *write) {
+    uint8_t *prefix = write->prefix;
+    memcpy(prefix, batch->bytes.at, PRODUCER_AT);
+    write_int(prefix, 8, batch->base_offset);
+    write_int(prefix + LEADER_EPOCH_AT, 4, INT(write->grant, leader_epoch));
+    write->prefix_size = PRODUCER_AT;
+    write->body = (Cursor){batch->bytes.at + PRODUCER_AT, batch->bytes.end};
+    if (!(batch->attributes & LOG_APPEND_TIME)) return;
+    write_int(prefix + ATTRIBUTES_AT, 2, batch->attributes);
+    write_int(prefix + MAX_TIMESTAMP_AT, 8, batch->max_timestamp);
+    PyObject *crc32c = SLOT(p->grants, crc32c), *body = view_of(write->body.at, write->body.end - write->body.at);
+    PyObject *crc = call_with(crc32c, view_of(prefix + ATTRIBUTES_AT, PRODUCER_AT - ATTRIBUTES_AT));
+    if (crc) store(&crc, PyObject_CallFunctionObjArgs(crc32c, body, crc, NULL));
+    write_int(prefix + CRC_AT, 4, as_int(crc));
+    Py_XDECREF(crc);
+    Py_XDECREF(body);
+}
+
 /* Reads and checks a partition's batch, and gives it the next offsets. */
 static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *write) {
     PyObject *grant = write->grant, *decline = SLOT(grant, produce_decline);
     if (decline != Py_None) return decline ? decline : Py_None;
     if (!read_batch(&records, batch) || records.at != records.end || batch->base_offset != 0 ||
-        batch->last_delta != batch->count - 1 || batch->attributes < 0 || batch->attributes > ZSTD ||
-        (batch->attributes == ZSTD && p->version < FIRST_WITH_ZSTD) || batch->size > INT(grant, batch_bytes_max))
+        batch->last_delta != batch->count - 1 || batch->size > INT(grant, batch_bytes_max))
         return TEXT("records");
+    int64_t codec = batch->attributes & ~TRANSACTIONAL, topic_codec = INT(grant, codec);
+    if (codec < 0 || codec > ZSTD || (codec == ZSTD && p->version < FIRST_WITH_ZSTD)) return TEXT("records");
+    if (topic_codec >= 0 && codec != topic_codec) return TEXT("config");
+    if (IS_TRUE(grant, stamps_time)) batch->attributes |= LOG_APPEND_TIME, batch->max_timestamp = p->now_ms;
+    if (batch->attributes & TRANSACTIONAL && !(joins_transaction(p, batch) && producer_of(grant, batch)))
+        return TEXT("transaction");
     if (batch->producer_id >= 0 && !is_next_of_producer(grant, batch)) return TEXT("producer");
     if ((decline = place_batch(p, batch, write))) return decline;
     if (!has_valid_crc(p->grants, batch)) return TEXT("records");
-    memcpy(write->prefix, batch->bytes.at, BATCH_PREFIX_BYTES);
-    write_int(write->prefix, 8, batch->base_offset);
-    write_int(write->prefix + 12, 4, INT(grant, leader_epoch));
-    write->prefix_size = BATCH_PREFIX_BYTES;
-    write->body = (Cursor){batch->bytes.at + BATCH_PREFIX_BYTES, batch->bytes.end};
+    stamp(p, batch, write);
     return check_records(p, grant, batch);
 }
 
@@ -125,7 +160,7 @@ static void put_result(Produce *p, int64_t index, PyObject *grant, const Batch *
     if (is_watched(grant)) PyList_Append(SLOT(p->appended, watched), partition);
     put_int(&p->out, 2, 0); /* no error */
     put_int(&p->out, 8, batch->base_offset);
-    put_int(&p->out, 8, -1); /* no log append time */
+    put_int(&p->out, 8, batch->attributes & LOG_APPEND_TIME ? batch->max_timestamp : -1);
     if (p->version >= FIRST_WITH_LOG_START) put_int(&p->out, 8, INT(SLOT(grant, log), log_start_offset));
     if (p->version >= FIRST_WITH_RECORD_ERRORS) {
         put_length(&p->out, 4, 0);
@@ -181,8 +216,18 @@ static Decline check_topic(Produce *p) {
     return decline;
 }
 
+static void get_transactional_id(Produce *p) {
+    p->may_transact = false, p->transactional_producer = -1;
+    Reader start = p->in;
+    if (get_nullable_length(&p->in, 2) == -1) return;
+    p->in = start;
+    PyObject *id = get_text(&p->in);
+    p->may_transact = id && (p->writable == Py_None || drop_is(CALL(p->context, "may_transact", "O", id), Py_True));
+    Py_XDECREF(id);
+}
+
 static Decline check_request(Produce *p) {
-    if (get_nullable_length(&p->in, 2) != -1) return TEXT("transaction");
+    get_transactional_id(p);
     p->acks = get_int(&p->in, 2);
     SET_INT(p->appended, acks, p->acks);
     SET_INT(p->appended, timeout_ms, get_int(&p->in, 4));

@@ -1,8 +1,6 @@
 /* A follower's append of the batches that its leader sent. The reference is Log.append_fetched (R10). */
 #include "fast_path.h"
 
-enum { TRANSACTIONAL_OR_CONTROL = 0x30 };
-
 /* Whether the bytes that read_batch refused are only the beginning of a batch, and not a corrupt one. */
 static bool is_partial(Cursor rest, const Batch *batch) {
     int64_t size = rest.end - rest.at;
@@ -17,9 +15,10 @@ static bool check_batches(PyObject *grants, Write *write) {
     Cursor in = write->body;
     Batch batch;
     for (; read_batch(&in, &batch); position += batch.size) {
-        if (batch.leader_epoch != INT(grant, leader_epoch) || batch.attributes & TRANSACTIONAL_OR_CONTROL ||
+        if (batch.leader_epoch != INT(grant, leader_epoch) || batch.attributes & CONTROL ||
             batch.base_offset < next_offset || !fits_segment(grant, &batch, position) ||
-            (batch.producer_id >= 0 && !producer_of(grant, &batch)) || !has_valid_crc(grants, &batch))
+            (batch.producer_id >= 0 ? !producer_of(grant, &batch) : batch.attributes & TRANSACTIONAL) ||
+            !has_valid_crc(grants, &batch))
             return false;
         next_offset = batch.base_offset + batch.last_delta + 1;
     }

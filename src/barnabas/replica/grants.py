@@ -72,20 +72,22 @@ class Grant:
 
     Attributes:
         segment: the active one.
-        followers: those in the ISR, by node id.
+        followers: by node id.
         may_have_aborts: False if the active segment is known to hold no abort marker.
         produce_decline: why producers' batches are left to Python; None if they are not.
         may_replicate: whether this follower may append batches of its leader's epoch.
         size_max, offset_max, timestamp_max: what the segment takes without a roll.
+        codec: the one that batches must have; -1 for any.
+        stamps_time: batches get LogAppendTime.
         is_only_replica: an append advances the high watermark.
         visit: the last fetch that named the partition.
     """
 
     __slots__ = (
-        "after_max_ms", "batch_bytes_max", "before_max_ms", "config", "followers", "grants", "is_leader",
-        "is_only_replica", "leader_epoch", "log", "may_have_aborts", "may_replicate", "needs_keys",
-        "offset_max", "partition", "produce_decline", "record_bytes_max", "segment", "size_max",
-        "timestamp_max", "visit",
+        "after_max_ms", "batch_bytes_max", "before_max_ms", "codec", "config", "followers", "grants",
+        "is_leader", "is_only_replica", "leader_epoch", "log", "may_have_aborts", "may_replicate",
+        "needs_keys", "offset_max", "partition", "produce_decline", "record_bytes_max", "segment", "size_max",
+        "stamps_time", "timestamp_max", "visit",
     )  # fmt: skip
 
     def __init__(self, grants: Grants, partition: Partition) -> None:
@@ -97,8 +99,7 @@ class Grant:
         self.visit = None
         self.is_leader = partition.is_leader
         self.leader_epoch = partition.leader_epoch
-        replicas = partition.replica_set
-        self.followers = {node: one for node, one in replicas.followers.items() if node in replicas.isr}
+        self.followers = partition.replica_set.followers
         self.may_have_aborts = self.segment.may_have_aborts
         decline = self._allow_appends()
         self.may_replicate = not decline and not self.is_leader
@@ -130,7 +131,7 @@ class Grant:
         return None
 
     def _allow_producers(self) -> Decline | None:
-        """Set what batches must satisfy to be appended as they came."""
+        """Set what batches must satisfy to be appended with their records unchanged."""
         partition, config = self.partition, self.config
         replicas = partition.replica_set
         self.is_only_replica = not replicas.followers
@@ -139,13 +140,11 @@ class Grant:
             return Decline.PARTITION
         if partition.topic in INTERNAL_TOPICS:
             return Decline.PARTITION
-        if self.log.first_unstable_offset is not None:
-            return Decline.TRANSACTION
-        if (
-            config.compression_type != "producer"
-            or config.message_timestamp_type is not TimestampType.CREATE_TIME
-        ):
-            return Decline.CONFIG
+        if self.is_only_replica and self.log.producers.awaits_high_watermark:
+            return Decline.TRANSACTION  # advancing the high watermark would also end a transaction
+        codec = partition.validation_rules().codec
+        self.codec = -1 if codec is None else int(codec)
+        self.stamps_time = config.message_timestamp_type is TimestampType.LOG_APPEND_TIME
         self.batch_bytes_max = config.max_message_bytes
         self.record_bytes_max = config.max_decompressed_message_bytes
         self.needs_keys = config.compact

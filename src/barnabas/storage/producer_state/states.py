@@ -141,6 +141,11 @@ class ProducerStates:
         return not self._producers and not self._completed
 
     @property
+    def awaits_high_watermark(self) -> bool:
+        """Whether a marker is not yet below the high watermark."""
+        return bool(self._completed)
+
+    @property
     def snapshot_offsets(self) -> set[int]:
         """The offsets that have a snapshot. Read-only."""
         return self._snapshots
