@@ -2,7 +2,6 @@
 
 import pytest
 
-from barnabas.storage.indexes import index_pages
 from tests.fast_path.traffic import compare
 
 QUICK = range(6)
@@ -10,8 +9,7 @@ SEEDS = [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.slow) for
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_both_paths_give_the_same_results(seed, tmp_path, monkeypatch):
-    monkeypatch.setattr(index_pages, "PAGE_ENTRIES", 2)
+def test_both_paths_give_the_same_results(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
     assert paths["Produce"][""] > 10
     assert paths["Fetch"][""] > 50

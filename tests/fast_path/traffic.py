@@ -8,6 +8,7 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
+from unittest import mock
 
 from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
@@ -17,6 +18,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.produce import AppendPartition
+from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
 from harness.wire import decode_response
 from tests.fast_path.stage import Client, running
@@ -434,6 +436,7 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
     return [*trace, *broker.files().items()], paths
 
 
+@mock.patch.object(index_pages, "PAGE_ENTRIES", 2)
 def compare(seed, steps, directory=None, **options):
     """Assert that both paths give the same results, and return which requests took the fast path."""
     expected, _ = play(seed, steps, directory and directory / "python", is_fast=False, **options)

@@ -28,6 +28,9 @@ from barnabas.system.cold_reads import ColdReadError
 if TYPE_CHECKING:
     from barnabas.native._speedups import Extension
 
+Requests = Sequence[FetchPartition] | bytes
+"""A consumer's fetch without a session stays encoded unless it parks."""
+
 
 class FastFetches:
     """Serves the fetches that the extension accepts.
@@ -85,7 +88,7 @@ class FastFetches:
         self,
         context: FetchContext,
         params: FetchParams,
-        requests: Sequence[FetchPartition] | bytes,
+        requests: Requests,
         session: FetchSession | None,
         permitted: Permitted | None,
     ) -> str | None:
@@ -122,7 +125,7 @@ class FastFetches:
         self,
         context: FetchContext,
         params: FetchParams,
-        requests: Sequence[FetchPartition] | bytes,
+        requests: Requests,
         session: FetchSession | None,
         permitted: Permitted | None,
         may_wait: bool,
@@ -158,20 +161,20 @@ class FastFetches:
         context: FetchContext,
         params: FetchParams,
         session: FetchSession | None,
-        read: Read,
+        result: Read,
     ) -> None:
         """Send a response of `read`, and note in the session what the client then knows (F37)."""
-        assert read.parts is not None
+        assert result.parts is not None
         self.paths[None] += 1
         if params.is_from_follower:
-            self._replicas.replication_bytes_out += read.records_bytes
+            self._replicas.replication_bytes_out += result.records_bytes
         if session is not None:
-            requests, partitions, positions = read.requests, read.partitions, read.positions
-            session.move_behind(read.with_records)
+            requests, partitions, positions = result.requests, result.partitions, result.positions
+            session.move_behind(result.with_records)
             changes = self._fetches.quiet_changes
-            for index in read.at_end:
+            for index in result.at_end:
                 session.reading.make_quiet(requests[index], partitions[index], positions[index], changes)
-        context.respond_parts(read.parts)
+        context.respond_parts(result.parts)
 
 
 def _prepare(

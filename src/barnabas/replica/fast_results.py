@@ -8,9 +8,6 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.disk import Buffer
 from barnabas.system.region import FileSlice
 
-Requests = list[FetchPartition] | bytes
-"""A consumer's fetch without a session stays encoded unless it parks."""
-
 
 class Appended:
     """A Produce request whose batches were appended.
@@ -37,7 +34,7 @@ class DecodedFetch:
 
     __slots__ = ("has_rack", "params", "requests", "session_epoch", "session_id")
 
-    requests: Requests
+    requests: list[FetchPartition] | bytes
     params: FetchParams
     session_id: int
     session_epoch: int
