@@ -2,7 +2,7 @@ ARG PYTHON=3.13
 
 # The full image has the compiler for the C extension.
 FROM docker.io/library/python:${PYTHON} AS build
-ARG EXTRAS=web
+ARG EXTRAS=web,registry
 WORKDIR /source
 COPY pyproject.toml setup.py constraints.txt README.md LICENSE ./
 COPY src src
