@@ -2,9 +2,9 @@
 
 import json
 
-from barnabas.registry import api, records
+from barnabas.registry import api
 from barnabas.registry.changes import Context
-from barnabas.registry.errors import RegistryError
+from barnabas.registry.errors import InvalidSchemaError, RegistryError
 from barnabas.registry.formats import Parser
 from barnabas.registry.model import Bundle, Schema
 from barnabas.registry.state import State
@@ -28,16 +28,30 @@ def record(name="R", /, **fields):
     return {"type": "record", "name": name, "fields": described}
 
 
+def proto(body, syntax="proto3"):
+    return f'syntax = "{syntax}"; message M {{ {body} }}'
+
+
+def closed(**properties):
+    return {"type": "object", "properties": properties, "additionalProperties": False}
+
+
 def parse(kind, schema, imports=None):
     referenced = {name: Schema(type=kind, text=text(one)) for name, one in (imports or {}).items()}
     return PARSER.parse(Bundle(Schema(type=kind, text=text(schema)), referenced))
 
 
+def valid(kind, schema, imports=None):
+    """Parse a schema that a new subject would accept, or raise InvalidSchemaError."""
+    if (parsed := parse(kind, schema, imports)).defects:
+        raise InvalidSchemaError(min(parsed.defects).reason)
+    return parsed
+
+
 def replay(log):
     state = State()
     for key, value in log:
-        if (change := records.decode(key, value)) is not None:
-            state.apply(change)
+        state.read(key, value, 1)
     return state
 
 
@@ -63,9 +77,9 @@ class Memory:
         except RegistryError as error:
             self.message = str(error)
             return error.code
-        for change in changes:
-            self.log.append(records.encode(change))
-            self.state.apply(records.decode(*self.log[-1]))
+        for key, value in self.state.batch(changes):
+            self.log.append((key, value))
+            self.state.read(key, value, 1)
         return json.loads(json.dumps(result))
 
     def add(self, subject, schema, query="", **fields):
@@ -76,6 +90,17 @@ class Memory:
     def purge(self, subject):
         self("DELETE", f"/subjects/{subject}")
         return self("DELETE", f"/subjects/{subject}?permanent=true")
+
+
+def stored(subject, version, schema_id, schema, key=None, **fields):
+    """A record as another registry writes it. `key` adds to its key, or replaces parts of it."""
+    place = {"subject": subject, "version": version}
+    value = place | {"id": schema_id, "schema": text(schema)} | fields
+    return raw({"keytype": "SCHEMA", **place, "magic": 1} | (key or {}), value)
+
+
+def raw(key, value):
+    return tuple(one and json.dumps(one, separators=(",", ":")).encode() for one in (key, value))
 
 
 def reference(name, subject, version=1):

@@ -185,6 +185,24 @@ def test_metadata_and_rules_are_stored_inherited_and_found():
     assert api("GET", "/subjects/s/metadata?key=major&value=1")["version"] == 1
 
 
+def test_responses_have_what_confluents_clients_read(api):
+    assert api("GET", "/subjects/s/versions/1?name=R&format=other") == api("GET", "/subjects/s/versions/1")
+    assert api("GET", "/schemas/ids/2?subject=s").items() >= {"subject": "s", "version": 2, "ts": 1}.items()
+    owned = api("POST", "/subjects/s/versions", {"metadata": {"properties": {"owner": "a"}}})
+    assert (owned["id"], owned["version"], json.loads(api("GET", "/schemas/ids/3/schema"))) == (3, 3, V2)
+    assert api.add("s", V2, ruleSet={"migrationRules": [{"name": "r", "mode": "READ"}]}) == 42210
+    assert api("PUT", "/config", {"validateFields": False}) == {"validateFields": False}
+    api.add("user", USER, references=[reference("R", "s")])
+    api("DELETE", "/subjects/user")
+    assert [api("GET", f"/subjects/s/versions/1/referencedby?deleted={one}") for one in (True, False)] == [
+        [4],
+        [],
+    ]
+    api("PUT", "/mode", {"mode": "READONLY"})
+    assert api.add("s", V1) == 1
+    assert [api("PUT", "/mode", {"mode": None}), api("GET", "/mode")] == [{}, {"mode": "READWRITE"}]
+
+
 def test_limits():
     api = Memory()
     for schema, words in (

@@ -19,7 +19,7 @@ from barnabas.registry import records
 from barnabas.registry.errors import DataError, InvalidSchemaError
 from barnabas.registry.limits import Budget
 from tests.registry import evolution
-from tests.registry.memory import Memory, parse, record
+from tests.registry.memory import Memory, closed, parse, proto, record, valid
 
 ROUNDS = [60, pytest.param(5000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
@@ -76,18 +76,20 @@ message C { repeated string s = 1; int64 n = 2; }"""
 EDITION = 'edition = "2023"; message A { int32 x = 1 [features.field_presence = IMPLICIT]; reserved y; }'
 
 
-def proto(body, syntax="proto3"):
-    return f'syntax = "{syntax}"; message M {{ {body} }}'
+def edition(body):
+    return f'edition = "2023"; message M {{ {body} }}'
 
 
-def closed(**properties):
-    return {"type": "object", "properties": properties, "additionalProperties": False}
+def sealed(**properties):
+    return {"$schema": RECENT, "allOf": [{"properties": properties}], "unevaluatedProperties": False}
 
 
 def tree(kind):
     return {"$ref": "#/$defs/n", "$defs": {"n": closed(value={"type": kind}, next={"$ref": "#/$defs/n"})}}
 
 
+RECENT = "https://json-schema.org/draft/2020-12/schema"
+LEGACY_REQUIRED = "[features.field_presence = LEGACY_REQUIRED]"
 INT, STRING = {"type": "integer"}, {"type": "string"}
 PART = {"properties": {"a": INT}, "required": ["a"]}
 
@@ -133,6 +135,65 @@ PART = {"properties": {"a": INT}, "required": ["a"]}
         ("JSON", {"oneOf": [INT]}, {"oneOf": [INT, {"type": "number"}]}, "several branches"),
         ("JSON", {"oneOf": [PART]}, {"oneOf": [PART, {"type": "object"}]}, None),
         ("JSON", {"const": 1}, {"enum": [True]}, "enum lacks 1"),
+        ("JSON", {"oneOf": [INT, STRING]}, {"oneOf": [INT, {}]}, "several branches"),
+        ("JSON", {"contains": INT, "minContains": 2}, {"contains": {"type": "number"}}, None),
+        ("JSON", {"contains": INT}, {"contains": INT, "minContains": 2}, "minContains is stricter"),
+        (
+            "JSON",
+            {"contains": INT, "maxContains": 1},
+            {"contains": {}, "maxContains": 1},
+            "maxContains is stricter",
+        ),
+        ("JSON", {"contains": {}}, {"contains": INT}, "narrows contains"),
+        ("JSON", {"if": INT, "then": STRING}, {"if": STRING, "then": STRING}, "changes if"),
+        ("JSON", {"if": INT}, {"if": INT, "else": STRING}, "changes if's else"),
+        ("JSON", {"additionalItems": True}, {"additionalItems": False}, "does not allow"),
+        ("JSON", sealed(a=INT), sealed(a=INT, b=INT), None),
+        ("JSON", sealed(a=INT, b=INT), sealed(a=INT), "$.b: the reader leaves it to unevaluatedProperties"),
+        ("JSON", sealed(a=INT), sealed(a=STRING), "$.a"),
+        ("JSON", sealed(a=INT) | {"unevaluatedProperties": True}, sealed(a=INT), "(unevaluatedProperties)"),
+        ("JSON", {"properties": {"title": INT}}, {"properties": {"title": STRING}}, "$.title"),
+        ("JSON", {"const": {"title": "a"}}, {"const": {"title": "b"}}, "enum lacks"),
+        (
+            "PROTOBUF",
+            proto("oneof old { int32 a = 1; int32 b = 2; }"),
+            proto("oneof new { int32 a = 1; }"),
+            "field M.b (2): the reader's oneof new lacks it",
+        ),
+        (
+            "PROTOBUF",
+            proto("oneof old { int32 a = 1; int32 b = 2; }"),
+            proto("oneof new { int32 a = 1; int32 b = 2; }"),
+            None,
+        ),
+        (
+            "PROTOBUF",
+            proto("oneof o { int32 a = 1; int32 b = 2; }"),
+            proto("int32 a = 1; int32 b = 2;"),
+            None,
+        ),
+        (
+            "PROTOBUF",
+            proto("oneof o { int32 a = 1; int32 b = 2; }"),
+            proto("oneof o { int32 a = 1; } int32 b = 2;"),
+            "M.b",
+        ),
+        ("PROTOBUF", proto("int32 a = 1;"), proto("repeated int32 a = 1;"), None),
+        ("PROTOBUF", proto("optional int32 a = 1;"), proto("repeated int32 a = 1;"), "its label"),
+        ("PROTOBUF", edition(""), edition(f"int32 a = 1 {LEGACY_REQUIRED};"), "the reader requires it"),
+        ("PROTOBUF", edition(f"int32 a = 1 {LEGACY_REQUIRED};"), edition(""), "the writer requires it"),
+        (
+            "PROTOBUF",
+            proto("required int32 a = 1;", "proto2"),
+            edition(f"int32 a = 1 {LEGACY_REQUIRED};"),
+            None,
+        ),
+        (
+            "PROTOBUF",
+            edition("M a = 1;"),
+            edition("M a = 1;") + "option features.message_encoding = DELIMITED;",
+            "M cannot be read as group M",
+        ),
         (
             "PROTOBUF",
             proto("int32 a = 1; string b = 2;"),
@@ -229,6 +290,85 @@ def test_json_that_fits_the_writer_fits_an_accepted_reader(rounds):
     assert checked > rounds
 
 
+def nestings(inner, note):
+    """Schemas that hold `inner` in each kind of place, with an annotation wherever one can stand."""
+    said = {"description": note, "x-owner": note, "examples": [note]}
+    event = said | {"properties": {"kind": {"const": "a"}, "body": inner}, "required": ["kind"]}
+    other = said | {"properties": {"kind": {"const": "b"}}, "required": ["kind"]}
+    base = {"$defs": {"base": said | PART}}
+    yield {"type": "object", "oneOf": [event, other]}
+    yield {"oneOf": [event, other, STRING]}
+    yield base | {"oneOf": [{"allOf": [{"$ref": "#/$defs/base"}, one]} for one in (event, other)]}
+    yield base | {"anyOf": [said | {"$ref": "#/$defs/base", "allOf": [one]} for one in (other, event)]}
+    yield {"$schema": RECENT, "allOf": [event], "properties": {"n": said}, "unevaluatedProperties": False}
+    yield {"$schema": RECENT, "oneOf": [{"prefixItems": [inner]}], "unevaluatedItems": False}
+    yield {"if": other, "then": event, "else": event, "not": other}
+    yield {"contains": inner, "propertyNames": said, "dependencies": {"a": event, "b": ["c"]}}
+    yield {"properties": {"a": inner}, "patternProperties": {"^(?!a)": said}}
+    yield {
+        "$defs": {"n": {"oneOf": [inner, {"type": "array", "items": {"$ref": "#/$defs/n"}}]}},
+        "$ref": "#/$defs/n",
+    }
+
+
+def test_annotations_and_added_properties_are_compatible_wherever_they_are():
+    variants = ((closed(a=INT), "old"), (closed(a=INT), "new"), (closed(a=INT, b=STRING), "new"))
+    for schemas in zip(*(nestings(inner | {"title": note}, note) for inner, note in variants), strict=True):
+        old, reworded, wider = (valid("JSON", one) for one in schemas)
+        assert reworded.problems(old) == old.problems(reworded) == wider.problems(old) == [], schemas[0]
+        assert old.problems(wider), schemas[0]
+
+
+def nested_json(generator, depth):
+    """A small schema of the keywords that look at the same value."""
+    if not depth:
+        return generator.choice(
+            [INT, STRING, PART, closed(a=INT), closed(a=INT, b=STRING), {"required": ["b"]}, {}]
+        )
+    one, other, third = (nested_json(generator, generator.randrange(depth)) for _ in range(3))
+    return generator.choice(
+        [
+            {"allOf": [one, other]},
+            {"anyOf": [one, other], "allOf": [third]},
+            {"if": one, "then": other, "else": third},
+            {"not": one},
+            {"properties": {"a": one, "b": other}},
+            {"allOf": [one, other], "unevaluatedProperties": False},
+            {"contains": one, "items": other},
+            {"dependentSchemas": {"a": one}},
+        ]
+    )
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_a_change_among_combined_json_schemas_is_accepted_only_if_values_still_fit(rounds):
+    generator, accepted = random.Random(3), 0
+    plain = [
+        1,
+        "x",
+        None,
+        {},
+        {"a": 1},
+        {"a": "x"},
+        {"b": "x"},
+        {"b": 1},
+        {"a": 1, "b": "x"},
+        {"a": 1, "c": 1},
+    ]
+    values = [*plain, *([one] for one in plain), *({name: one} for name in "ab" for one in plain)]
+    for _ in range(rounds):
+        old = json.loads(json.dumps(nested_json(generator, 2)))
+        new = copy.deepcopy(old)
+        node = generator.choice([one for one in evolution.walk(new) if not one.keys() & {"a", "b"}])
+        node.clear()
+        node |= nested_json(generator, generator.randrange(2))
+        if not parse("JSON", new | {"$schema": RECENT}).problems(parse("JSON", old | {"$schema": RECENT})):
+            accepted += 1
+            for value in filter(jsonschema.Draft202012Validator(old).is_valid, values):
+                assert jsonschema.Draft202012Validator(new).is_valid(value), (old, new, value)
+    assert accepted > rounds / 10
+
+
 def test_avro_as_json_means_the_same_to_another_library():
     order = parse("AVRO", ORDER)
     data = order.encode(json.dumps(ORDER_JSON))
@@ -296,7 +436,7 @@ def test_protobuf_records_name_their_message():
 
 def test_a_schema_opens_no_url_and_no_file(tmp_path):
     (tmp_path / "own.json").write_text("{}")
-    (tmp_path / "own.proto").write_text('syntax = "proto3";')
+    (tmp_path / "own.proto").write_text('syntax = "proto3"; message Own {}')
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/own.json"
@@ -306,7 +446,7 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
             {"$ref": (tmp_path / "own.json").as_uri()},
         ):
             with pytest.raises(InvalidSchemaError, match="URLs are not fetched"):
-                parse("JSON", schema)
+                valid("JSON", schema)
         assert parse("JSON", {"$schema": url}).encode("1") == b"1"
         with pytest.raises(DataError, match="integer"):
             parse("JSON", {"$ref": url}, {url: INT}).encode('"text"')
@@ -319,7 +459,7 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
         "0.in",
     ):
         with pytest.raises(InvalidSchemaError, match="not found"):
-            parse("PROTOBUF", f'syntax = "proto3"; import "{name}";')
+            parse("PROTOBUF", f'syntax = "proto3"; import "{name}"; message M {{ Own own = 1; }}')
     for name in (f"{tmp_path}/new.proto", "../new.proto", f"x={tmp_path}", f"x:{tmp_path}"):
         with pytest.raises(InvalidSchemaError, match="plain relative path"):
             parse("PROTOBUF", proto(""), {name: proto("")})

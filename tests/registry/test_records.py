@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from barnabas.testing import KafkaBroker, RegistryError
 from harness.console import Visitor, reserved_port
-from tests.registry.memory import record
+from tests.registry.memory import proto, record
 
 pytestmark = pytest.mark.timeout(600)
 GUIDE = Path(__file__).parents[2] / "docs/guides/schema-registry.md"
@@ -73,6 +73,44 @@ def test_json_lines_copy_a_topic_with_encoded_keys_and_tombstones(kafka):
     assert kafka.schemas.values("to") == [{"day": "2026-01-31"}, None]
     assert kafka.schemas.decode(kafka.records("to")[0].key) == "k"
     assert "--value-schema FILE" in run(kafka, "produce unknown", "{}").stderr
+
+
+@pytest.mark.parametrize("form", ["", "json"])
+@pytest.mark.parametrize(
+    ("name", "schema", "payloads"),
+    [
+        (
+            "union",
+            json.dumps(["null", record("A", x="int"), record("B", x="int")]),
+            [b"\0", b"\2\2", b"\4\2"],
+        ),
+        ("bytes", '"bytes"', [b"\n\xff", b""]),
+        ("price", '{"$schema": "", "multipleOf": 0.01}', [b"19.99", b"1.10", b"null", b'{"base64":""}']),
+        ("event", proto("int32 a = 1; message N { int32 a = 1; }"), [b"\0\x08\1", b"\4\0\0\x08\1\x10\1"]),
+    ],
+)
+def test_consume_piped_to_produce_copies_the_bytes(kafka, form, name, schema, payloads):
+    header, topic = b"\0" + kafka.schemas.register(name, schema).to_bytes(4), f"{name}-{form}"
+    kafka.produce(topic, *(header + one for one in payloads))
+    lines = run(kafka, f"consume {topic} {form and '-o json'}").stdout
+    assert (
+        run(kafka, f"produce {topic}2 --value-subject {name} {form and '--input json'}", lines).output == ""
+    )
+    assert [one.value for one in kafka.records(f"{topic}2")] == [header + one for one in payloads]
+
+
+def test_a_message_behind_a_map_needs_to_be_told_how_its_index_counts(kafka):
+    nested = "map<string, string> labels = 1; message Paid { int32 a = 1; } message Refunded { int32 b = 1; }"
+    kafka.schemas.register("nested-value", proto(nested))
+    assert (
+        run(kafka, "produce nested --value-message M.Refunded --map-entries skipped", '{"b": 1}').output == ""
+    )
+    assert "is shown raw: it is M.Paid with --map-entries counted" in run(kafka, "consume nested").stderr
+    line = run(kafka, "consume nested --map-entries skipped -o json").stdout
+    assert json.loads(line).items() >= {"value": {"b": 1}, "value_message": "M.Refunded"}.items()
+    assert run(kafka, "produce nested --input json", line * 2).stderr.count("--map-entries skipped") == 1
+    with pytest.warns(UserWarning, match="as Python's serializer writes it"):
+        assert kafka.schemas.values("nested") == [{"a": 1}, {"b": 1}, {"b": 1}]
 
 
 def test_what_cannot_be_decoded_is_shown_raw_with_the_reason(kafka):

@@ -1,5 +1,6 @@
 """The registry of running brokers: HTTP, logins, the topic, and several registries at once."""
 
+import asyncio
 import base64
 import json
 import subprocess
@@ -18,6 +19,8 @@ from barnabas.registry.errors import RegistryError
 from barnabas.registry.formats import Parser
 from barnabas.registry.model import Schema
 from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.web.console.access import Target
+from barnabas.web.registry_app import RegistryApp
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.console import Visitor, reserved_port
 from harness.security import PASSWORD, IdentityProvider, sasl_listener
@@ -97,6 +100,48 @@ def test_a_writer_never_sees_an_offset_inside_a_batch(kafka, monkeypatch):
         monkeypatch.setattr(records, "decode", lambda *one: seen.add(own.state.next_offset) or decode(*one))
         own.write(client, lambda _: (None, [records.SetMode(name, None) for name in "abc"]))
     assert (seen, own.state.next_offset) == ({before}, before + 3)
+
+
+def test_lookups_are_served_while_every_thread_for_changes_is_busy(kafka, monkeypatch):
+    kafka.schemas.register("busy", text(record()))
+    target = Target(
+        node_id=1,
+        host="127.0.0.1",
+        port=kafka.brokers[0].port,
+        has_tls=False,
+        trusted=None,
+        mechanisms=(),
+        allowed_hosts=(),
+    )
+    app = RegistryApp(target, store.Store(), Parser(), checks_host=False)
+    released, problems = threading.Event(), changes.Candidate.problems
+    monkeypatch.setattr(changes.Candidate, "problems", lambda *one: released.wait() and problems(*one))
+
+    async def request(method, path, schema=None):
+        sent = asyncio.Queue()
+        content = {"type": "http.request", "body": json.dumps({"schema": text(schema)}).encode()}
+        scope = {"method": method, "raw_path": path.encode(), "headers": [], "query_string": b""}
+        await app(scope, partial(asyncio.sleep, 0, content), sent.put)
+        return (await sent.get())["status"]
+
+    async def scenario():
+        slow = asyncio.gather(*(request("POST", f"/subjects/slow{at}/versions", record()) for at in range(8)))
+        try:
+            async with asyncio.timeout(120):
+                while app._threads[changes.Effort.CHANGE].statistics().tasks_waiting < 6:
+                    await asyncio.sleep(0.01)
+                respelled = dict(reversed(record().items()))
+                for schema in (record(), respelled):
+                    for path in ("/subjects/busy", "/subjects/busy/versions"):
+                        assert await request("POST", path, schema) == 200
+                assert await request("GET", "/subjects/busy/versions/latest") == 200
+        finally:
+            released.set()
+        assert await slow == [200] * 8
+
+    asyncio.run(scenario())
+    for cluster in app._idle:
+        cluster.close()
 
 
 def test_a_full_registry_refuses_schemas_but_not_deletions(kafka, monkeypatch):

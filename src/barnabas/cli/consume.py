@@ -24,7 +24,7 @@ from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template, record_to_json
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import decoding_renderer, registry_option
+from barnabas.cli.schema_options import MapEntries, decoding_renderer, registry_options
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
@@ -168,7 +168,7 @@ class Start:
     type=click.Choice(["accept", "release", "reject"]),
     help="With --share-group: how to acknowledge records once they are written.  [default: accept]",
 )
-@registry_option
+@registry_options
 @click.option("--quiet", "-q", is_flag=True, help="No summary on standard error.")
 @bootstrap_option
 @lines_output_option
@@ -195,6 +195,7 @@ def command(
     share_group: str | None = None,
     ack: str | None = None,
     schema_registry: str | None = None,
+    map_entries: MapEntries = None,
 ) -> None:
     """Read records from TOPIC and write them to standard output.
 
@@ -212,9 +213,11 @@ def command(
         raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
     if template is not None and output == "json":
         raise click.UsageError("--template and --output json are mutually exclusive")
+    if map_entries is not None and schema_registry is None:
+        raise click.UsageError("--map-entries needs --schema-registry")
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
-    render = _renderer(output, template, null, schema_registry, timeout)
+    render = _renderer(output, template, null, schema_registry, timeout, map_entries=map_entries)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
@@ -255,15 +258,23 @@ def command(
 
 
 def _renderer(
-    output: str, template: str | None, null: bytes, registry: str | None, timeout_s: float
+    output: str,
+    template: str | None,
+    null: bytes,
+    registry: str | None,
+    timeout_s: float,
+    *,
+    map_entries: MapEntries,
 ) -> Callable[[ConsumedRecord], bytes]:
     if output == "json":
-        return record_to_json if registry is None else decoding_renderer(registry, timeout_s, None)
+        return (
+            record_to_json if registry is None else decoding_renderer(registry, timeout_s, None, map_entries)
+        )
     try:
         render = compile_template(_PLAIN_TEMPLATE if template is None else template, null)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--template") from error
-    return render if registry is None else decoding_renderer(registry, timeout_s, render)
+    return render if registry is None else decoding_renderer(registry, timeout_s, render, map_entries)
 
 
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:

@@ -21,7 +21,14 @@ RECORD_BYTES_MAX = 256 * 1024 * 1024
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _JSON_FIELDS = {"topic", "partition", "offset", "timestamp_ms", "timestamp_type", "key", "value", "headers"}
-_JSON_FIELDS |= {"key_schema_id", "value_schema_id", "key_error", "value_error"}
+_JSON_FIELDS |= {
+    "key_schema_id",
+    "value_schema_id",
+    "key_error",
+    "value_error",
+    "key_message",
+    "value_message",
+}
 _WHOLE_LINES = "use --input lines to store each whole line as the value"
 _ONE_PER_LINE = "each line must hold one object (convert with jq -c . or, for an array, jq -c '.[]')"
 _decode_at = json.JSONDecoder().raw_decode
@@ -52,6 +59,10 @@ class InputRecord:
     headers: Headers = ()
     partition: int | None = None
     timestamp_ms: int | None = None
+    key_message: str | None = None
+    """The Protobuf message to encode the key as."""
+
+    value_message: str | None = None
 
 
 class InputError(ValueError):
@@ -228,6 +239,8 @@ def record_from_json(
             headers=_headers_from_json(document.get("headers") or []),
             partition=_integer(document, "partition"),
             timestamp_ms=_integer(document, "timestamp_ms"),
+            key_message=str(document.get("key_message") or "") or None,
+            value_message=str(document.get("value_message") or "") or None,
         )
     except json.JSONDecodeError as error:
         hint = f"; {_ONE_PER_LINE}" if error.pos >= len(error.doc) or error.msg == "Extra data" else ""
@@ -243,6 +256,8 @@ def record_from_json(
 def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:
     content = document.get(name)
     is_bytes = isinstance(content, str) or (isinstance(content, dict) and list(content) == ["base64"])
+    if content is None and name in as_json and f"{name}_schema_id" in document:
+        return b"null"  # an encoded null, which is no tombstone
     if content is None or (is_bytes and name not in as_json):
         return bytes_from_json(content)
     # Encoding it again would round numbers and reformat the user's text.

@@ -1,10 +1,11 @@
 """`--schema-registry` of `consume` and `produce`: decoding records for output and encoding input."""
 
+import functools
 import json
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 import click
 
@@ -19,12 +20,22 @@ if TYPE_CHECKING:
 
 _WARNINGS_MAX = 10
 
-registry_option = click.option(
-    "--schema-registry",
-    metavar="URL",
-    help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry. "
-    "Log in with https://USER:PASSWORD@HOST.",
-)
+MapEntries = Literal["counted", "skipped"] | None
+
+
+def registry_options(command: Callable[..., None]) -> Callable[..., None]:
+    command = click.option(
+        "--map-entries",
+        type=click.Choice(["counted", "skipped"]),
+        help="Whether Protobuf map fields count in the index of a nested message. Python and Go count them, "
+        "JavaScript skips them, and Java does either.",
+    )(command)
+    return click.option(
+        "--schema-registry",
+        metavar="URL",
+        help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry. "
+        "Log in with https://USER:PASSWORD@HOST.",
+    )(command)
 
 
 def _client(url: str, timeout_s: float) -> "RegistryClient":
@@ -40,13 +51,17 @@ def _client(url: str, timeout_s: float) -> "RegistryClient":
 
 
 def decoding_renderer(
-    url: str, timeout_s: float, template: Callable[[ConsumedRecord], bytes] | None
+    url: str,
+    timeout_s: float,
+    template: Callable[[ConsumedRecord], bytes] | None,
+    map_entries: MapEntries = None,
 ) -> Callable[[ConsumedRecord], bytes]:
     """Return a renderer that decodes keys and values. Without a template it writes JSON lines."""
     from barnabas.registry import serde
     from barnabas.registry.errors import DataError
+    from barnabas.registry.formats import Style
 
-    decoder, warnings = serde.Decoder(_client(url, timeout_s).by_id), 0
+    decoder, warnings = serde.Decoder(_client(url, timeout_s).by_id, Style(map_entries=map_entries)), 0
 
     def render(record: ConsumedRecord) -> bytes:
         nonlocal warnings
@@ -58,6 +73,8 @@ def decoding_renderer(
             try:
                 decoded[name] = decoder.decode(data).encode(errors="backslashreplace")
                 notes[f"{name}_schema_id"] = schema_id
+                if template is None and (message := decoder.message_name(data)):
+                    notes[f"{name}_message"] = message
             except DataError as error:
                 notes[f"{name}_error"] = str(error)
                 if (warnings := warnings + 1) <= _WARNINGS_MAX:
@@ -97,7 +114,7 @@ def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="NAME",
             help=f"Encode {part}s with this subject's latest schema.  [default: {default}]",
         )(command)
-    return registry_option(command)
+    return registry_options(command)
 
 
 class Encoder:
@@ -108,7 +125,7 @@ class Encoder:
     """
 
     def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
-        self._encoders: dict[str, Callable[[str], bytes]] = {}
+        self._encoders: dict[str, Callable[..., bytes]] = {}
         given = [name for name, value in options.items() if value is not None]
         if given and "schema_registry" not in given:
             raise click.UsageError(f"--{given[0].replace('_', '-')} needs --schema-registry")
@@ -116,14 +133,16 @@ class Encoder:
         if not given:
             return
         from barnabas.registry.errors import Code, RegistryError
+        from barnabas.registry.formats import Style
 
         client = _client(options["schema_registry"], timeout_s)
+        style = Style(map_entries=options.get("map_entries"), warn=functools.cache(_warn))
         self.parts = sorted({*self.parts, "value"})
         for part in self.parts:
             subject, path = options[f"{part}_subject"] or f"{topic}-{part}", options[f"{part}_schema"]
             try:
                 schema = None if path is None else _read_schema(path)
-                self._encoders[part] = client.encoder(subject, schema, options[f"{part}_message"])
+                self._encoders[part] = client.encoder(subject, schema, options[f"{part}_message"], style)
             except RegistryError as error:
                 hint = f" Register a schema with --{part}-schema FILE." * (
                     error.code == Code.SUBJECT_NOT_FOUND
@@ -135,11 +154,16 @@ class Encoder:
         for part, encode in self._encoders.items():
             if (data := getattr(record, part)) is not None:
                 try:
-                    encoded: dict[str, Any] = {part: encode(data.decode("utf-8-sig"))}
+                    named = {"message": name} if (name := getattr(record, f"{part}_message")) else {}
+                    encoded: dict[str, Any] = {part: encode(data.decode("utf-8-sig"), **named)}
                 except ValueError as error:
                     raise InputError(f"the {part} does not fit its schema: {error}") from None
                 record = replace(record, **encoded)
         return record
+
+
+def _warn(text: str) -> None:
+    print_notice(f"warning: {text}")
 
 
 def _read_schema(path: Path) -> "Schema":

@@ -6,21 +6,29 @@ from typing import Any, Final
 from urllib.parse import parse_qs, unquote
 
 from barnabas.registry import changes, json_text
-from barnabas.registry.changes import Candidate, Context, Decision
+from barnabas.registry.changes import Candidate, Context, Decision, Effort
 from barnabas.registry.errors import Code, InvalidSchemaError, RegistryError
 from barnabas.registry.limits import ID_MAX, RESPONSE_BYTES_MAX, SCHEMA_BYTES_MAX, SUBJECT_CHARS_MAX
 from barnabas.registry.model import AVRO, LATEST, LEVELS, MODES, PROTOBUF, TYPES, Schema, Version, member
-from barnabas.registry.records import SetMode
+from barnabas.registry.records import SETTINGS, SetMode
 
-_PARAMETERS: Final = {
-    "defaultToGlobal", "deleted", "deletedOnly", "fetchMaxId", "force", "format", "key", "latestOnly",
-    "limit", "normalize", "offset", "permanent", "subject", "subjectPrefix", "value", "verbose",
+_UNSUPPORTED_PARAMETERS: Final = {
+    "aliases", "associationType", "cascadeLifecycle", "context", "contextPrefix", "deletedAsNegative",
+    "dryRun", "findTags", "includeSchemas", "lifecycle", "recursive", "referenceFormat", "resourceType",
+    "ruleType",
 }  # fmt: skip
+"""Confluent documents these. Like Confluent, the registry ignores parameters that mean nothing there."""
+
 _SCHEMA_FIELDS: Final = {"schema", "schemaType", "references", "metadata", "ruleSet", "id", "version"}
 _ECHOED_FIELDS: Final = {"subject", "guid", "ts", "deleted"}
 """A response of one registry can be posted to another."""
 
-_CONFIG_FIELDS: Final = {"compatibility": str, "normalize": bool, "compatibilityGroup": str}
+_CONFIG_FIELDS: Final = {"compatibility": str} | SETTINGS
+_RULE_MODES: Final = {
+    "migrationRules": ("UPGRADE", "DOWNGRADE", "UPDOWN"),
+    "domainRules": ("WRITE", "READ", "WRITEREAD"),
+    "encodingRules": ("WRITE", "READ", "WRITEREAD"),
+}
 _FORMATS: Final = {"resolved": AVRO, "serialized": PROTOBUF}
 
 
@@ -86,16 +94,31 @@ class Request:
         except ValueError as error:
             raise RegistryError(Code.UNPROCESSABLE, str(error)) from None
 
-    def schema(self) -> Schema:
+    def schema(self, latest: Schema | None = None) -> Schema:
+        """A body with only metadata or rules means the `latest` schema with those."""
         _refuse_others("field", self.body, _SCHEMA_FIELDS | _ECHOED_FIELDS)
         try:
-            schema = Schema.from_json(self.body)
+            extras = {name: self.body[name] for name in ("metadata", "ruleSet") if self.body.get(name)}
+            is_partial = extras and not self.body.get("schema")
+            schema = Schema.from_json(latest.to_json() | extras if latest and is_partial else self.body)
             text_bytes = len(schema.text.encode())
         except ValueError as error:
             raise InvalidSchemaError(error) from None
         if max(text_bytes, len(json_text.dump({**self.body, "schema": ""}))) > SCHEMA_BYTES_MAX:
             raise InvalidSchemaError(f"it is larger than {SCHEMA_BYTES_MAX >> 20} MiB")
         return schema
+
+
+def _check_rules(rule_set: Mapping[str, Any]) -> None:
+    for kind, modes in _RULE_MODES.items():
+        try:
+            rules = member(rule_set, kind, list, [])
+            if len({member(one, "name", str) for one in rules}) < len(rules):
+                raise ValueError("two rules have the same name")
+            if any(member(one, "mode", str, modes[0]) not in modes for one in rules):
+                raise ValueError(f"the mode must be one of {', '.join(modes)}")
+        except ValueError as error:
+            raise RegistryError(Code.INVALID_RULE_SET, f"Invalid {kind}: {error}") from None
 
 
 def _plain_subject(text: str) -> str:
@@ -119,7 +142,7 @@ def _refuse_others(what: str, given: Mapping[str, Any], known: Iterable[str]) ->
 
 def _shown(context: Context, request: Request, schema: Schema) -> dict[str, Any]:
     document, form = schema.to_json() | {"guid": schema.guid}, request.text("format")
-    if form and form not in _FORMATS:
+    if form == "ignore_extensions" and schema.type == PROTOBUF:
         raise RegistryError(Code.UNPROCESSABLE, f"The format {form} is not supported")
     if _FORMATS.get(form) == schema.type:
         document["schema"] = context.parse(schema).formatted()
@@ -127,13 +150,18 @@ def _shown(context: Context, request: Request, schema: Schema) -> dict[str, Any]
 
 
 def _shown_version(context: Context, request: Request, version: Version) -> dict[str, Any]:
-    deleted = {"deleted": True} if version.deleted else {}
-    return version.to_json() | _shown(context, request, version.schema) | deleted
+    optional = {"guid": version.guid, "ts": version.timestamp_ms, "deleted": version.deleted}
+    document = version.to_json() | _shown(context, request, version.schema)
+    return document | {name: value for name, value in optional.items() if value}
 
 
 def _schema_by_id(context: Context, request: Request) -> dict[str, Any]:
-    document = _shown(context, request, context.state.schema(request.id))
-    return document | ({"maxId": context.state.id_max} if request.flag("fetchMaxId") else {})
+    """With a `subject` that has the id, describe that version."""
+    state, subject = context.state, _plain_subject(request.text("subject"))
+    schema = state.schema(request.id)
+    uses = [one for one in state.versions(subject, deleted=True) if one.id == request.id]
+    document = _shown_version(context, request, uses[-1]) if uses else _shown(context, request, schema)
+    return document | ({"maxId": state.id_max} if request.flag("fetchMaxId") else {})
 
 
 def _schema_by_guid(context: Context, request: Request) -> dict[str, Any]:
@@ -158,6 +186,7 @@ def _subjects(context: Context, request: Request) -> list[str]:
 
 
 def _schemas(context: Context, request: Request) -> list[dict[str, Any]]:
+    context.require()
     start, deleted = -1 if request.flag("latestOnly") else 0, request.flag("deleted")
     lists = (context.state.versions(name, deleted=deleted) for name in _subjects(context, request))
     versions = request.page(one for versions in lists for one in versions[start:])
@@ -180,9 +209,8 @@ def _version(context: Context, request: Request) -> dict[str, Any]:
 def _referenced_by(context: Context, request: Request) -> list[int]:
     state = context.state
     found = state.version(request.subject, request.version, deleted=True)
-    return request.page(
-        sorted({one.id for one in state.at(state.referrers.get((found.subject, found.version)))})
-    )
+    users = state.at(state.referrers.get((found.subject, found.version)), deleted=request.flag("deleted"))
+    return request.page(sorted({one.id for one in users}))
 
 
 def _by_metadata(context: Context, request: Request) -> dict[str, Any]:
@@ -212,7 +240,9 @@ def _compatibility(context: Context, request: Request) -> dict[str, Any]:
         versions = versions[-1:]
     elif "version" in request.names:
         versions = [context.state.version(request.subject, request.version)]
-    problems = _candidate(context, request).problems(versions)
+    candidate = _candidate(context, request)
+    candidate.check(versions)
+    problems = candidate.problems(versions)
     return {"is_compatible": not problems} | ({"messages": problems} if request.flag("verbose") else {})
 
 
@@ -220,9 +250,12 @@ def _register(context: Context, request: Request) -> Decision:
     schema_id, number = (max(request.field(name, int, 0), 0) for name in ("id", "version"))
     if max(schema_id, number) > ID_MAX:
         raise InvalidSchemaError(f"its id and version must not exceed {ID_MAX}")
-    normalize = request.flag("normalize")
+    live = context.state.versions(request.subject)
+    schema, normalize = request.schema(live[-1].schema if live else None), request.flag("normalize")
+    if not schema_id:  # an import keeps what was stored
+        _check_rules(request.body.get("ruleSet") or {})
     return changes.register(
-        context, request.subject, request.schema(), normalize=normalize, schema_id=schema_id, number=number
+        context, request.subject, schema, normalize=normalize, schema_id=schema_id, number=number
     )
 
 
@@ -249,14 +282,15 @@ def _put_config(context: Context, request: Request) -> Decision:
     }
     if len(given.get("compatibilityGroup", "")) > SUBJECT_CHARS_MAX:
         raise RegistryError(Code.UNPROCESSABLE, f"compatibilityGroup is longer than {SUBJECT_CHARS_MAX}")
-    if level is not None or "compatibility" in given or not given:
+    declined = {name: False for name, value in body.items() if value is False}
+    if level is not None or "compatibility" in given or not (given or declined):
         if str(level).upper() not in LEVELS or not isinstance(level, str):
             raise RegistryError(
                 Code.INVALID_COMPATIBILITY, f"Invalid compatibility level. Use {', '.join(LEVELS)}"
             )
         given["compatibility"] = level.upper()
     update = {"compatibilityLevel" if name == "compatibility" else name: one for name, one in given.items()}
-    return given, changes.set_config(context.state, request.scope, update)
+    return declined | given, changes.set_config(context.state, request.scope, update)
 
 
 def _delete_config(context: Context, request: Request) -> Decision:
@@ -275,6 +309,8 @@ def _mode(context: Context, request: Request) -> dict[str, str]:
 
 def _put_mode(context: Context, request: Request) -> Decision:
     _refuse_others("field", request.body, ["mode"])
+    if request.body == {"mode": None}:
+        return {}, [SetMode(request.scope, None)]
     if (mode := request.field("mode", str, "").upper()) not in MODES:
         raise RegistryError(Code.INVALID_MODE, f"Invalid mode. Use {', '.join(MODES)}")
     return {"mode": mode}, changes.set_mode(context.state, request.scope, mode, force=request.flag("force"))
@@ -345,7 +381,10 @@ class Call:
     def run(self, context: Context) -> Decision:
         """Return the response, which is sent as JSON unless it is a string, and the changes."""
         result = self.handler(context, self.request)
-        return result if self.is_write else (result, [])
+        decision: Decision = result if self.is_write else (result, [])
+        if decision[1]:
+            context.require(Effort.CHANGE)
+        return decision
 
 
 def route(method: str, path: str, query: str = "", body: bytes = b"") -> Call:
@@ -361,7 +400,7 @@ def route(method: str, path: str, query: str = "", body: bytes = b"") -> Call:
         if (names := _match(pattern.split("/"), parts)) is None:
             continue
         if allowed == method:
-            _refuse_others("parameter", parameters, _PARAMETERS)
+            _refuse_others("parameter", parameters, parameters.keys() - _UNSUPPORTED_PARAMETERS)
             document = _object(body) if method in ("POST", "PUT") else {}
             return Call(handler, Request(names=names, query=parameters, body=document), key in _WRITES)
         code = Code.METHOD_NOT_ALLOWED

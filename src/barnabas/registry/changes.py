@@ -1,14 +1,17 @@
 """Decides what a request changes. Each function returns the response and the changes, and applies nothing."""
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from enum import IntEnum
 from itertools import islice
 from typing import Any
 
+from barnabas.registry import json_text
 from barnabas.registry.errors import Code, InvalidSchemaError, RegistryError
 from barnabas.registry.formats import Parsed, Parser
 from barnabas.registry.limits import ID_MAX, VERSIONS_MAX
-from barnabas.registry.model import LATEST, Schema, Version
+from barnabas.registry.model import AVRO, LATEST, PROTOBUF, Reference, Schema, Version
 from barnabas.registry.records import Change, DeleteSubject, Purge, Retire, SetConfig, SetMode
 from barnabas.registry.state import State
 
@@ -17,69 +20,131 @@ _PROBLEMS_MAX = 20
 Decision = tuple[Any, list[Change]]
 
 
+class Effort(IntEnum):
+    """How much work a request turns out to need. Each kind has its own threads."""
+
+    LOOK_UP = 0
+    PARSE = 1
+    CHANGE = 2
+    """Compare schemas, or write."""
+
+
+class NeedsEffortError(Exception):
+    """The request must run again with more effort allowed. It has changed nothing."""
+
+    def __init__(self, effort: Effort) -> None:
+        self.effort = effort
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
     """What a decision needs.
 
     Attributes:
         check_time: raises RegistryError once the request has taken too long.
+        effort: the most that this run may take.
     """
 
     state: State
     parser: Parser
     check_time: Callable[[], None] = lambda: None
+    effort: Effort = Effort.CHANGE
+
+    def require(self, effort: Effort = Effort.PARSE) -> None:
+        self.check_time()
+        if effort > self.effort:
+            raise NeedsEffortError(effort)
 
     def parse(self, schema: Schema) -> Parsed:
-        self.check_time()
-        return self.parser.parse(self.state.bundle(schema))
+        return self.parser.parse(self.state.bundle(schema), self.require)
 
 
 class Candidate:
-    """A schema from a request, parsed and in the form in which it would be stored."""
+    """A schema from a request. It is parsed only when its text settles nothing."""
 
     def __init__(self, context: Context, subject: str, given: Schema, *, normalize: bool) -> None:
-        self._context, self._subject = context, subject
-        state = context.state
-        self._config = state.config(subject)
+        self._context = context
+        self._config = context.state.config(subject)
         self._normalize = normalize or self._config.get("normalize", False)
-        references = [
-            one._replace(version=versions[-1].version)
-            if one.version == LATEST and (versions := state.versions(one.subject))
-            else one
-            for one in given.references
+        references = self._references(given)
+        self.given = replace(
+            given, references=tuple(sorted(set(references)) if self._normalize else references)
+        )
+
+    def _references(self, schema: Schema) -> list[Reference]:
+        return [
+            Reference(one.name, one.place[0], versions[-1].version)
+            if one.version == LATEST and (versions := self._context.state.versions(one.place[0]))
+            else Reference(one.name, *one.place)
+            for one in schema.references
         ]
-        given = replace(given, references=tuple(sorted(set(references)) if self._normalize else references))
-        self._parsed = context.parse(given)
-        self.schema = replace(given, text=self._parsed.normalized if self._normalize else self._parsed.text)
+
+    def stored(self) -> Schema:
+        """Return it in the form in which it would be stored."""
+        self._context.require(Effort.CHANGE)
+        parsed = self._context.parse(self.given)
+        return replace(self.given, text=parsed.normalized if self._normalize else parsed.text)
 
     def find(self, versions: list[Version]) -> Version | None:
-        """Return the newest version with the same content. Metadata and rules count only if given."""
-        mine = self.schema
+        """Return the newest version with the same content. Metadata and rules count only if given.
+
+        A generated Avro class has its references inline, and still means the version that has references.
+        """
+        mine, references = self.given, set(self.given.references)
         similar = [
             one
             for one in reversed(versions)
-            if (one.schema.type, set(one.schema.references)) == (mine.type, set(mine.references))
-            and mine.metadata in ("", one.schema.metadata)
+            if one.schema.type == mine.type
             and mine.rule_set in ("", one.schema.rule_set)
+            and (
+                mine.metadata in ("", one.schema.metadata)
+                or mine.metadata == one.schema.numbered(None).metadata
+            )
         ]
-        same_text = (one for one in similar if one.schema.text == mine.text)
-        return next(same_text, None) or next((one for one in similar if self.means(one.schema)), None)
+        alike = [one for one in similar if set(self._references(one.schema)) == references]
+        texts = (mine.text, mine.text if mine.type == PROTOBUF else json_text.compact(mine.text))
+        inlined = [one for one in similar if one.schema.references and not references and mine.type == AVRO]
+        return (
+            next((one for one in alike if one.schema.text in texts), None)
+            or next((one for one in alike + inlined if self.means(one.schema)), None)
+            or {one.schema.text: one for one in reversed(alike)}.get(self.stored().text)
+        )
 
     def means(self, other: Schema) -> bool:
         """Whether a stored schema differs only in how it is written, as by another registry."""
+        context, mine = self._context, self.given
+        if other.text == mine.text and other.references == mine.references:
+            return True
+        if bool(other.references) == bool(mine.references):
+            outlines = [context.parser.outline(one, context.require) for one in (mine, other)]
+            if outlines[0] != outlines[1]:
+                return False
         try:
-            theirs = self._context.parse(other)
+            wanted, theirs = (
+                context.parser.identity(context.state.bundle(one), context.require, normalize=self._normalize)
+                for one in (mine, other)
+            )
         except InvalidSchemaError:
             return False
-        if self._normalize:
-            return theirs.normalized == self._parsed.normalized
-        return theirs.canonical == self._parsed.canonical
+        return theirs[0] in wanted
+
+    def check(self, versions: list[Version]) -> None:
+        """Refuse a defect, unless the schema is stored already or the latest version has it too."""
+        context, is_strict = self._context, self._config.get("validateNewSchemas", True)
+        if self.stored().guid in context.state.ids:
+            return
+        defects = {one for one in context.parse(self.given).defects if is_strict or not one.can_be_waived}
+        if defects and versions:
+            with suppress(InvalidSchemaError):
+                defects -= context.parse(versions[-1].schema).defects
+        if defects:
+            raise InvalidSchemaError(min(defects).reason)
 
     def problems(self, versions: list[Version]) -> list[str]:
         """Return why it cannot follow these versions at the subject's compatibility level."""
         level = self._config["compatibilityLevel"]
         if group := self._config.get("compatibilityGroup"):
-            mine = self.schema.properties().get(group)
+            mine = self.given.properties().get(group)
             versions = [one for one in versions if one.schema.properties().get(group) == mine]
         if level == "NONE":
             return []
@@ -88,10 +153,16 @@ class Candidate:
 
     def _against(self, version: Version, level: str) -> Iterator[str]:
         name = f"version {version.version}"
-        if version.schema.type != self.schema.type:
-            yield f"{name} is {version.schema.type}, and the new schema is {self.schema.type}"
+        if version.schema.type != self.given.type:
+            yield f"{name} is {version.schema.type}, and the new schema is {self.given.type}"
             return
-        new, old = self._parsed, self._context.parse(version.schema)
+        self._context.require(Effort.CHANGE)
+        new = self._context.parse(self.given)
+        try:
+            old = self._context.parse(version.schema)
+        except InvalidSchemaError as error:
+            yield f"{name} cannot be compared, so only the level NONE lets a schema follow it: {error}"
+            return
         if not level.startswith("FORWARD"):
             yield from (f"the new schema cannot read data of {name}: {text}" for text in new.problems(old))
         if not level.startswith("BACKWARD"):
@@ -103,7 +174,6 @@ def register(
 ) -> Decision:
     """Add a version unless the subject has the schema. `schema_id` and `number` are 0 if not given."""
     state = context.state
-    _require_writable(state, subject)
     candidate = Candidate(context, subject, given, normalize=normalize)
     is_import, live = state.mode(subject) == "IMPORT", state.versions(subject)
     if is_import and schema_id:
@@ -111,6 +181,7 @@ def register(
     found = candidate.find(live)
     if found is not None and schema_id in (0, found.id) and number in (0, found.version):
         return _registered(found), []
+    _require_writable(state, subject)
     if is_import or schema_id:
         reason = (
             "is in IMPORT mode, which needs an id" if is_import else "must be in IMPORT mode to take an id"
@@ -119,13 +190,14 @@ def register(
     following = _next_version(state, subject)
     if number not in (0, following):
         raise InvalidSchemaError(f"the next version is {following}, not {number}")
+    candidate.check(live)
     if live:
-        candidate.schema = replace(
-            candidate.schema,
-            metadata=given.metadata or live[-1].schema.metadata,
+        candidate.given = replace(
+            candidate.given,
+            metadata=given.metadata or live[-1].schema.numbered(following).metadata,
             rule_set=given.rule_set or live[-1].schema.rule_set,
         )
-    schema = candidate.schema
+    schema = candidate.stored()
     bundle = state.bundle(schema, deleted=False)
     if problems := candidate.problems(live):
         raise RegistryError(
@@ -143,7 +215,13 @@ def register(
 
 
 def _import(context: Context, subject: str, candidate: Candidate, schema_id: int, number: int) -> Decision:
-    state, schema = context.state, candidate.schema
+    state = context.state
+    try:
+        schema = candidate.stored()
+    except InvalidSchemaError:
+        if schema_id not in state.schemas:
+            raise
+        schema = candidate.given
     known, retired = state.schemas.get(schema_id), state.retired.get(schema_id)
     if known is not None:
         is_same = replace(known, text="") == replace(schema, text="") and candidate.means(known)
@@ -169,7 +247,8 @@ def _next_version(state: State, subject: str) -> int:
 
 
 def _registered(version: Version) -> dict[str, Any]:
-    return {"id": version.id, "version": version.version, "guid": version.schema.guid}
+    """Without the schema: Python's client would cache its text where it needs a Protobuf descriptor."""
+    return {"id": version.id, "version": version.version, "guid": version.guid or version.schema.guid}
 
 
 def _require_writable(state: State, subject: str | None) -> None:

@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from barnabas.registry import serde
 from barnabas.registry.errors import Code, RegistryError
-from barnabas.registry.formats import Parsed, Parser
+from barnabas.registry.formats import EXACT, Parsed, Parser, Style
 from barnabas.registry.limits import RESPONSE_BYTES_MAX
 from barnabas.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema, member, resolve
 
@@ -89,9 +89,12 @@ class RegistryClient:
         return self._parser.parse(self._bundle(schema_id))
 
     def encoder(
-        self, subject: str, schema: Schema | None = None, message: str | None = None
-    ) -> Callable[[str], bytes]:
-        """Return a function that encodes JSON text with a schema that it registers, or else the latest."""
+        self, subject: str, schema: Schema | None = None, message: str | None = None, style: Style = EXACT
+    ) -> Callable[..., bytes]:
+        """Return a function that encodes JSON text with a schema that it registers, or else the latest.
+
+        The function also takes another `message`.
+        """
         schema_id = (
             self._get(f"{_versions(subject)}/latest")[0] if schema is None else self.register(subject, schema)
         )
@@ -99,7 +102,7 @@ class RegistryClient:
             raise RegistryError(
                 Code.UNPROCESSABLE, f"only Protobuf has messages, and {subject} is not Protobuf"
             )
-        return partial(serde.encode, schema_id, self.by_id(schema_id), message=message)
+        return partial(serde.encode, schema_id, self.by_id(schema_id), message=message, style=style)
 
     def register(self, subject: str, schema: Schema) -> int:
         document = self.request("POST", _versions(subject), schema.to_json())

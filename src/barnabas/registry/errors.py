@@ -37,6 +37,7 @@ class Code(IntEnum):
     NOT_PERMITTED = 42205
     REFERENCED = 42206
     INVALID_SUBJECT = 42208
+    INVALID_RULE_SET = 42210
     STORE = 50001
     TIMEOUT = 50002
 
@@ -62,3 +63,7 @@ class InvalidSchemaError(RegistryError):
 
 class DataError(ValueError):
     """A record or a JSON value does not fit its schema."""
+
+
+class AmbiguousMessageError(DataError):
+    """A Protobuf record is one message or another, depending on which client wrote it."""

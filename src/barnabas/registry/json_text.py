@@ -7,7 +7,8 @@ from typing import Any
 
 from barnabas.registry.limits import ITEMS_MAX, NESTING_MAX
 
-_STRING_OR_SPACE = re.compile(r'("(?:[^"\\]++|\\.)*+")|\s+')
+_STRING_OR_SPACE = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|\s+')
+_STRING_OR_COMMENT = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|//[^\n\r]*+|/\*(?:.*?\*/|(.*))', re.DOTALL)
 _TOO_DEEP = f"JSON is nested more than {NESTING_MAX} levels deep"
 
 
@@ -39,6 +40,13 @@ def _finite(text: str) -> float:
 def dump(document: object, *, sort: bool = False) -> str:
     """Return compact ASCII."""
     return json.dumps(document, separators=(",", ":"), sort_keys=sort)
+
+
+def without_comments(text: str) -> str:
+    """Remove the `//` and `/* */` comments that Avro's Java parser allows. An unclosed one stays."""
+    if "//" not in text and "/*" not in text:
+        return text
+    return _STRING_OR_COMMENT.sub(lambda found: " " if found.lastindex is None else found[0], text)
 
 
 def compact(text: str) -> str:

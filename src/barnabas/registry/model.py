@@ -4,7 +4,7 @@ import hashlib
 import json
 import uuid
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -19,6 +19,7 @@ LEVELS: Final = (
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 LATEST: Final = -1
 
+_VERSION_PROPERTY: Final = "confluent:version"
 _KINDS: Final = {
     str: "a string",
     int: "an integer",
@@ -44,6 +45,11 @@ class Reference(NamedTuple):
     name: str
     subject: str
     version: int
+
+    @property
+    def place(self) -> tuple[str, int]:
+        """Its subject without the prefix of the default context, and its version."""
+        return self.subject.removeprefix(":.:"), self.version
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -88,6 +94,17 @@ class Schema:
         found = json.loads(self.metadata or "{}").get("properties")
         return found if isinstance(found, dict) else {}
 
+    def numbered(self, version: int | None) -> "Schema":
+        """Change or remove the version number that Confluent keeps in the metadata of some schemas."""
+        if _VERSION_PROPERTY not in (properties := self.properties()):
+            return self
+        del properties[_VERSION_PROPERTY]
+        properties |= {} if version is None else {_VERSION_PROPERTY: str(version)}
+        metadata = {
+            key: one for key, one in (json.loads(self.metadata) | {"properties": properties}).items() if one
+        }
+        return replace(self, metadata=dump(metadata, sort=True) if metadata else "")
+
     @cached_property
     def guid(self) -> str:
         """A hash of all fields. Stored records hold it, so it must never change."""
@@ -111,13 +128,20 @@ def _guid(parts: object) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Version:
-    """A schema's place under a subject."""
+    """A schema's place under a subject.
+
+    Attributes:
+        guid: the one that another registry gave it, which records may carry in a header; else empty.
+        timestamp_ms: of its record, once that is stored.
+    """
 
     subject: str
     version: int
     id: int
     schema: Schema
     deleted: bool = False
+    guid: str = ""
+    timestamp_ms: int = field(default=0, compare=False)
 
     def to_json(self) -> dict[str, Any]:
         return {"subject": self.subject, "version": self.version, "id": self.id} | self.schema.to_json()
@@ -173,7 +197,7 @@ def resolve(schema: Schema, find: Callable[[str, int], Schema]) -> Bundle:
 
 def _referenced(reference: Reference, kind: str, find: Callable[[str, int], Schema]) -> Schema:
     try:
-        found = find(reference.subject, reference.version)
+        found = find(*reference.place)
     except RegistryError as error:
         if error.code not in (Code.SUBJECT_NOT_FOUND, Code.VERSION_NOT_FOUND):
             raise

@@ -1,7 +1,8 @@
 """The records of the `_schemas` topic, as other registries write them: JSON keys and values.
 
 This is a stored format. Compaction compares keys byte for byte, so the order of their fields is fixed. The
-one addition is the record of a retired id, which has the key type that other registries skip.
+one addition is the record of a retired id, which has the key type that other registries skip. Other products
+and their old releases spell the same key in other ways, and `decode` reads them all.
 """
 
 import json
@@ -12,6 +13,9 @@ from barnabas.registry.limits import ID_MAX
 from barnabas.registry.model import LEVELS, Schema, Version, member
 
 TOPIC: Final = "_schemas"
+
+SETTINGS: Final[dict[str, type]] = {"normalize": bool, "compatibilityGroup": str, "validateNewSchemas": bool}
+"""Of a config, besides its level."""
 
 Record = tuple[bytes, bytes | None]
 
@@ -30,6 +34,13 @@ class DeleteSubject:
 
     subject: str
     version: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class ClearSubject:
+    """The soft-deleted versions of a subject, or of all, are gone. Only Confluent writes it."""
+
+    subject: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,26 +67,47 @@ class Retire:
     guid: str
 
 
-Change = Version | Purge | DeleteSubject | SetConfig | SetMode | Retire
+Change = Version | Purge | DeleteSubject | ClearSubject | SetConfig | SetMode | Retire
+
+_KEY_TYPES: Final = {
+    DeleteSubject: "DELETE_SUBJECT",
+    ClearSubject: "CLEAR_SUBJECT",
+    SetConfig: "CONFIG",
+    SetMode: "MODE",
+}
 
 
 def encode(change: Change) -> Record:
-    value: dict[str, Any] | None
+    value: dict[str, Any] | None = None
+    match change:
+        case Version():
+            value = (
+                change.to_json()
+                | {"deleted": change.deleted}
+                | ({"guid": change.guid} if change.guid else {})
+            )
+        case DeleteSubject(subject, int(version)):
+            value = {"subject": subject, "version": version}
+        case ClearSubject(subject):
+            value = {"subject": subject}
+        case SetConfig():
+            value = change.config
+        case SetMode(_, str(mode)):
+            value = {"mode": mode}
+        case Retire():
+            value = {"guid": change.guid}
+    return key_of(change), None if value is None else _bytes(value)
+
+
+def key_of(change: Change) -> bytes:
     match change:
         case Version() | Purge():
-            key = {"keytype": "SCHEMA", "subject": change.subject, "version": change.version, "magic": 1}
-            value = change.to_json() | {"deleted": change.deleted} if isinstance(change, Version) else None
-        case DeleteSubject(subject, version):
-            key = {"keytype": "DELETE_SUBJECT", "subject": subject, "magic": 0}
-            value = None if version is None else {"subject": subject, "version": version}
-        case SetConfig():
-            key, value = {"keytype": "CONFIG", "subject": change.subject, "magic": 0}, change.config
-        case SetMode():
-            key = {"keytype": "MODE", "subject": change.subject, "magic": 0}
-            value = None if change.mode is None else {"mode": change.mode}
+            return _bytes(
+                {"keytype": "SCHEMA", "subject": change.subject, "version": change.version, "magic": 1}
+            )
         case Retire():
-            key, value = {"keytype": "NOOP", "magic": 0, "retiredId": change.id}, {"guid": change.guid}
-    return _bytes(key), None if value is None else _bytes(value)
+            return _bytes({"keytype": "NOOP", "magic": 0, "retiredId": change.id})
+    return _bytes({"keytype": _KEY_TYPES[type(change)], "subject": change.subject, "magic": 0})
 
 
 def _bytes(document: object) -> bytes:
@@ -83,7 +115,7 @@ def _bytes(document: object) -> bytes:
     return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode(errors="backslashreplace")
 
 
-def decode(key_bytes: bytes | None, value_bytes: bytes | None) -> Change | None:
+def decode(key_bytes: bytes | None, value_bytes: bytes | None, timestamp_ms: int = 0) -> Change | None:
     """Return what a record changes, or None if nothing.
 
     Raises:
@@ -109,15 +141,25 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None) -> Change | None:
                 id=_number(value, "id"),
                 schema=Schema.from_json(value),
                 deleted=member(value, "deleted", bool, False),
+                guid=member(value, "guid", str, "").lower()[:64],
+                timestamp_ms=timestamp_ms,
             )
         case "DELETE_SUBJECT":
-            version = None if value is None else member(value, "version", int)
+            version = None if value is None else member(value, "version", int, ID_MAX)
             return DeleteSubject(member(key, "subject", str), version)
+        case "CLEAR_SUBJECT":
+            return None if value is None else ClearSubject(subject)
         case "CONFIG":
             return SetConfig(subject, None) if value is None else _config(subject, value)
         case "MODE":
             return SetMode(subject, None if value is None else member(value, "mode", str))
     raise ValueError(f"the key type {kind[:40]!r} is not supported")
+
+
+def sequence(key_bytes: bytes) -> int | None:
+    """Return the offset that Redpanda, which puts it in each key, expected a decodable record to get."""
+    found = json.loads(key_bytes).get("seq")
+    return found if type(found) is int else None
 
 
 def _number(document: object, name: str) -> int:
@@ -129,11 +171,8 @@ def _number(document: object, name: str) -> int:
 def _config(subject: str | None, value: Any) -> SetConfig:
     if not isinstance(value, dict):
         raise ValueError("its value is not an object")
-    config = {
-        name: member(value, name, kind)
-        for name, kind in (("compatibilityLevel", str), ("normalize", bool), ("compatibilityGroup", str))
-        if value.get(name) is not None
-    }
+    kinds: dict[str, Any] = {"compatibilityLevel": str} | SETTINGS
+    config = {name: member(value, name, kind) for name, kind in kinds.items() if value.get(name) is not None}
     if config.get("compatibilityLevel", "NONE") not in LEVELS:
         raise ValueError("its compatibility level is unknown")
     ignored = (name for name in value if value[name] and name not in (*config, "subject", "offset", "ts"))

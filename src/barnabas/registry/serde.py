@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Final
 
-from barnabas.registry.errors import DataError, RegistryError
-from barnabas.registry.formats import Parsed
+from barnabas.registry.errors import AmbiguousMessageError, DataError, RegistryError
+from barnabas.registry.formats import EXACT, Parsed, Style
 
 _HEADER_BYTES: Final = 5
 _IDS_MAX: Final = 200
@@ -17,16 +17,16 @@ def schema_id(data: bytes | None) -> int:
     return max(int.from_bytes(data[1:_HEADER_BYTES], signed=True), 0)
 
 
-def encode(number: int, parsed: Parsed, text: str, message: str | None = None) -> bytes:
+def encode(number: int, parsed: Parsed, text: str, message: str | None = None, style: Style = EXACT) -> bytes:
     """Return JSON text as a key or value, or raise DataError."""
-    return b"\0" + number.to_bytes(4) + parsed.encode(text, message)
+    return b"\0" + number.to_bytes(4) + parsed.encode(text, message, style)
 
 
 class Decoder:
     """Decodes with the schemas that `find` returns, and remembers why it has none for an id."""
 
-    def __init__(self, find: Callable[[int], Parsed]) -> None:
-        self._find = find
+    def __init__(self, find: Callable[[int], Parsed], style: Style = EXACT) -> None:
+        self._find, self._style = find, style
         self._failures: dict[int, str] = {}
 
     def decode(self, data: bytes) -> str:
@@ -35,7 +35,9 @@ class Decoder:
         if number in self._failures:
             raise DataError(self._failures[number])
         try:
-            return self._find(number).decode(data[_HEADER_BYTES:])
+            return self._find(number).decode(data[_HEADER_BYTES:], self._style)
+        except AmbiguousMessageError:
+            raise
         except DataError as error:
             raise DataError(f"it does not fit schema {number}: {str(error)[:500]}") from None
         except RegistryError as error:
@@ -44,3 +46,7 @@ class Decoder:
             if error.status < 500:
                 self._failures[number] = str(error)
             raise DataError(str(error)) from None
+
+    def message_name(self, data: bytes) -> str | None:
+        """Return the name of a Protobuf message other than the first, for data that `decode` has taken."""
+        return self._find(schema_id(data)).message_name(data[_HEADER_BYTES:], self._style)

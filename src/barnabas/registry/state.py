@@ -4,19 +4,32 @@ One thread at a time applies changes while others read without a lock. A subject
 replaced rather than changed, and readers copy any other collection before they iterate.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
+from barnabas.registry import records
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.model import LATEST, Bundle, Schema, Version, resolve, text_bytes
-from barnabas.registry.records import Change, DeleteSubject, Purge, Retire, SetConfig, SetMode
+from barnabas.registry.records import (
+    Change,
+    ClearSubject,
+    DeleteSubject,
+    Purge,
+    Record,
+    Retire,
+    SetConfig,
+    SetMode,
+)
 
 _ENTRY_BYTES: Final = 1500
 """The objects and index entries of one change, apart from its text."""
 
 Place = tuple[str, int]
 """A subject and a version number."""
+
+_SPELLINGS_MAX: Final = 1000
+"""Of one key, so that one batch can remove them. Redpanda has another for each change."""
 
 Key = TypeVar("Key")
 
@@ -37,7 +50,7 @@ class State:
     Attributes:
         next_offset: every record before it is applied.
         id_max: the highest id that any record has named.
-        ids, retired_ids: by `Schema.guid` and by `Bundle.guid`.
+        ids, retired_ids: by `Schema.guid` or `Version.guid`, and by `Bundle.guid`.
         places, referrers: the versions that have an id, and those that reference a version.
     """
 
@@ -54,15 +67,64 @@ class State:
         self.modes: dict[str | None, SetMode] = {}
         self.retired: dict[int, Retire] = {}
         self.retired_ids: dict[str, int] = {}
+        self._other_keys: dict[bytes, dict[bytes, None]] = {}
+        self._sequence = -1
+
+    def read(self, key: bytes | None, value: bytes | None, timestamp_ms: int = 0) -> Change | None:
+        """Apply a record and return its change. Raises ValueError or RecursionError if it is skipped."""
+        if (change := records.decode(key, value, timestamp_ms)) is None:
+            return None
+        if key is not None and key != (own := records.key_of(change)):
+            self._note_spelling(own, key, is_live=value is not None)
+            if value is not None and (sequence := records.sequence(key)) is not None:
+                if sequence <= self._sequence:
+                    raise ValueError("it lost a race in the registry that wrote it")
+                self._sequence = sequence
+        self.apply(change)
+        return change
+
+    def _note_spelling(self, own: bytes, other: bytes, *, is_live: bool) -> None:
+        others = self._other_keys.setdefault(own, {})
+        if is_live and other not in others and len(others) < _SPELLINGS_MAX:
+            others[other] = None
+            self.size_bytes += _ENTRY_BYTES + len(other)
+        elif not is_live and other in others:
+            del others[other]
+            self.size_bytes -= _ENTRY_BYTES + len(other)
+        if not others:
+            del self._other_keys[own]
+
+    def batch(self, changes: Sequence[Change]) -> list[Record]:
+        """Return the records that store changes, so that they also hold after compaction.
+
+        A tombstone is repeated for each spelling of its key in the log, or the record would come back. The
+        highest id is reserved if another registry has deleted its schema.
+        """
+        is_unreserved = self.id_max and self.id_max not in self.schemas and self.id_max not in self.retired
+        batch = [records.encode(Retire(self.id_max, ""))] if is_unreserved and changes else []
+        for key, value in map(records.encode, changes):
+            if value is None:
+                batch += [(other, None) for other in list(self._other_keys.get(key, ()))]
+            batch.append((key, value))
+        return batch
 
     def apply(self, change: Change) -> None:
-        """Raises ValueError for a change that would give an id to a second schema."""
+        """Raises ValueError for a change that would give an id to a second schema.
+
+        Confluent lets the versions with one id differ in all but their text, such as in their metadata.
+        """
         match change:
             case Version():
                 known = self.schemas.get(change.id, change.schema)
-                if known != change.schema:
+                if (known.type, known.text) != (change.schema.type, change.schema.text):
                     raise ValueError(f"id {change.id} belongs to another schema")
-                self._put((change.subject, change.version), replace(change, schema=known))
+                shared = replace(change, schema=known) if known == change.schema else change
+                self._put((change.subject, change.version), shared)
+            case ClearSubject():
+                for name in list(self.subjects) if change.subject is None else [change.subject]:
+                    for one in self.versions(name, deleted=True):
+                        if one.deleted:
+                            self._put((name, one.version), None)
             case Purge():
                 self._put((change.subject, change.version), None)
             case DeleteSubject(subject, last) if last is not None and subject in self.subjects:
@@ -102,28 +164,42 @@ class State:
         versions = dict(self.subjects.get(subject, {}))
         old = versions.get(number)
         self._set(versions, number, new)
-        if old is not None and (new is None or new.id != old.id):
+        if old is not None and (new is None or (new.id, new.schema) != (old.id, old.schema)):
             self._forget(place, old)
         if new is not None:
             self.id_max = max(self.id_max, new.id)
-            self.schemas[new.id] = new.schema
-            self.ids.setdefault(new.schema.guid, new.id)
+            self._index(new)
             self.places.setdefault(new.id, {})[place] = None
             for reference in new.schema.references:
-                self.referrers.setdefault(reference[1:], {})[place] = None
+                self.referrers.setdefault(reference.place, {})[place] = None
         if versions:
             self.subjects[subject] = versions
         else:
             self.subjects.pop(subject, None)
 
+    def _index(self, version: Version) -> None:
+        self.schemas[version.id] = version.schema
+        for guid in filter(None, (version.schema.guid, version.guid)):
+            self.ids.setdefault(guid, version.id)
+
     def _forget(self, place: Place, old: Version) -> None:
-        for target in {reference[1:] for reference in old.schema.references}:
+        for target in {reference.place for reference in old.schema.references}:
             _unlink(self.referrers, target, place)
         _unlink(self.places, old.id, place)
-        if old.id not in self.places:
+        kept = {""}
+        if (last := next(reversed(self.places.get(old.id, {})), None)) is None:
             del self.schemas[old.id]
-            if self.ids.get(old.schema.guid) == old.id:
-                del self.ids[old.schema.guid]
+        else:
+            self._index(other := self.subjects[last[0]][last[1]])
+            kept |= {other.schema.guid, other.guid}
+        for guid in {old.schema.guid, old.guid} - kept:
+            if self.ids.get(guid) == old.id and not self._has_guid(old.id, guid):
+                del self.ids[guid]
+
+    def _has_guid(self, schema_id: int, guid: str) -> bool:
+        return any(
+            guid in (one.guid, one.schema.guid) for one in self.at(self.places.get(schema_id), deleted=True)
+        )
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
         """Return a subject's versions, oldest first; with `deleted`, the soft-deleted ones too."""

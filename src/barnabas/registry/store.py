@@ -19,13 +19,12 @@ from typing import Final, TypeVar
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, configs
 from barnabas.client.cluster import Cluster
-from barnabas.client.consumer import Consumer
+from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.registry import records
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.limits import STATE_BYTES_MAX
 from barnabas.registry.records import TOPIC, Change, Record, SetConfig
@@ -112,12 +111,12 @@ class Store:
         if source != self._source or end < state.next_offset or is_stale:  # a new leader may have truncated
             state = State()
             state.next_offset = admin.list_offsets(cluster, TOPIC, [0], admin.EARLIEST)[0]
-        for offset, key, value in _records(cluster, state.next_offset, end):
+        for record in _records(cluster, state.next_offset, end):
+            offset = record.offset
             if state.size_bytes > 2 * STATE_BYTES_MAX:
                 raise RegistryError(Code.STORE, f"The topic {TOPIC} holds more than the registry can load")
             try:
-                if (change := records.decode(key, value)) is not None:
-                    state.apply(change)
+                change = state.read(record.key, record.value, record.timestamp_ms)
                 if isinstance(change, SetConfig) and change.ignored:
                     self._warn(f"ignoring {change.ignored} in the config at offset {offset} of {TOPIC}")
             except (ValueError, RecursionError) as error:
@@ -150,7 +149,7 @@ class Store:
                     state, offset = latest, latest.next_offset
                     result, changes = decide(state)
                 _check_room(state, changes)
-                if not changes or _append(cluster, offset, [records.encode(one) for one in changes]):
+                if not changes or _append(cluster, offset, state.batch(changes)):
                     with suppress(ClientError, RegistryError):  # the next request reads it otherwise
                         self.read(cluster)
                     return result
@@ -215,14 +214,14 @@ def _check_room(state: State, changes: Sequence[Change]) -> None:
         )
 
 
-def _records(cluster: Cluster, start: int, end: int) -> Iterator[tuple[int, bytes | None, bytes | None]]:
+def _records(cluster: Cluster, start: int, end: int) -> Iterator[ConsumedRecord]:
     consumer = Consumer(cluster, TOPIC, {0: start}, max_wait_ms=100)
     progress_s = time.monotonic()
     while (position := consumer.positions[0]) < end:
         for one in consumer.poll():
             if one.offset >= end:
                 return
-            yield one.offset, one.key, one.value
+            yield one
         if consumer.positions[0] > position:
             progress_s = time.monotonic()
         elif time.monotonic() - progress_s > TIMEOUT_S:
@@ -246,4 +245,4 @@ def _append(cluster: Cluster, offset: int, batch: list[Record]) -> bool:
             raise
     # The response to a duplicate is a success, so only the log tells whose batch was appended.
     end = min(offset + len(batch), admin.list_offsets(cluster, TOPIC, [0], admin.LATEST)[0])
-    return [(key, value) for _, key, value in _records(cluster, offset, end)] == batch
+    return [(one.key, one.value) for one in _records(cluster, offset, end)] == batch

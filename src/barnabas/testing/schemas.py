@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import date, time
@@ -17,9 +18,9 @@ from urllib.parse import quote
 
 from barnabas.registry import api, changes, serde
 from barnabas.registry.client import read_schema
-from barnabas.registry.errors import DataError
+from barnabas.registry.errors import AmbiguousMessageError, DataError
 from barnabas.registry.errors import RegistryError as RegistryError  # noqa: PLC0414 - public in this package
-from barnabas.registry.formats import Parser
+from barnabas.registry.formats import Parsed, Parser, Style
 from barnabas.registry.model import AVRO, JSON, LATEST, PROTOBUF, Reference, Schema
 from barnabas.registry.state import State
 from barnabas.registry.store import Store
@@ -109,11 +110,22 @@ class Schemas:
 
     def _decode(self, items: list[bytes | None]) -> list[Any]:
         state = self._state()
-        decoder = serde.Decoder(lambda number: self._parser.parse(state.bundle(state.schema(number))))
-        for data in items:
-            if data is not None and not serde.schema_id(data):
+
+        def find(number: int) -> Parsed:
+            return self._parser.parse(state.bundle(state.schema(number)))
+
+        def decode(data: bytes) -> Any:
+            if not serde.schema_id(data):
                 raise DataError(f"{data[:40]!r} does not start with a schema id")
-        return [None if data is None else json.loads(decoder.decode(data)) for data in items]
+            try:
+                return json.loads(serde.Decoder(find, Style(is_exact=False)).decode(data))
+            except AmbiguousMessageError as error:
+                warnings.warn(f"reading a record as Python's serializer writes it: {error}", stacklevel=4)
+                return json.loads(
+                    serde.Decoder(find, Style(is_exact=False, map_entries="counted")).decode(data)
+                )
+
+        return [None if data is None else decode(data) for data in items]
 
     def values(self, topic: str) -> list[Any]:
         """Return the decoded values of `KafkaBroker.records`."""

@@ -65,8 +65,9 @@ def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict
         from barnabas.registry.formats import Parser
         from barnabas.registry.store import Store
         from barnabas.web.console.access import Target
-        from barnabas.web.registry_app import CONNECTIONS_MAX, RegistryApp
+        from barnabas.web.registry_app import CONNECTIONS_MAX, SWITCH_INTERVAL_S, RegistryApp
 
+        sys.setswitchinterval(SWITCH_INTERVAL_S)
         options = _read_json(REGISTRY_TARGET_FD)
         store, parser = Store(options["replicas"]), Parser()
         app = RegistryApp(Target(**options["target"]), store, parser, checks_host=options["checks_host"])

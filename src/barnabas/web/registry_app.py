@@ -9,6 +9,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 
 from anyio import CapacityLimiter, to_thread
@@ -16,7 +17,7 @@ from anyio import CapacityLimiter, to_thread
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.errors import BrokerError, ClientError, LoginError, error_name
 from barnabas.registry import api, json_text
-from barnabas.registry.changes import Context, Decision
+from barnabas.registry.changes import Context, Decision, Effort, NeedsEffortError
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.formats import Parser
 from barnabas.registry.limits import REQUEST_BYTES_MAX
@@ -33,7 +34,13 @@ _BUFFERED_BYTES_MAX: Final = 128 << 20
 """Of all bodies in transit. One piece always passes, so that large bodies cannot keep small ones out."""
 
 _PIECE_BYTES: Final = 64 << 10
-_THREADS_MAX: Final = 4
+_THREADS_MAX: Final = {"id": 4, Effort.LOOK_UP: 4, Effort.PARSE: 2, Effort.CHANGE: 2}
+"""Lookups have their own, and those by id too, since they are served while the topic is unavailable."""
+
+SWITCH_INTERVAL_S: Final = 0.0002
+"""A lookup waits this long for each computing thread, after each of its dozens of system calls."""
+
+_LOOKUP_BYTES_MAX: Final = 256 << 10
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 
 _log = logging.getLogger("barnabas.web.metrics_process")  # the one logger of the web process
@@ -45,7 +52,7 @@ class RegistryApp:
     def __init__(self, target: Target, store: Store, parser: Parser, *, checks_host: bool) -> None:
         self._target, self._store, self._parser = target, store, parser
         self._checks_host = checks_host
-        self._threads = {kind: CapacityLimiter(_THREADS_MAX) for kind in ("id", "GET", "other")}
+        self._threads = {kind: CapacityLimiter(count) for kind, count in _THREADS_MAX.items()}
         self._idle: list[Cluster] = []
         self._mechanisms = [one for one in target.mechanisms if one != OAUTHBEARER]
         self._buffered_bytes = 0
@@ -65,15 +72,11 @@ class RegistryApp:
                 logins = self._logins(headers.get("authorization", ""))
                 body = await self._body(receive, headers, held)
                 query = scope["query_string"].decode("latin-1")
-                # Slow registrations must not delay the lookups that consumers wait for.
-                kind = "other" if method != "GET" else "id" if path.startswith("/schemas/ids/") else "GET"
-                status, content = (
-                    200,
-                    await to_thread.run_sync(
-                        lambda: self._respond(api.route(method, path, query, body), logins, deadline_s),
-                        limiter=self._threads[kind],
-                    ),
+                respond = partial(
+                    self._respond, partial(api.route, method, path, query, body), logins, deadline_s
                 )
+                effort = Effort.LOOK_UP if len(body) <= _LOOKUP_BYTES_MAX else Effort.PARSE
+                status, content = 200, await self._run(respond, effort, path)
                 self._hold(held, len(content))
             except Exception as failure:
                 error = _as_registry_error(failure)
@@ -82,6 +85,15 @@ class RegistryApp:
             await _send(send, status, content)
         finally:
             self._hold(held, 0)
+
+    async def _run(self, respond: Callable[[Effort], bytes], effort: Effort, path: str) -> bytes:
+        """Move a request on to other threads when it needs more work, so that it delays no lookup."""
+        while True:
+            kind = "id" if effort == Effort.LOOK_UP and path.startswith("/schemas/ids/") else effort
+            try:
+                return await to_thread.run_sync(respond, effort, limiter=self._threads[kind])
+            except NeedsEffortError as need:
+                effort = need.effort
 
     def _hold(self, held: list[int], size_bytes: int) -> None:
         """Account for what a request now buffers."""
@@ -156,13 +168,16 @@ class RegistryApp:
             reused = UserCluster(self._target, None, "barnabas-registry")
         try:
             yield reused, True
-        except BaseException:
-            reused.close()  # a response may be in flight
+        except BaseException as error:
+            if not isinstance(error, NeedsEffortError):
+                reused.close()  # a response may be in flight
             raise
         finally:
             self._idle.append(reused)
 
-    def _respond(self, call: api.Call, logins: list[Credentials], deadline_s: float) -> bytes:
+    def _respond(
+        self, route: Callable[[], api.Call], logins: list[Credentials], deadline_s: float, effort: Effort
+    ) -> bytes:
         def check_time() -> None:
             if time.monotonic() > deadline_s:
                 raise RegistryError(
@@ -170,11 +185,12 @@ class RegistryApp:
                 )
 
         def decide(state: State) -> Decision:
-            return call.run(Context(state=state, parser=self._parser, check_time=check_time))
+            return call.run(Context(state=state, parser=self._parser, check_time=check_time, effort=effort))
 
         check_time()
+        call = route()
         with self._connected(logins) as (cluster, exists):
-            if call.is_write:
+            if call.is_write and effort == Effort.CHANGE:
                 result = self._store.write(cluster, decide)
             else:
                 result, _ = decide(self._read(cluster, call) if exists else State())

@@ -1,18 +1,26 @@
 """What the three schema formats have in common, and a bounded cache of parsed schemas.
 
+Parsing is lenient, because a stored schema must stay usable whoever accepted it. What is wrong with a schema
+that can still be understood is listed in its `defects`, and only registration looks at those.
+
+Each format's module has `parse(bundle)`, and `outline(text)`: a cheap extract that is equal for schemas with
+equal `identity`, so that a search need not parse the versions that cannot match.
+
 A format's libraries are imported on first use, so the registry starts without them.
 """
 
+import hashlib
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from importlib import import_module
 from importlib.util import find_spec
 from itertools import islice
-from typing import Final
+from types import ModuleType
+from typing import Final, Literal, NamedTuple
 
 from barnabas.registry.errors import InvalidSchemaError
-from barnabas.registry.model import AVRO, JSON, PROTOBUF, TYPES, Bundle
+from barnabas.registry.model import AVRO, JSON, PROTOBUF, TYPES, Bundle, Schema
 from barnabas.system.extras import install_hint
 
 _MODULES: Final = {AVRO: "avro_schema", JSON: "json_schema", PROTOBUF: "protobuf_schema"}
@@ -22,21 +30,52 @@ _CACHE_BYTES_MAX: Final = 16 << 20
 """Of schema text. Its parsed form takes some twenty times as much."""
 
 _ENTRY_BYTES: Final = 4000
+_DIGESTS_MAX: Final = 100_000
+"""Some 250 bytes each."""
+
+
+class Style(NamedTuple):
+    """How records and JSON are converted.
+
+    Attributes:
+        is_exact: add to decoded JSON what `encode` needs to write the same value again.
+        map_entries: whether Protobuf map fields count in the indexes of nested messages; None if unknown.
+        warn: called when that is unknown and a record is written that some clients would misread.
+    """
+
+    is_exact: bool = True
+    map_entries: Literal["counted", "skipped"] | None = None
+    warn: Callable[[str], None] = lambda _: None
+
+
+EXACT: Final = Style()
+
+
+class Defect(NamedTuple):
+    """A reason to refuse a new schema. `validateNewSchemas=false` waives some."""
+
+    reason: str
+    can_be_waived: bool = False
 
 
 class Parsed(ABC):
-    """A valid schema.
+    """A schema that can be compared and used.
 
     Attributes:
         text: what the registry stores.
-        canonical: equal for schemas that differ only in how they are written.
+        canonical: the same with one spelling for everything.
         normalized: what the registry stores under `normalize`.
     """
 
-    def __init__(self, *, text: str, canonical: str, normalized: str) -> None:
+    def __init__(self, *, text: str, canonical: str, normalized: str, defects: Iterable[Defect] = ()) -> None:
         self.text, self.canonical, self.normalized = text, canonical, normalized
+        self.defects = frozenset(defects)
         self.guid = ""
         self._readable: set[str] = set()
+
+    def identity(self, *, normalize: bool) -> list[str]:
+        """Return a text that is equal for schemas with one meaning, then any others that it also matches."""
+        return [self.normalized if normalize else self.canonical]
 
     def problems(self, writer: "Parsed") -> list[str]:
         """Return why this schema cannot read what another one of its format has written."""
@@ -58,11 +97,16 @@ class Parsed(ABC):
         return self.text
 
     @abstractmethod
-    def decode(self, payload: bytes) -> str:
+    def decode(self, payload: bytes, style: Style = EXACT) -> str:
         """Return what follows the schema id of a record as JSON text, or raise DataError."""
 
+    def message_name(self, payload: bytes, style: Style = EXACT) -> str | None:
+        """Return the `message` that `encode` needs for a record that can be decoded."""
+        del payload, style
+        return None
+
     @abstractmethod
-    def encode(self, text: str, message: str | None = None) -> bytes:
+    def encode(self, text: str, message: str | None = None, style: Style = EXACT) -> bytes:
         """The reverse of `decode`. `message` names a Protobuf message other than the first."""
 
 
@@ -73,33 +117,70 @@ def missing_packages() -> str:
     return install_hint("registry")
 
 
+def _module(schema: Schema) -> ModuleType:
+    if schema.type not in TYPES:
+        raise InvalidSchemaError(f"the schema type {schema.type} is not one of {', '.join(TYPES)}")
+    return import_module(f"{__name__}.{_MODULES[schema.type]}")
+
+
 class Parser:
-    """Parses schemas and keeps the recently used ones. Safe to use from many threads."""
+    """Parses schemas and keeps the recently used ones. Safe to use from many threads.
+
+    Each method calls `before_work` unless it has the result already. All raise RegistryError.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._cache: dict[str, tuple[Parsed | str, int]] = {}
         self._size_bytes = 0
+        self._digests: dict[str, tuple[bytes, ...]] = {}
 
-    def parse(self, bundle: Bundle) -> Parsed:
-        """Raises RegistryError."""
+    def parse(self, bundle: Bundle, before_work: Callable[[], None] = lambda: None) -> Parsed:
         with self._lock:
             if (entry := self._cache.pop(bundle.guid, None)) is not None:
                 self._cache[bundle.guid] = entry
+        if entry is None:
+            before_work()
         found = self._add(bundle) if entry is None else entry[0]
         if isinstance(found, str):
             raise InvalidSchemaError(found)
         return found
 
+    def identity(
+        self, bundle: Bundle, before_work: Callable[[], None], *, normalize: bool
+    ) -> tuple[bytes, ...]:
+        """Return digests of `Parsed.identity`, which are kept far longer than the parsed schema."""
+        return self._digested(
+            f"{normalize}{bundle.guid}", lambda: self.parse(bundle, before_work).identity(normalize=normalize)
+        )
+
+    def outline(self, schema: Schema, before_work: Callable[[], None]) -> tuple[bytes, ...]:
+        def extract() -> list[str]:
+            before_work()
+            try:
+                return [_module(schema).outline(schema.text)]
+            except (ValueError, RecursionError):
+                return []
+
+        return self._digested(schema.guid, extract)
+
+    def _digested(self, key: str, compute: Callable[[], list[str]]) -> tuple[bytes, ...]:
+        if (found := self._digests.get(key)) is None:
+            found = tuple(hashlib.sha256(one.encode(errors="surrogatepass")).digest() for one in compute())
+            with self._lock:
+                if len(self._digests) >= _DIGESTS_MAX:
+                    del self._digests[next(iter(self._digests))]
+                self._digests[key] = found
+        return found
+
     def _add(self, bundle: Bundle) -> Parsed | str:
-        if bundle.schema.type not in TYPES:
-            raise InvalidSchemaError(f"the schema type {bundle.schema.type} is not one of {', '.join(TYPES)}")
+        module = _module(bundle.schema)
         if not bundle.schema.text.strip():
             raise InvalidSchemaError("it is empty")
         found: Parsed | str
         size_bytes = bundle.size_bytes + _ENTRY_BYTES
         try:
-            parsed: Parsed = import_module(f"{__name__}.{_MODULES[bundle.schema.type]}").parse(bundle)
+            parsed: Parsed = module.parse(bundle)
             parsed.guid, found = bundle.guid, parsed
             size_bytes += len(parsed.canonical)
         except ValueError as error:

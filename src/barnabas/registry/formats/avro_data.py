@@ -1,7 +1,10 @@
 """Avro's binary encoding to and from plain JSON, on the library's decoder and encoder of primitives.
 
-Unions have no wrapper, bytes are ISO 8859-1 strings as in Avro's own JSON, and decimals, dates and times are
-readable strings. The library's datum reader is not used because nothing bounds its work.
+A union has a wrapper only where its value would be written to another branch. Bytes are ISO 8859-1 strings as
+in Avro's own JSON, and decimals, dates and times are readable strings. The library's datum reader is not used
+because nothing bounds its work.
+
+Confluent's serializers write a value whose whole schema is `bytes` without its length.
 """
 
 import io
@@ -9,6 +12,7 @@ import json
 import math
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from fractions import Fraction
@@ -17,6 +21,7 @@ from typing import Any, Final
 from avro.errors import AvroException
 from avro.io import BinaryDecoder, BinaryEncoder
 
+from barnabas.protocol.varint import encode_varint
 from barnabas.registry.errors import DataError, RegistryError
 from barnabas.registry.limits import Budget
 
@@ -31,6 +36,9 @@ _UNITS_US: Final = {"date": 86_400_000_000} | {
     for unit, us in (("millis", 1000), ("micros", 1))
 }
 _BITS: Final = {"int": 31, "long": 63}
+_LATE_BRANCHES: Final = {int: ("double", "float")} | dict.fromkeys((float, Decimal), ("float", "int", "long"))
+"""By the type of a JSON number, the branches that could change it, and so are tried last."""
+
 _DIGITS_MAX: Final = 1000
 _TEXT_CHARS_PER_STEP: Final = 20
 _READERS: Final[dict[str, Callable[[BinaryDecoder], Any]]] = {
@@ -53,10 +61,14 @@ def decimal_scale(schema: Any) -> int | None:
     return scale if is_decimal and type(scale) is int and 0 <= scale <= _DIGITS_MAX else None
 
 
-def read(schema: Any, payload: bytes) -> Any:
-    source = io.BytesIO(payload)
+def read(schema: Any, payload: bytes, *, is_exact: bool) -> Any:
+    """With `is_exact`, wrap the value of a union if `write` would choose another branch for it."""
+    if schema.type == "bytes":
+        payload = encode_varint(len(payload)) + payload
+    source, budget = io.BytesIO(payload), Budget("decoding the record", 10_000 + 8 * len(payload))
+    writer = _Writer(Budget("decoding the record", 100_000 + 1000 * len(payload))) if is_exact else None
     try:
-        value = _read(schema, BinaryDecoder(source), Budget("decoding the record", 10_000 + 8 * len(payload)))
+        value = _read(schema, BinaryDecoder(source), budget, writer)
     except (AvroException, RegistryError, ValueError, TypeError, OverflowError, RecursionError) as error:
         is_short = source.tell() >= len(payload) and isinstance(error, AvroException)
         raise DataError("it ends too early" if is_short else str(error)) from None
@@ -65,7 +77,7 @@ def read(schema: Any, payload: bytes) -> Any:
     return value
 
 
-def _read(schema: Any, decoder: BinaryDecoder, budget: Budget) -> Any:
+def _read(schema: Any, decoder: BinaryDecoder, budget: Budget, writer: "_Writer | None") -> Any:
     budget.spend()
     kind = schema.type
     if kind in _READERS:
@@ -75,13 +87,16 @@ def _read(schema: Any, decoder: BinaryDecoder, budget: Budget) -> Any:
         return _moment(decoder.read_long(), _logical(schema)[0])
     if kind == "record":
         budget.spend(sum(len(field.name) for field in schema.fields) // _TEXT_CHARS_PER_STEP)
-        return {field.name: _read(field.type, decoder, budget) for field in schema.fields}
+        return {field.name: _read(field.type, decoder, budget, writer) for field in schema.fields}
     if kind in ("union", "enum"):
         choices, index = schema.schemas if kind == "union" else schema.symbols, decoder.read_long()
         if not 0 <= index < len(choices):
             raise DataError(f"the {kind} has no index {index}")
         budget.spend(len(choices[index]) // _TEXT_CHARS_PER_STEP if kind == "enum" else 0)
-        return _read(choices[index], decoder, budget) if kind == "union" else choices[index]
+        if kind == "enum":
+            return choices[index]
+        value = _read(choices[index], decoder, budget, writer)
+        return value if writer is None else writer.spelled(schema, index, value)
     if kind in ("bytes", "fixed"):
         data, scale = (
             decoder.read_bytes() if kind == "bytes" else decoder.read(schema.size),
@@ -97,7 +112,9 @@ def _read(schema: Any, decoder: BinaryDecoder, budget: Budget) -> Any:
             decoder.read_long()  # the size of the block
         for _ in range(abs(count)):
             key = decoder.read_utf8() if kind == "map" else None
-            items.append((key, _read(schema.values if kind == "map" else schema.items, decoder, budget)))
+            items.append(
+                (key, _read(schema.values if kind == "map" else schema.items, decoder, budget, writer))
+            )
     return dict(items) if kind == "map" else [value for _, value in items]
 
 
@@ -143,7 +160,8 @@ def _number_of_moment(text: str, name: str) -> int:
 def write(schema: Any, text: str) -> bytes:
     try:
         value = json.loads(text, parse_float=Decimal)
-        return _Writer(Budget("encoding the record", 100_000 + 100 * len(text))).encoded(schema, value, "$")
+        data = _Writer(Budget("encoding the record", 100_000 + 100 * len(text))).encoded(schema, value, "$")
+        return BinaryDecoder(io.BytesIO(data)).read_bytes() if schema.type == "bytes" else data
     except json.JSONDecodeError as error:
         raise DataError(f"it is not JSON: {error}") from None
     except (RegistryError, ValueError, ArithmeticError, RecursionError) as error:
@@ -212,15 +230,39 @@ class _Writer:
         encoder.write_long(0)
         return True
 
+    def _tries(self, schema: Any, value: Any) -> list[tuple[int, Any]]:
+        """Return the branches to try, in order, each with its content.
+
+        Avro's own {"type name": value} comes after the plain readings, and {"@type name": value} before.
+        """
+        branches = schema.schemas
+        late = _LATE_BRANCHES.get(type(value), ())
+        tries = [(at, value) for at, one in enumerate(branches) if one.type != "null" or value is None]
+        tries.sort(key=lambda one: late.index(kind) + 1 if (kind := branches[one[0]].type) in late else 0)
+        if not isinstance(value, dict) or len(value) != 1 or self._is_default:
+            return tries
+        ((key, content),) = value.items()
+        forced, named = (
+            [(at, content) for at, one in enumerate(branches) if prefix + _branch_name(one) == key]
+            for prefix in ("@", "")
+        )
+        return forced + tries + named
+
+    def spelled(self, schema: Any, index: int, value: Any) -> Any:
+        """Return the simplest JSON for a value that `encoded` writes to this branch of a union."""
+        name = _branch_name(schema.schemas[index])
+        for spelling in (value, {name: value}):
+            for at, content in self._tries(schema, spelling):
+                if at == index and content is value:
+                    return spelling
+                with suppress(DataError):
+                    self.encoded(schema.schemas[at], content, "$")
+                    break
+        return {f"@{name}": value}
+
     def _union(self, schema: Any, value: Any, path: str, encoder: BinaryEncoder) -> bool:
-        """Take the first branch that fits, or the one that Avro's own {"type name": value} names."""
-        tries = [(index, value) for index in range(len(schema.schemas))]
-        tries.sort(key=lambda one: schema.schemas[one[0]].type == "float")  # a double loses less
-        if isinstance(value, dict) and len(value) == 1 and not self._is_default:
-            names = (one.fullname if one.type in NAMED else one.type for one in schema.schemas)
-            tries += [(index, value[name]) for index, name in enumerate(names) if name in value]
         inner: DataError | None = None
-        for index, content in tries:
+        for index, content in self._tries(schema, value):
             try:
                 data = self.encoded(schema.schemas[index], content, path)
             except DataError as error:
@@ -238,8 +280,9 @@ class _Writer:
         is_number = type(value) in (int, float, Decimal)
         if kind in _BITS and isinstance(value, str) and isinstance(logical, str) and logical in _UNITS_US:
             value = _number_of_moment(value, logical)
-        if kind in _BITS and type(value) is Decimal and value.adjusted() < 20 and value == int(value):
-            value = int(value)  # as pandas writes a column with missing values
+        if kind in _BITS and type(value) in (float, Decimal) and not self._is_default:
+            number = Decimal(str(value))  # as pandas writes a column with missing values
+            value = int(number) if number.adjusted() < 20 and number == int(number) else value
         if kind in _BITS and type(value) is int and -(1 << _BITS[kind]) <= value < 1 << _BITS[kind]:
             encoder.write_long(value)
         elif kind in ("float", "double") and (is_number or value in ("NaN", "Infinity", "-Infinity")):
@@ -266,7 +309,7 @@ class _Writer:
 def _unscaled(schema: Any, value: Any) -> bytes:
     _, scale, precision = _logical(schema)
     try:
-        number = Decimal(value)
+        number = Decimal(str(value))
     except ArithmeticError:
         raise ValueError(f"{value[:80]!r} is not a decimal number") from None
     unscaled = Fraction(number) * 10**scale if abs(number.adjusted()) <= _DIGITS_MAX else Fraction(1, 2)
@@ -274,6 +317,10 @@ def _unscaled(schema: Any, value: Any) -> bytes:
         raise ValueError(f"{number} does not fit precision {precision} and scale {scale}")
     size = schema.size if schema.type == "fixed" else unscaled.numerator.bit_length() // 8 + 1
     return int(unscaled).to_bytes(min(size, 1 << 20), signed=True)
+
+
+def _branch_name(schema: Any) -> str:
+    return str(schema.fullname if schema.type in NAMED else schema.type)
 
 
 def _name(schema: Any) -> str:

@@ -1,77 +1,33 @@
 """Whether one JSON Schema accepts every value that another accepts.
 
 No library decides this, and in general nothing can. The rules are conservative: each keyword of the reader
-must follow from the writer's keywords, and a keyword without a rule must be unchanged.
+must follow from the writer's keywords, and a keyword without a rule must be unchanged. Annotations are never
+looked at, apart from the `default` of a newly required property.
 """
 
 import math
 from collections.abc import Iterator
 from fractions import Fraction
-from typing import Any, Final, NamedTuple
-
-from referencing.jsonschema import DRAFT4, DRAFT202012
+from typing import Any, Final
 
 from barnabas.base.regex import full_matcher
+from barnabas.registry.formats.json_keywords import ASSERTIONS, BY_NAME, MANY, ONE, TYPES, Node
 from barnabas.registry.json_text import dump
 from barnabas.registry.limits import Budget
 
-_TYPES: Final = frozenset({"null", "boolean", "integer", "number", "string", "array", "object"})
 _TYPE_OF: Final = {
     type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string", list: "array",
     dict: "object",
 }  # fmt: skip
 _SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
-_ONE: Final = (
-    "additionalItems", "additionalProperties", "contains", "else", "if", "items", "not", "propertyNames",
-    "then", "unevaluatedItems", "unevaluatedProperties", "allOf", "anyOf", "oneOf", "prefixItems",
-)  # fmt: skip
-_BY_NAME: Final = (
-    "$defs",
-    "definitions",
-    "dependencies",
-    "dependentSchemas",
-    "patternProperties",
-    "properties",
-)
-_UNCHANGED: Final = (
-    ("pattern",), ("if", "then", "else"), ("contains", "minContains", "maxContains"), ("$dynamicRef",),
-    ("$recursiveRef",),
-)  # fmt: skip
-_APPLIES_TO: Final = {"pattern": "string", "contains": "array"}
-_COMBINATORS: Final = ("$ref", "allOf", "anyOf", "oneOf")
+_UNCHANGED: Final = ("pattern", "if", "$dynamicRef", "$recursiveRef")
+_CHOICES: Final = ("anyOf", "oneOf")
+_COMBINATORS: Final = ("$ref", "allOf", *_CHOICES)
+_UNEVALUATED: Final = ("unevaluatedItems", "unevaluatedProperties")
 _PROBLEMS_MAX: Final = 20
 
-
-class Node(NamedTuple):
-    """A subschema, and the resolver for the `$ref`s in it."""
-
-    schema: Any
-    resolver: Any
-
-    def child(self, schema: Any) -> "Node":
-        for name, draft in (("$id", DRAFT202012), ("id", DRAFT4)):
-            base = schema.get(name) if isinstance(schema, dict) else None
-            if isinstance(base, str) and not base.startswith("#") and (name == "$id" or "://" in base):
-                return Node(schema, self.resolver.in_subresource(draft.create_resource(schema)))
-        return Node(schema, self.resolver)
-
-    def get(self, keyword: str) -> "Node":
-        return self.child(self.schema.get(keyword, True))
-
-    def children(self) -> list["Node"]:
-        found = [self.schema[key] for key in _ONE if key in self.schema]
-        found = [item for one in found for item in (one if isinstance(one, list) else [one])]
-        found += [
-            one
-            for key in _BY_NAME
-            if isinstance(self.schema.get(key), dict)
-            for one in self.schema[key].values()
-        ]
-        return [self.child(one) for one in found if isinstance(one, dict)]
-
-    def target(self) -> "Node":
-        resolved = self.resolver.lookup(self.schema["$ref"])
-        return Node(resolved.contents, resolved.resolver)
+Names = frozenset[str] | None
+"""The only properties that the writer's value can have, if a schema around the present one says so."""
 
 
 def problems(reader: Node, writer: Node) -> list[str]:
@@ -86,7 +42,7 @@ def _values(schema: dict[str, Any]) -> list[Any] | None:
 
 
 def _types(schema: dict[str, Any]) -> frozenset[str]:
-    named = schema.get("type", _TYPES)
+    named = schema.get("type", TYPES)
     types = frozenset([named] if isinstance(named, str) else named)
     types |= {"integer"} if "number" in types else set()
     if (values := _values(schema)) is None:
@@ -105,13 +61,14 @@ def _bound(schema: dict[str, Any], name: str, sign: int) -> tuple[float, bool]:
 class _Comparison:
     def __init__(self) -> None:
         self._budget = Budget("comparing it")
-        self._passed: dict[tuple[int, int], tuple[Node, Node]] = {}
+        self._passed: dict[tuple[int, int, Names], tuple[Node, Node]] = {}
+        self._sameness: dict[tuple[int, int], tuple[bool, Node, Node]] = {}
 
-    def compare(self, reader: Node, writer: Node, path: str) -> list[str]:
+    def compare(self, reader: Node, writer: Node, path: str, names: Names = None) -> list[str]:
         """A pair that is met again inside itself is assumed to pass, so that recursive schemas end."""
         self._budget.spend(10 + len(path) // 1000)
         path = path[-200:]
-        pair = id(reader.schema), id(writer.schema)
+        pair = id(reader.schema), id(writer.schema), names
         if reader.schema is True or writer.schema is False or pair in self._passed:
             return []
         if reader.schema is False:
@@ -119,69 +76,171 @@ class _Comparison:
         known = len(self._passed)
         self._passed[pair] = reader, writer  # which also keeps their ids from being reused
         found: list[str] = []
-        if not self._is_same(reader, writer, set()):
-            writer = Node({}, writer.resolver) if writer.schema is True else writer
-            found = [text[:500] for text in self._combined(reader, writer, path)[:_PROBLEMS_MAX]]
+        if not self._is_same(reader, writer):
+            self._budget.spend((len(reader.schema) + len(_asserted(writer))) // 10)
+            mine, theirs = (Node(_asserted(node), node.resolver) for node in (reader, writer))
+            found = [text[:500] for text in self._combined(mine, theirs, path, names)[:_PROBLEMS_MAX]]
         while found and len(self._passed) > known:  # what passed since may rest on the assumption
             self._passed.popitem()
         return found
 
-    def _is_same(self, one: Node, other: Node, seen: set[tuple[int, int]]) -> bool:
-        """Whether two schemas are equal, and so is all that they refer to."""
-        if not isinstance(one.schema, dict) or not isinstance(other.schema, dict):
-            return one.schema is other.schema
-        if (pair := (id(one.schema), id(other.schema))) in seen:
-            return True
-        seen.add(pair)
-        text, other_text = dump(one.schema), dump(other.schema)
-        self._budget.spend(1 + (len(text) + len(other_text)) // 200)
-        if text != other_text:
-            return False
-        if '"$ref"' not in text:
-            return True
-        pairs = list(zip(one.children(), other.children(), strict=True))
-        pairs += [(one.target(), other.target())] if "$ref" in one.schema else []
-        return all(self._is_same(left, right, seen) for left, right in pairs)
+    def _is_same(self, one: Node, other: Node) -> bool:
+        """Whether two schemas make the same assertions, and so does all that they refer to."""
+        pending, parents = [(one, other)], {_pair(one, other): (0, 0)}
+        for left, right in pending:
+            known = self._sameness.get(pair := _pair(left, right))
+            inner = self._inner_pairs(left, right) if known is None else [] if known[0] else None
+            if inner is None:
+                nodes = dict(zip(parents, pending, strict=True))
+                while pair in nodes:  # all that leads here differs too
+                    self._sameness[pair] = False, *nodes[pair]
+                    pair = parents[pair]
+                return False
+            for found in inner:
+                if _pair(*found) not in parents:
+                    parents[_pair(*found)] = pair
+                    pending.append(found)
+        self._sameness |= {_pair(*found): (True, *found) for found in pending}
+        return True
 
-    def _combined(self, reader: Node, writer: Node, path: str) -> list[str]:
+    def _inner_pairs(self, one: Node, other: Node) -> list[tuple[Node, Node]] | None:
+        """Return the subschemas that must be the same for two schemas to be, or None if they differ."""
+        if one.schema is False or other.schema is False:
+            return [] if one.schema is other.schema else None
+        mine, theirs = _asserted(one), _asserted(other)
+        self._budget.spend()
+        if mine.keys() != theirs.keys():
+            return None
+        pairs, targets = [], []
+        for key, value in mine.items():
+            if key in ("$ref", "$dynamicRef"):
+                targets.append((one.target(key), other.target(key)))
+            elif key in BY_NAME and value.keys() == theirs[key].keys():
+                pairs += [(value[name], theirs[key][name]) for name in value]
+            elif key in ONE or key in MANY:
+                left, right = (side if isinstance(side, list) else [side] for side in (value, theirs[key]))
+                if len(left) != len(right) or isinstance(value, list) != isinstance(theirs[key], list):
+                    return None
+                pairs += zip(left, right, strict=True)
+            elif key in BY_NAME or dump(value, sort=True) != dump(theirs[key], sort=True):
+                return None
+        self._budget.spend((len(pairs) + len(mine.get("enum", ())) + len(mine.get("required", ()))) // 20)
+        return targets + [(one.child(_as_schema(a)), other.child(_as_schema(b))) for a, b in pairs]
+
+    def _combined(self, reader: Node, writer: Node, path: str, names: Names) -> list[str]:
         """Take `$ref`, allOf, anyOf and oneOf apart."""
         mine, theirs = reader.schema, writer.schema
-        self._budget.spend((len(mine) + len(theirs)) // 10)
-        if (
-            "$ref" in theirs
-            and "$ref" not in mine
-            and _without(theirs, "$ref").keys() <= {"$defs", "definitions"}
-        ):
-            return self.compare(reader, writer.target(), path)
+        if theirs.keys() == {"$ref"}:
+            return self.compare(
+                reader.target() if mine.keys() == {"$ref"} else reader, writer.target(), path, names
+            )
+        if theirs.get("unevaluatedProperties") is False and names is None:
+            declared = self._evaluated(writer)
+            names = (
+                None
+                if any(kind != "properties" for kind, _ in declared)
+                else frozenset(one for _, one in declared)
+            )
+        if mine.keys() & _UNEVALUATED and mine.keys() & {*_COMBINATORS, "if", "dependentSchemas"}:
+            rest = Node(_without(mine, *_UNEVALUATED), reader.resolver)
+            return [*self._unevaluated(reader, writer, path), *self.compare(rest, writer, path, names)]
         if parts := _conjuncts(reader):
-            return [text for one in parts for text in self.compare(one, writer, path)]
-        # Which items and properties count as unevaluated depends on all parts together.
-        if parts := _conjuncts(writer, "unevaluatedItems", "unevaluatedProperties"):
-            failures = [self.compare(reader, one, path) for one in parts]
-            return [] if not all(failures) else self._merged(reader, parts, path) and failures[0]
-        if keyword := next((key for key in ("anyOf", "oneOf") if key in theirs), None):
-            return [text for one in theirs[keyword] for text in self.compare(reader, writer.child(one), path)]
-        if keyword := next((key for key in ("anyOf", "oneOf") if key in mine), None):
-            return self._choice(reader, keyword, writer, path)
-        return list(self._keywords(reader, writer, path))
+            return [text for one in parts for text in self.compare(one, writer, path, names)]
+        if parts := _conjuncts(writer):
+            return self._against_parts(reader, writer, parts, path, names)
+        if keyword := _choice_keyword(theirs):
+            branches = [writer.child(one) for one in theirs[keyword]]
+            left = self._unmatched(reader, branches, path, names) if keyword in mine else branches
+            return [text for one in left for text in self.compare(reader, one, path, names)]
+        if keyword := _choice_keyword(mine):
+            return self._choice(reader, keyword, writer, path, names)
+        return list(self._keywords(reader, writer, path, names))
 
-    def _merged(self, reader: Node, parts: list[Node], path: str) -> list[str]:
-        """No part of the writer suffices alone, so try each keyword of the reader on its own."""
+    def _against_parts(
+        self, reader: Node, writer: Node, parts: list[Node], path: str, names: Names
+    ) -> list[str]:
+        """The writer's value fits all parts, so it is enough that the reader accepts one."""
+        failures = []
+        for one in sorted(parts, key=lambda one: not _asserted(one).keys() & reader.schema.keys()):
+            failures.append(self.compare(reader, one, path, names))
+            if not failures[-1]:
+                return []
+        if "anyOf" in reader.schema and not self._choice(reader, "anyOf", writer, path, names):
+            return []
         mine = reader.schema
         pieces: list[dict[str, Any]] = [{"required": [name]} for name in mine.get("required", ())]
         rest = _without(mine, "required")
         if not {"additionalProperties", "patternProperties", "unevaluatedProperties"} & mine.keys():
             pieces += [{"properties": {name: one}} for name, one in rest.pop("properties", {}).items()]
         if len(pieces) + bool(rest) < 2:
-            return [path]
-        nodes = (Node(piece, reader.resolver) for piece in (*pieces, rest))
-        return [path for node in nodes if all(self.compare(node, one, path) for one in parts)]
+            return failures[0]
+        nodes = (
+            Node(piece, reader.resolver) for piece in (*pieces, rest)
+        )  # each may follow from another part
+        fails = any(all(self.compare(node, one, path, names) for one in parts) for node in nodes)
+        return failures[0] if fails else []
 
-    def _choice(self, reader: Node, keyword: str, writer: Node, path: str) -> list[str]:
+    def _evaluated(self, root: Node) -> set[tuple[str, str]]:
+        """Return the keywords, with their names or lengths, that evaluate a part of the value itself."""
+        found, pending, seen = set(), [root], set()
+        for node in pending:
+            if not isinstance(schema := node.schema, dict) or id(schema) in seen:
+                continue
+            seen.add(id(schema))
+            self._budget.spend(1 + len(schema.get("properties", ())) // 10)
+            found |= {
+                (key, name) for key in ("properties", "patternProperties") for name in schema.get(key, ())
+            }
+            found |= {("prefixItems", str(at)) for at in range(len(_item_schemas(node)[0]))}
+            wholes = ("additionalProperties", "items", "contains", *(() if node is root else _UNEVALUATED))
+            found |= {(key, "") for key in wholes if schema.get(key, False) is not False}
+            inner = [one for key in ("allOf", *_CHOICES) for one in schema.get(key, ())]
+            inner += [*map(schema.get, ("if", "then", "else")), *schema.get("dependentSchemas", {}).values()]
+            pending += [
+                *map(node.child, inner),
+                *(node.target(key) for key in ("$ref", "$dynamicRef") if key in schema),
+            ]
+        return found
+
+    def _unevaluated(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+        """What counts as unevaluated depends on all parts together, so the reader must evaluate no less."""
+        for keyword, closing in zip(_UNEVALUATED, ("items", "additionalProperties"), strict=True):
+            if reader.schema.get(keyword, True) is True:
+                continue
+            others = writer.get(closing if closing in writer.schema else keyword)
+            yield from self.compare(reader.get(keyword), others, f"{path}.({keyword})")
+            for kind, name in sorted(self._evaluated(writer) - self._evaluated(reader)):
+                if kind.lower().endswith("properties") == (keyword == "unevaluatedProperties"):
+                    yield f"{path}.{name or kind}: the reader leaves it to {keyword}"
+
+    def _unmatched(self, reader: Node, branches: list[Node], path: str, names: Names) -> Iterator[Node]:
+        """Yield the writer's branches that the reader's choice of the same kind has not kept or widened."""
+        keyword = _choice_keyword(reader.schema)
+        mine = [reader.child(one) for one in reader.schema[keyword]]
+        changed = [
+            at for at, one in enumerate(mine) if at >= len(branches) or not self._is_same(one, branches[at])
+        ]
+        for at, branch in enumerate(branches):
+            order = sorted(range(len(mine)), key=lambda other, at=at: abs(other - at))  # type: ignore[misc]
+            match = next(
+                (other for other in order if not self.compare(mine[other], branch, path, names)), None
+            )
+            may_overlap = keyword == "oneOf" and "object" not in _types(_resolved(branch))
+            rivals = (
+                other for other in changed if other != match and not self.compare(mine[other], branch, path)
+            )
+            is_new = (
+                other == at or other >= len(branches) or self.compare(branches[other], branch, path)
+                for other in rivals
+            )
+            if match is None or (may_overlap and any(is_new)):
+                yield branch
+
+    def _choice(self, reader: Node, keyword: str, writer: Node, path: str, names: Names) -> list[str]:
         if len(types := _types(writer.schema)) > 1 and types != {"integer", "number"}:
             singles = (Node(writer.schema | {"type": one}, writer.resolver) for one in sorted(types))
-            return [text for one in singles for text in self._choice(reader, keyword, one, path)]
-        outcomes = (self.compare(reader.child(one), writer, path) for one in reader.schema[keyword])
+            return [text for one in singles for text in self._choice(reader, keyword, one, path, names)]
+        outcomes = (self.compare(reader.child(one), writer, path, names) for one in reader.schema[keyword])
         failures = []
         for found in outcomes:
             if not found:
@@ -196,7 +255,7 @@ class _Comparison:
             else [f"{path}: the reader's {keyword} lacks {' and '.join(sorted(types))}"]
         )
 
-    def _keywords(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+    def _keywords(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
         mine, theirs = reader.schema, writer.schema
         self._budget.spend((len(_values(mine) or ()) + len(_values(theirs) or ())) // 2)
         types = _types(theirs)
@@ -211,14 +270,16 @@ class _Comparison:
             }:
                 yield f"{path}: the reader's enum lacks {', '.join(sorted(lost))[:200]}"
         yield from (f"{path}: the reader's {name} is stricter" for name in _tightened(mine, theirs, types))
-        for group in _UNCHANGED:
-            one, other = (
-                Node({key: node.schema[key] for key in group if key in node.schema}, node.resolver)
-                for node in (reader, writer)
-            )
-            applies = group[0] not in _APPLIES_TO or _APPLIES_TO[group[0]] in types
-            if group[0] in mine and applies and not self._is_same(one, other, set()):
-                yield f"{path}: the reader adds or changes {group[0]}"
+        for key in _UNCHANGED:
+            if key in mine and (key != "pattern" or "string" in types):
+                one, other = (
+                    Node({key: node.schema.get(key, False)}, node.resolver) for node in (reader, writer)
+                )
+                if key not in theirs or not self._is_same(one, other):
+                    yield f"{path}: the reader adds or changes {key}"
+        for key in ("then", "else") if "if" in mine and "if" in theirs else ():
+            found = self.compare(reader.get(key), writer.get(key), path, names)
+            yield from (f"{text}, where it changes if's {key}" for text in found)
         if "not" in mine and (
             "not" not in theirs or self.compare(writer.get("not"), reader.get("not"), path)
         ):
@@ -226,8 +287,8 @@ class _Comparison:
         if "array" in types:
             yield from self._items(reader, writer, path)
         if "object" in types:
-            yield from self._properties(reader, writer, path)
-            yield from self._dependencies(reader, writer, path)
+            yield from self._properties(reader, writer, path, names)
+            yield from self._dependencies(reader, writer, path, names)
 
     def _items(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
         (my_first, my_rest), (their_first, their_rest) = _item_schemas(reader), _item_schemas(writer)
@@ -236,13 +297,41 @@ class _Comparison:
             theirs = their_first[index] if index < len(their_first) else their_rest
             yield from self.compare(mine, theirs, f"{path}[{index}]")
         yield from self.compare(my_rest, their_rest, f"{path}[*]")
+        if (
+            "items" not in reader.schema and "items" not in writer.schema
+        ):  # it has no effect, but Confluent checks it
+            yield from self.compare(
+                reader.get("additionalItems"), writer.get("additionalItems"), f"{path}[*]"
+            )
+        if "contains" in reader.schema:
+            yield from self._contains(reader, writer, path)
 
-    def _properties(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+    def _contains(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+        mine, theirs = reader.schema, writer.schema
+        one, other = reader.get("contains"), writer.get("contains")
+        if "contains" not in theirs or self.compare(one, other, path):
+            yield f"{path}: the reader adds or narrows contains"
+        elif mine.get("minContains", 1) > theirs.get("minContains", 1):
+            yield f"{path}: the reader's minContains is stricter"
+        elif "maxContains" in mine and (
+            mine["maxContains"] < theirs.get("maxContains", math.inf) or self.compare(other, one, path)
+        ):
+            yield f"{path}: the reader's maxContains is stricter"
+
+    def _properties(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
         mine, theirs = (node.schema.get("properties", {}) for node in (reader, writer))
         for name in sorted(set(reader.schema.get("required", ())) - set(writer.schema.get("required", ()))):
             if not (isinstance(mine.get(name), dict) and "default" in mine[name]):
                 yield f"{path}.{name}: the reader requires it without a default, and the writer does not"
+        my_patterns, their_patterns = (node.schema.get("patternProperties", {}) for node in (reader, writer))
         for name in mine | theirs:
+            if names is not None and name not in names:
+                continue
+            is_kept = name in mine and name in theirs and my_patterns.keys() <= their_patterns.keys()
+            if is_kept and not self.compare(
+                reader.child(mine[name]), writer.child(theirs[name]), f"{path}.{name}"
+            ):
+                continue
             sources = self._governing(writer, name)
             for one in self._governing(reader, name):
                 failures = [self.compare(one, source, f"{path}.{name}") for source in sources]
@@ -253,15 +342,14 @@ class _Comparison:
                     )
                 elif all(failures):
                     yield from failures[0]
-        my_patterns, their_patterns = (node.schema.get("patternProperties", {}) for node in (reader, writer))
         for pattern in my_patterns | their_patterns:
             one = reader.child(my_patterns[pattern]) if pattern in my_patterns else _others(reader)
             sources = [writer.child(their_patterns[pattern])] if pattern in their_patterns else []
             for source in sources or [_others(writer), *map(writer.child, their_patterns.values())]:
                 yield from self.compare(one, source, f"{path}./{pattern}/")
         yield from self.compare(_others(reader), _others(writer), f"{path}.(additionalProperties)")
-        names = writer.get("propertyNames")
-        yield from self.compare(reader.get("propertyNames"), names, f"{path}.(propertyNames)")
+        allowed = writer.get("propertyNames")
+        yield from self.compare(reader.get("propertyNames"), allowed, f"{path}.(propertyNames)")
 
     def _governing(self, node: Node, name: str) -> list[Node]:
         """Return the schemas that a property must satisfy."""
@@ -275,12 +363,13 @@ class _Comparison:
                 raise ValueError(f"patternProperties {pattern[:80]!r}: {error}") from None
         return [node.child(one) for one in found] or [_others(node)]
 
-    def _dependencies(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
+    def _dependencies(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
         for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
             for name, mine in reader.schema.get(keyword, {}).items():
                 theirs = writer.schema.get(keyword, {}).get(name, True)
-                one, other = ({"required": one} if isinstance(one, list) else one for one in (mine, theirs))
-                if self.compare(reader.child(one), writer.child(other), path):
+                if self.compare(
+                    reader.child(_as_schema(mine)), writer.child(_as_schema(theirs)), path, names
+                ):
                     yield f"{path}.{name}: the reader's {keyword} are stricter"
 
 
@@ -288,17 +377,42 @@ def _without(schema: dict[str, Any], *keywords: str) -> dict[str, Any]:
     return {key: value for key, value in schema.items() if key not in keywords}
 
 
-def _conjuncts(node: Node, *ignored: str) -> list[Node]:
+def _pair(one: Node, other: Node) -> tuple[int, int]:
+    return id(one.schema), id(other.schema)
+
+
+def _asserted(node: Node) -> dict[str, Any]:
+    """Return a schema without its annotations. The caller has dealt with `false`."""
+    return (
+        {}
+        if isinstance(node.schema, bool)
+        else {key: one for key, one in node.schema.items() if key in ASSERTIONS}
+    )
+
+
+def _resolved(node: Node) -> dict[str, Any]:
+    return _asserted(node.target() if "$ref" in _asserted(node) else node)
+
+
+def _as_schema(dependency: Any) -> Any:
+    return {"required": dependency} if isinstance(dependency, list) else dependency
+
+
+def _choice_keyword(schema: dict[str, Any]) -> str:
+    return next((key for key in _CHOICES if key in schema), "")
+
+
+def _conjuncts(node: Node) -> list[Node]:
     """Return the schemas that must all hold, if there is more to it than one choice or plain keywords."""
     schema = node.schema
     used = [key for key in _COMBINATORS if key in schema]
-    if not used or (used[0] in ("anyOf", "oneOf") and len(schema) == 1):
+    if not used or (used[0] in _CHOICES and len(schema) == 1):
         return []
     parts = [node.target()] if "$ref" in schema else []
     parts += map(node.child, schema.get("allOf", ()))
-    parts += [Node({key: schema[key]}, node.resolver) for key in ("anyOf", "oneOf") if key in schema]
-    rest = _without(schema, *_COMBINATORS, *ignored)
-    return [*parts, Node(rest, node.resolver)] if rest else parts
+    parts += [Node({key: schema[key]}, node.resolver) for key in _CHOICES if key in schema]
+    rest = _without(schema, *_COMBINATORS, *_UNEVALUATED)
+    return [*parts, Node(rest, node.resolver)] if rest or not parts else parts
 
 
 def _others(node: Node) -> Node:

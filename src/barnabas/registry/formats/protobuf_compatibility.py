@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from google.protobuf.descriptor_pb2 import FeatureSet, FileDescriptorProto
+
 from barnabas.registry.formats.protobuf_text import Field, type_name
 
 _SAME_ENCODING: Final = (
@@ -27,12 +29,52 @@ def messages_by_name(files: Iterable[Any]) -> Messages:
     return found
 
 
-def problems(reader_file: Any, reader: Messages, writer_file: Any, writer: Messages) -> Iterator[str]:
+class Side:
+    """The messages of a schema, with what editions express as features given as labels and types.
+
+    Args:
+        files: the schema's own comes last.
+    """
+
+    def __init__(self, files: Iterable[Any]) -> None:
+        copies = [_without_features(one) if one.syntax == "editions" else one for one in files]
+        self.file, self.messages = copies[-1], messages_by_name(copies)
+        self.homes = {name: file for file in copies for name in messages_by_name([file])}
+
+    def local_name(self, name: str) -> str:
+        """Return a message's name without its package. All map entries have the same."""
+        package = self.homes[name].package
+        return "" if self.messages[name].options.map_entry else name[len(package) + 1 :].lstrip(".")
+
+    def has_label(self, name: str, field: Any) -> bool:
+        is_plain = field.label == Field.LABEL_OPTIONAL and not field.proto3_optional
+        return not is_plain or (
+            self.homes[name].syntax in ("", "proto2") and not field.HasField("oneof_index")
+        )
+
+
+def _without_features(given: Any) -> Any:
+    file = FileDescriptorProto.FromString(given.SerializeToString())
+    messages = messages_by_name([file])
+    for message in messages.values():
+        for field in message.field:
+            features, target = field.options.features, messages.get(field.type_name)
+            if features.field_presence == FeatureSet.LEGACY_REQUIRED:
+                field.label = Field.LABEL_REQUIRED
+            encoding = features.message_encoding or file.options.features.message_encoding
+            is_map = message.options.map_entry or (target is not None and target.options.map_entry)
+            if field.type == Field.TYPE_MESSAGE and encoding == FeatureSet.DELIMITED and not is_map:
+                field.type = Field.TYPE_GROUP
+    return file
+
+
+def problems(reading: Side, writing: Side) -> Iterator[str]:
     """Compare each message of the writer's file, and the imported ones that their fields use."""
-    if reader_file.package != writer_file.package:
-        yield f"the package {writer_file.package!r} cannot be read as {reader_file.package!r}"
+    reader, writer = reading.messages, writing.messages
+    if reading.file.package != writing.file.package:
+        yield f"the package {writing.file.package!r} cannot be read as {reading.file.package!r}"
         return
-    own = messages_by_name([writer_file])
+    own = messages_by_name([writing.file])
     pending = [(name, name) for name, one in own.items() if not one.options.map_entry]
     seen = set(pending)
     for my_name, their_name in pending:
@@ -42,15 +84,21 @@ def problems(reader_file: Any, reader: Messages, writer_file: Any, writer: Messa
         mine, theirs = (
             {one.number: one for one in side.field} for side in (reader[my_name], writer[their_name])
         )
-        for number, reason in (*_fields(mine, theirs), *_oneofs(reader[my_name], writer[their_name])):
+        labelled = {
+            number
+            for number in mine.keys() & theirs.keys()
+            if reading.has_label(my_name, mine[number]) and writing.has_label(their_name, theirs[number])
+        }
+        for number, reason in (
+            *_fields(mine, theirs, labelled),
+            *_oneofs(reader[my_name], writer[their_name]),
+        ):
             yield f"field {my_name[1:]}.{(mine.get(number) or theirs[number]).name} ({number}): {reason}"
         for number in sorted(mine.keys() & theirs.keys()):
             pair = mine[number].type_name, theirs[number].type_name
             if pair[0] not in reader or pair[1] not in writer:
                 continue
-            if pair[0] != pair[1] and not (
-                reader[pair[0]].options.map_entry and writer[pair[1]].options.map_entry
-            ):
+            if pair[0] != pair[1] and reading.local_name(pair[0]) != writing.local_name(pair[1]):
                 where = f"field {my_name[1:]}.{mine[number].name} ({number})"
                 yield f"{where}: {pair[1][1:]} cannot be read as {pair[0][1:]}"
             elif pair not in seen:
@@ -62,7 +110,8 @@ def _kind(field: Any) -> str:
     return str(Field.Type.Name(field.type)).removeprefix("TYPE_").lower()
 
 
-def _fields(mine: dict[int, Any], theirs: dict[int, Any]) -> Iterator[tuple[int, str]]:
+def _fields(mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]) -> Iterator[tuple[int, str]]:
+    """`labelled` are the fields that have a label on both sides. Confluent lets no such number change it."""
     for number, field in mine.items():
         source = theirs.get(number)
         if field.label == Field.LABEL_REQUIRED and (source is None or source.label != Field.LABEL_REQUIRED):
@@ -71,11 +120,17 @@ def _fields(mine: dict[int, Any], theirs: dict[int, Any]) -> Iterator[tuple[int,
             continue
         kinds = {_kind(field), _kind(source)}
         if len(kinds) > 1 and not any(kinds <= group for group in _SAME_ENCODING):
-            yield number, f"{type_name(source).lstrip('.')} cannot be read as {type_name(field).lstrip('.')}"
-        elif (field.label == Field.LABEL_REPEATED) != (source.label == Field.LABEL_REPEATED) and (
-            field.type not in _DELIMITED
-        ):
-            yield number, "a number is repeated on one side only, and repeated numbers may be packed"
+            names = [
+                f"{'group ' * (one.type == Field.TYPE_GROUP)}{type_name(one).lstrip('.')}"
+                for one in (source, field)
+            ]
+            yield number, "{} cannot be read as {}".format(*names)
+        elif field.type in _DELIMITED or field.label == source.label:
+            continue
+        elif source.label == Field.LABEL_REPEATED:
+            yield number, "a number is repeated in the writer only, and repeated numbers may be packed"
+        elif number in labelled and field.label != Field.LABEL_REQUIRED:
+            yield number, "a number cannot change its label"
     for number in sorted(theirs.keys() - mine.keys()):
         if theirs[number].label == Field.LABEL_REQUIRED:
             yield number, "the writer requires it, and the reader lacks it"
@@ -84,18 +139,21 @@ def _fields(mine: dict[int, Any], theirs: dict[int, Any]) -> Iterator[tuple[int,
 def _oneofs(reader: Any, writer: Any) -> Iterator[tuple[int, str]]:
     mine, theirs = (
         {
-            one.number: message.oneof_decl[one.oneof_index].name if one.HasField("oneof_index") else None
+            one.number: message.oneof_decl[one.oneof_index].name
+            if one.HasField("oneof_index") and not one.proto3_optional
+            else None
             for one in message.field
         }
         for message in (reader, writer)
     )
-    optional = {one.number for one in writer.field if one.proto3_optional}
-    kept = set(mine.values())
+    # A oneof lives on under its name, or where one of its members went.
+    successors = {oneof: oneof for oneof in mine.values() if oneof is not None}
+    successors |= {oneof: found for number, oneof in theirs.items() if oneof and (found := mine.get(number))}
     first: dict[str, int] = {}
     for number, oneof in theirs.items():
-        if number not in mine:
-            if oneof is not None and oneof in kept and number not in optional:
-                yield number, f"the reader's oneof {oneof} lacks it, and would appear to be unset"
+        if mine.get(number) is None:
+            if oneof in successors and (number not in mine or oneof in mine.values()):
+                yield number, f"the reader's oneof {successors[oneof]} lacks it, and would appear to be unset"
         elif (mine_oneof := mine[number]) is not None:
             other = first.setdefault(mine_oneof, number)
             if other != number and (oneof is None or theirs[other] != oneof):

@@ -1,10 +1,11 @@
 """Writes a file descriptor as .proto text, which no Python library does.
 
 Records name their message by its position, and the entry types of maps and groups have positions too. The
-text therefore declares nested types in the order of the descriptor.
+text therefore declares nested types in the order of the descriptor. Java counts only the entry types that a
+text declares as messages, so those that come before another nested message can be written in that form.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Any, Final
 
 from google.protobuf import descriptor_pb2, message_factory, text_encoding, text_format
@@ -34,10 +35,15 @@ def _range(first: int, last: int, highest: int) -> str:
 
 
 class Printer:
-    """With `sort`, imports are ordered by name and fields by number."""
+    """Prints one file.
 
-    def __init__(self, file: Any, pool: Any, *, sort: bool = False) -> None:
-        self._file, self._pool, self._sort = file, pool, sort
+    Args:
+        sort: order imports by name and fields by number.
+        declared: the full names of the map entries to write as messages, where that affects an index.
+    """
+
+    def __init__(self, file: Any, pool: Any, *, sort: bool = False, declared: Container[str] = ()) -> None:
+        self._file, self._pool, self._sort, self._declared = file, pool, sort, declared
         self._syntax = file.syntax or "proto2"
 
     def text(self) -> str:
@@ -108,12 +114,20 @@ class Printer:
     def _body(self, message: Any) -> Iterator[str]:
         yield from self._option_lines(message)
         groups = {one.type_name.rpartition(".")[2] for one in message.field if one.type == Field.TYPE_GROUP}
-        implied = {
-            one.name: one for one in message.nested_type if one.options.map_entry or one.name in groups
+        last = max((at for at, one in enumerate(message.nested_type) if not one.options.map_entry), default=0)
+        declared = {
+            one.type_name.rpartition(".")[2] for one in message.field if one.type_name in self._declared
         }
-        positions = {one.name: at for at, one in enumerate(message.nested_type)}
+        is_declared = any(one.name in declared for one in message.nested_type[:last])
+        implied = {
+            one.name: one
+            for one in message.nested_type
+            if (one.options.map_entry and not is_declared) or one.name in groups
+        }
+        # Sorted map fields take the positions that any map fields had.
+        positions = iter([at for at, one in enumerate(message.nested_type) if one.name in implied])
         fields = (
-            sorted(message.field, key=lambda one: one.number) if self._sort and not implied else message.field
+            sorted(message.field, key=lambda one: one.number) if self._sort and not groups else message.field
         )
         runs: dict[tuple[bool, int], list[Any]] = {}
         for field in fields:
@@ -126,9 +140,10 @@ class Printer:
                 owner, _, name = field.type_name.rpartition(".")
                 own = implied.get(name) if owner.rpartition(".")[2] == message.name else None
                 if own is not None:
-                    for nested in message.nested_type[written : positions[name]]:
+                    position = next(positions, written)
+                    for nested in message.nested_type[written:position]:
                         yield from () if nested.name in implied else self._message(nested)
-                    written = max(written, positions[name])
+                    written = max(written, position)
                 lines += self._field(field, own, has_label=not is_oneof)
             if is_oneof:
                 oneof = message.oneof_decl[index]

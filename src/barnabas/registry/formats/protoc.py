@@ -15,11 +15,12 @@ from collections.abc import Mapping
 from importlib.resources import files
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from barnabas.registry.errors import Code, RegistryError
+from barnabas.registry.formats.protobuf_source import Leniency, Source
 
 MAIN: Final = "barnabas_schema.proto"
 _TIMEOUT_S: Final = 10
@@ -57,8 +58,35 @@ def _built_in() -> tuple[bytes, dict[str, str]]:
     return known.SerializeToString(), dict(part.split("\n", 1) for part in parts)
 
 
-def compile_text(text: str, imports: Mapping[str, str]) -> list[Any]:
-    """Return the descriptors of all files that a text needs, in dependency order, and last its own.
+@functools.cache
+def _defined_names() -> dict[str, str]:
+    """Return, for each built-in file, a pattern for the names that it defines."""
+    found = {
+        file.name: "|".join(f"{file.package}.{one.name}" for one in (*file.message_type, *file.enum_type))
+        for file in FileDescriptorSet.FromString(_built_in()[0]).file
+    }
+    for name in _built_in()[1]:
+        kind = Path(name).stem.title()
+        found[name] = r"confluent\.\w+_meta" if kind == "Meta" else f"confluent.type.{kind}"
+    return found
+
+
+class Compiled(NamedTuple):
+    """The result of `compile_text`.
+
+    Attributes:
+        files: the descriptors of all files that the text needs, in dependency order, and last its own.
+        declared_entries: the full names of the map entries that its text declares as messages.
+        omitted: the options of the text that its descriptor lacks.
+    """
+
+    files: list[Any]
+    declared_entries: frozenset[str]
+    omitted: list[str]
+
+
+def compile_text(text: str, imports: Mapping[str, str]) -> Compiled:
+    """Compile a text as it is, or else with as few options left out as will do.
 
     Raises:
         ValueError: it does not compile.
@@ -66,13 +94,66 @@ def compile_text(text: str, imports: Mapping[str, str]) -> list[Any]:
     for name in imports:
         if len(name) > 255 or name == MAIN or not _IMPORT_NAME.fullmatch(name):
             raise ValueError(f"the reference name {name[:255]!r} is not a plain relative path")
+    tried: dict[str, str] = {}
+    reason = ""
+    for leniency in Leniency:
+        sources = {
+            name: Source(
+                one.removeprefix("\ufeff"), leniency, _defined_names().keys() | imports, _defined_names()
+            )
+            for name, one in {**imports, MAIN: text}.items()
+        }
+        if tried == (tried := {name: one.text for name, one in sources.items()}):
+            continue
+        try:
+            found = _run(tried)
+        except ValueError as error:
+            missing = (name for one in sources.values() for name in one.missing)
+            reason = "".join(f"The import {name} was not found. " for name in missing)[:1000] + str(error)
+            continue
+        entries = {
+            file.name: _mark_entries(file, sources[file.name]) for file in found if file.name in sources
+        }
+        return Compiled(found, entries[MAIN], sources[MAIN].omitted)
+    raise ValueError(reason)
+
+
+def _mark_entries(file: Any, source: Source) -> frozenset[str]:
+    """Make a map of each declared entry that is what `map<>` would have declared, and return their names."""
+    found, declared = set(), set(source.map_entries)
+    pending: list[tuple[tuple[str, ...], Any]] = (
+        [((one.name,), one) for one in file.message_type] if declared else []
+    )
+    for path, message in pending:
+        users = {one.type_name: one for one in message.field if one.label == one.LABEL_REPEATED}
+        for entry in message.nested_type:
+            pending.append((inner := (*path, entry.name), entry))
+            user = users.get(name := "." + ".".join(filter(None, (file.package, *inner))))
+            if inner in declared and user is not None and _is_entry_of(user, entry):
+                entry.options.map_entry = True
+                found.add(name)
+    return frozenset(found)
+
+
+def _is_entry_of(field: Any, entry: Any) -> bool:
+    name = "".join(part[:1].upper() + part[1:] for part in field.name.split("_"))
+    shape = [(one.name, one.number, one.label) for one in entry.field]
+    return bool(
+        entry.name == f"{name}Entry"
+        and shape == [("key", 1, field.LABEL_OPTIONAL), ("value", 2, field.LABEL_OPTIONAL)]
+        and not (entry.nested_type or entry.enum_type or entry.oneof_decl or entry.field[0].type_name)
+    )
+
+
+def _run(sources: Mapping[str, str]) -> list[Any]:
     descriptors, texts = _built_in()
+    inputs = {**texts, **sources}
     spec = find_spec("grpc_tools")
     assert spec is not None
     command = [sys.executable, "-I", "-S", "-c", _PROGRAM, str(Path(spec.origin or "").parents[1])]
     try:
         with tempfile.TemporaryDirectory(prefix="barnabas-protoc-") as folder:
-            for number, (name, content) in enumerate({**texts, **imports, MAIN: text}.items()):
+            for number, (name, content) in enumerate(inputs.items()):
                 Path(folder, f"{number}.in").write_bytes(content.encode())
                 command.append(f"--proto_path={name}={number}.in")
             Path(folder, "known").write_bytes(descriptors)
@@ -81,7 +162,7 @@ def compile_text(text: str, imports: Mapping[str, str]) -> list[Any]:
                 done = subprocess.run(command, cwd=folder, stderr=errors, timeout=_TIMEOUT_S, check=False)
                 errors.seek(0)
                 if done.returncode:
-                    raise ValueError(_reason(errors.read(10_000).decode(errors="replace")))
+                    raise ValueError(_reason(errors.read(10_000).decode(errors="replace"), list(inputs)))
             return list(FileDescriptorSet.FromString(Path(folder, "out").read_bytes()).file)
     except subprocess.TimeoutExpired:
         raise RegistryError(Code.TIMEOUT, f"The schema did not compile within {_TIMEOUT_S} s") from None
@@ -89,11 +170,12 @@ def compile_text(text: str, imports: Mapping[str, str]) -> list[Any]:
         raise RegistryError(Code.INTERNAL, f"protoc cannot run: {error}") from None
 
 
-def _reason(output: str) -> str:
+def _reason(output: str, names: list[str]) -> str:
+    output = re.sub(r"(?m)^(\d+)\.in(?=:)", lambda found: "".join(names[int(found[1]) :][:1]), output)
     lines = [
         line for line in output.splitlines() if "warning" not in line.lower() and not line.startswith("W0")
     ]
     return (
-        " ".join(re.sub(rf"^(?:{MAIN}|\d+\.in):(?=\d)", "line ", line) for line in lines[:5])
+        " ".join(re.sub(rf"^{MAIN}:(?=\d)", "line ", line) for line in lines[:5]).replace(f"{MAIN}: ", "")
         or "it is too large to compile"
     )

@@ -1,0 +1,101 @@
+"""Validates a JSON value with the library, corrected where it would refuse a valid one or take too long."""
+
+import json
+import re
+from collections.abc import Iterator
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any, Final
+
+import attrs
+from jsonschema import ValidationError, exceptions, validators
+from referencing.exceptions import Unresolvable
+
+from barnabas.registry import json_text
+from barnabas.registry.errors import DataError, RegistryError
+from barnabas.registry.formats import json_patterns
+from barnabas.registry.limits import Budget
+
+_EXPONENT_MAX: Final = 1000
+
+
+class _Number(float):
+    """Keeps its decimal digits, because 19.99 is a multiple of 0.01 and its nearest float is not."""
+
+    exact: Decimal
+
+    def __init__(self, text: str) -> None:
+        self.exact = Decimal(text)
+
+
+def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
+    """Raise DataError unless JSON text fits a schema."""
+    budget = Budget("validating the record", 100_000 + 100 * len(text))
+    classes: dict[Any, Any] = {}
+
+    def corrected(base: Any) -> Any:
+        if base not in classes:
+            classes[base] = validators.extend(base, _KEYWORDS)
+            classes[base].evolve = evolve
+        return classes[base]
+
+    def evolve(self: Any, **changes: Any) -> Any:
+        """Pay for each subschema, and follow a reference into its own draft."""
+        budget.spend(5)
+        given = {one.alias: getattr(self, one.name) for one in attrs.fields(type(self)) if one.init} | changes
+        base = validators.validator_for(given["schema"], default=None)
+        return (type(self) if base in (None, validators.Draft3Validator) else corrected(base))(**given)
+
+    try:
+        value = json.loads(text, parse_float=_Number, parse_constant=int)
+        error = exceptions.best_match(corrected(draft)(schema, registry=registry).iter_errors(value))
+    except (ValueError, ArithmeticError, RecursionError, RegistryError, Unresolvable, re.error) as failure:
+        raise DataError(str(failure)) from None
+    if error is not None:
+        raise DataError(f"{error.json_path}: {error.message[:500]}")
+
+
+def _multiple_of(validator: Any, step: Any, value: Any, _: Any) -> Iterator[Any]:
+    if validator.is_type(value, "number"):
+        exact = Decimal(getattr(value, "exact", value))
+        if abs(exact.adjusted()) > _EXPONENT_MAX or Fraction(exact) % Fraction(str(step)):
+            yield ValidationError(f"{exact} is not a multiple of {step}")
+
+
+def _unique_items(validator: Any, is_unique: Any, value: Any, _: Any) -> Iterator[Any]:
+    """The library compares all pairs of objects."""
+    if is_unique and validator.is_type(value, "array"):
+        distinct = {json_text.dump(one, sort=True) for one in value}
+        if len(distinct) != len(value):
+            yield ValidationError("the items are not unique")
+
+
+def _pattern(validator: Any, pattern: str, value: Any, _: Any) -> Iterator[Any]:
+    search = json_patterns.searcher(pattern)
+    if search and validator.is_type(value, "string") and not search(value):
+        yield ValidationError(f"{value!r} does not match {pattern!r}")
+
+
+def _pattern_properties(validator: Any, patterns: Any, value: Any, _: Any) -> Iterator[Any]:
+    for pattern, schema in patterns.items() if validator.is_type(value, "object") else ():
+        for name in filter(json_patterns.searcher(pattern) or (lambda _: False), value):
+            yield from validator.descend(value[name], schema, path=name, schema_path=pattern)
+
+
+def _additional_properties(validator: Any, others: Any, value: Any, schema: Any) -> Iterator[Any]:
+    if validator.is_type(value, "object"):
+        searches = [json_patterns.searcher(one) for one in schema.get("patternProperties", ())]
+        rest = {name: one for name, one in value.items() if not any(not at or at(name) for at in searches)}
+        plain = {"properties": schema.get("properties", {})}
+        yield from validators.Draft7Validator.VALIDATORS["additionalProperties"](
+            validator, others, rest, plain
+        )
+
+
+_KEYWORDS: Final = {
+    "multipleOf": _multiple_of,
+    "uniqueItems": _unique_items,
+    "pattern": _pattern,
+    "patternProperties": _pattern_properties,
+    "additionalProperties": _additional_properties,
+}

@@ -1,0 +1,127 @@
+r"""The regular expressions of JSON Schemas, which Confluent's serializers compile with Java's `Pattern`.
+
+They are translated for Python's `re`, which lacks `\p{L}` and `(?<name>...)` among others.
+"""
+
+import functools
+import re
+import sys
+import unicodedata
+from collections import defaultdict
+from collections.abc import Callable
+from itertools import groupby
+from typing import Final
+
+_ESCAPE: Final = r"\\(?:Q.*?(?:\\E|\Z)|[pPx]\{[^{}]*\}|[pPc].|k<\w+>|.?)"
+_TOKEN: Final = re.compile(
+    rf"{_ESCAPE}|\[\^?\]?|\(\?<(?=[A-Za-z])|\(\?[a-zA-Z-]+[):]|\(\?<[=!]|\{{\d+(?:,\d*)?\}}|&&|.", re.DOTALL
+)
+_CLASSES: Final = {
+    "Alpha": "a-zA-Z", "Digit": "0-9", "Alnum": "a-zA-Z0-9", "Lower": "a-z", "Upper": "A-Z", "Space": r"\s",
+    "XDigit": "0-9a-fA-F", "ASCII": r"\x00-\x7f", "Print": " -~", "Graph": "!-~", "Punct": r"!-/:-@\[-`{-~",
+}  # fmt: skip
+_ESCAPES: Final = {r"\e": r"\x1b", r"\z": r"\Z", r"\Z": "$"}
+_CACHED_CHARS_MAX: Final = 2000
+"""`re` keeps 512 patterns, whatever their size."""
+
+_UNTRANSLATED: Final = (r"\h", r"\H", r"\R", r"\X", r"\V", r"\G")
+
+
+class _UntranslatableError(Exception):
+    """The pattern is valid, but `re` cannot express it."""
+
+
+def defect(pattern: str) -> str | None:
+    """Return why a pattern is no regular expression. Matches nothing, so it is safe for a peer's text."""
+    try:
+        re.compile(_translated(pattern, None), re.ASCII)
+        if len(pattern) > _CACHED_CHARS_MAX:
+            re.purge()
+    except (re.error, OverflowError, RecursionError) as error:
+        return f"the pattern {pattern[:80]!r} is no regular expression: {getattr(error, 'msg', error)}"
+    return None
+
+
+@functools.lru_cache(maxsize=1000)
+def searcher(pattern: str) -> Callable[[str], object] | None:
+    """Return a function whose result is true for a text with a match; None if `re` cannot run it."""
+    try:
+        return re.compile(_translated(pattern, _members), re.ASCII).search
+    except (re.error, OverflowError, _UntranslatableError):
+        return None
+
+
+def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str:
+    """Without `members`, only the syntax matters, and what `re` lacks gets a stand-in."""
+
+    def stand_in(text: str) -> str:
+        if members is not None:
+            raise _UntranslatableError
+        return text
+
+    parts: list[str] = []
+    depth, previous = 0, ""
+    for text in _TOKEN.findall(pattern):
+        part = text
+        if text[:2] in (r"\p", r"\P") and len(text) > 2:
+            part = members(text[2:].strip("{}"), text[1] == "P") if members else r"\w"
+            part = part if depth else f"[{part}]"
+        elif text[0] == "\\":
+            part = stand_in(r"\w") if text in _UNTRANSLATED else _escape(text)
+        elif text[0] == "[":
+            part = stand_in("a") if depth else text
+            depth += 1
+        elif depth:
+            depth -= text == "]"
+            is_nested = text == "&&" or (text == "]" and depth)
+            follows_class = previous[:2].lower() in (r"\w", r"\d", r"\s", r"\p")
+            is_literal = text in "&|~" or (text == "-" and (follows_class or previous == "-"))
+            part = stand_in("a") if is_nested else f"\\{text}" if is_literal else text
+        elif text == "P" and parts[-2:] == ["(", "?"]:
+            raise re.error("a named group is written (?<name>...)")
+        elif text == "{":
+            raise re.error("a { that starts no repetition needs a backslash")
+        elif text in ("(?<=", "(?<!") and members is None:
+            part = "(?:"  # Java allows any length here
+        elif text == "(?<":
+            part = "(?P<"
+        elif text[:2] == "(?" and text[-1] in "):" and members is None:
+            part = "(?:" if text[-1] == ":" else ""
+        elif text in "^$" and members is None:
+            part = "a"  # Java lets them repeat
+        parts.append(part)
+        previous = text
+    if depth:
+        raise re.error("a [ is not closed")
+    return "".join(parts)
+
+
+def _escape(text: str) -> str:
+    if text[:2] == r"\Q":
+        return re.escape(text[2:].removesuffix(r"\E"))
+    if text[:3] == r"\k<":
+        return f"(?P={text[3:-1]})"
+    if text[:3] == r"\x{":
+        return rf"\U{text[3:-1]:0>8}"
+    if text[:2] == r"\c" and len(text) == 3:
+        return rf"\U{ord(text[2]) ^ 64:08x}"
+    return _ESCAPES.get(text, text)
+
+
+def _members(name: str, is_negated: bool) -> str:
+    """Return the inside of a character class for a POSIX class or a Unicode category."""
+    if name in _CLASSES and not is_negated:
+        return _CLASSES[name]
+    name = name.removeprefix("Is").replace("Letter", "L").replace("Number", "N")
+    if not any(one.startswith(name) for one in _categories()):
+        raise _UntranslatableError
+    return "".join(ranges for one, ranges in _categories().items() if one.startswith(name) != is_negated)
+
+
+@functools.cache
+def _categories() -> dict[str, str]:
+    found: dict[str, str] = defaultdict(str)
+    for name, run in groupby(range(sys.maxunicode + 1), lambda code: unicodedata.category(chr(code))):
+        codes = list(run)
+        found[name] += rf"\U{codes[0]:08x}-\U{codes[-1]:08x}"
+    return found

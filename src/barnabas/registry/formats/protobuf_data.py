@@ -1,0 +1,192 @@
+"""Protobuf records to and from JSON. A record starts with the indexes of its message in the file.
+
+Clients disagree on whether the entry types of maps count among nested messages. Where that leaves two
+messages, the one whose fields the record fits is taken, and if both fit, the record is refused.
+
+Exact JSON gets `@type` if another message has the same fields, and `@wire` with the encoded message if the
+JSON mapping would lose something, such as a field that the schema lacks.
+"""
+
+import base64
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import cached_property
+from typing import Any, Final
+
+from google.protobuf import json_format, message_factory
+from google.protobuf.message import Error as ProtobufError
+
+from barnabas.base.errors import DecodeError
+from barnabas.protocol.varint import decode_varint, encode_varint
+from barnabas.registry.errors import AmbiguousMessageError, DataError
+from barnabas.registry.formats import Style
+from barnabas.registry.formats.protobuf_compatibility import messages_by_name
+from barnabas.registry.limits import NESTING_MAX
+
+_TYPE, _WIRE = "@type", "@wire"
+_WAYS: Final = ("counted", "skipped")
+
+
+@contextmanager
+def _as_data_error() -> Iterator[None]:
+    try:
+        yield
+    except DataError:
+        raise
+    except (DecodeError, ProtobufError, json_format.Error, ValueError, TypeError, RecursionError) as error:
+        raise DataError(" ".join(str(error).split())) from None
+
+
+class Codec:
+    """Methods raise DataError.
+
+    Args:
+        files: the schema's descriptors, its own last.
+    """
+
+    def __init__(self, files: Sequence[Any], pool: Any) -> None:
+        self._file, self._pool = files[-1], pool
+        if not self._file.message_type and len(self._file.public_dependency) == 1:  # it stands for that file
+            name = self._file.dependency[self._file.public_dependency[0]]
+            self._file = next(one for one in files if one.name == name)
+
+    def _name(self, indexes: Sequence[int], way: str = "counted") -> str | None:
+        names, choices = [self._file.package], self._file.message_type
+        for index in indexes:
+            choices = [one for one in choices if way == "counted" or not one.options.map_entry]
+            if not 0 <= index < len(choices) or choices[index].options.map_entry:
+                return None
+            names.append(choices[index].name)
+            choices = choices[index].nested_type
+        return ".".join(filter(None, names))
+
+    def _indexes(self, name: str, way: str) -> list[int]:
+        indexes, choices = [], self._file.message_type
+        for part in name.removeprefix(f"{self._file.package}.").split("."):
+            choices = [one for one in choices if way == "counted" or not one.options.map_entry]
+            names = [one.name for one in choices]
+            if part not in names:
+                raise DataError(f"the schema has no message {name}")
+            indexes.append(names.index(part))
+            choices = choices[indexes[-1]].nested_type
+        return indexes
+
+    def _class(self, name: str) -> Any:
+        return message_factory.GetMessageClass(self._pool.FindMessageTypeByName(name))
+
+    def _fitting(self, name: str | None, data: bytes) -> Any:
+        """Return the message if it has all the fields in the data, or else None."""
+        with suppress(ProtobufError):
+            if name is not None:
+                message = self._class(name).FromString(data)
+                size = len(message.SerializeToString())
+                message.DiscardUnknownFields()
+                return message if len(message.SerializeToString()) == size else None
+        return None
+
+    def _read(self, payload: bytes, style: Style) -> Any:
+        try:
+            indexes, data = _split(payload)
+            ways = [style.map_entries] if style.map_entries else _WAYS
+            names = list(dict.fromkeys(filter(None, (self._name(indexes, way) for way in ways))))
+            if not names:
+                raise DataError(f"the schema has no message at the indexes {indexes}")
+        except (DataError, DecodeError):
+            if (message := self._fitting(self._name([0]), payload)) is None:
+                raise
+            return message  # kafkajs's registry client writes no indexes
+        if len(names) == 1:
+            return self._class(names[0]).FromString(data)
+        fitting = [one for name in names if (one := self._fitting(name, data)) is not None]
+        if len(fitting) != 1:
+            raise AmbiguousMessageError(
+                "it is {} with --map-entries counted, and {} with --map-entries skipped".format(*names)
+            )
+        return fitting[0]
+
+    def message_name(self, payload: bytes, style: Style) -> str | None:
+        with _as_data_error():
+            name: str = self._read(payload, style).DESCRIPTOR.full_name
+        return None if name == self._name([0]) else name
+
+    def _document(self, message: Any) -> Any:
+        return json_format.MessageToDict(
+            message, preserving_proto_field_name=True, descriptor_pool=self._pool
+        )
+
+    @cached_property
+    def _fields(self) -> dict[str, set[str]]:
+        """The names that JSON can use in each message of the file."""
+        return {
+            name[1:]: {text for field in one.field for text in (field.name, field.json_name)}
+            for name, one in messages_by_name([self._file]).items()
+            if not one.options.map_entry
+        }
+
+    def decode(self, payload: bytes, style: Style) -> str:
+        with _as_data_error():
+            message = self._read(payload, style)
+            document, chars_max = self._document(message), 1_000_000 + 50 * len(payload)
+            text = _bounded_json(document, chars_max)
+            if not style.is_exact or not isinstance(document, dict):
+                return text
+            name, extras = message.DESCRIPTOR.full_name, {}
+            if name != self._name([0]) and sum(document.keys() <= one for one in self._fields.values()) > 1:
+                extras[_TYPE] = name
+            if not self._survives(message, text):
+                extras[_WIRE] = base64.b64encode(message.SerializePartialToString()).decode()
+            return _bounded_json(extras | document, chars_max) if extras else text
+
+    def _survives(self, message: Any, text: str) -> bool:
+        with suppress(json_format.Error, ProtobufError):
+            copy = json_format.Parse(text, type(message)(), descriptor_pool=self._pool)
+            return bool(
+                copy.SerializeToString(deterministic=True) == message.SerializeToString(deterministic=True)
+            )
+        return False
+
+    def encode(self, text: str, name: str | None, style: Style) -> bytes:
+        with _as_data_error():
+            wire = None
+            if (
+                '"@' in text
+                and isinstance(document := json.loads(text), dict)
+                and document.keys() & {_TYPE, _WIRE}
+            ):
+                name, wire = str(document.pop(_TYPE, name or "")) or None, document.pop(_WIRE, None)
+                text = json.dumps(document)
+            counted, skipped = ([0] if name is None else self._indexes(name, way) for way in _WAYS)
+            if (name := self._name(counted)) is None:
+                raise DataError("the schema has no such message")
+            if counted != skipped and style.map_entries is None:
+                style.warn(f"JavaScript and some Java consumers need --map-entries skipped to read {name}")
+            if wire is None:
+                data = json_format.Parse(
+                    text, self._class(name)(), descriptor_pool=self._pool
+                ).SerializeToString()
+            elif self._document(self._class(name).FromString(data := base64.b64decode(wire))) != document:
+                raise DataError(f"its fields differ from {_WIRE}; remove that to change them")
+        indexes = skipped if style.map_entries == "skipped" else counted
+        return b"".join([*map(encode_varint, [0] if indexes == [0] else [len(indexes), *indexes]), data])
+
+
+def _split(payload: bytes) -> tuple[list[int], bytes]:
+    count, position = decode_varint(payload, 0, len(payload))
+    if not 0 <= count <= NESTING_MAX:
+        raise DataError(f"it claims {count} message indexes")
+    indexes = []
+    for _ in range(count):
+        index, position = decode_varint(payload, position, len(payload))
+        indexes.append(index)
+    return indexes or [0], payload[position:]
+
+
+def _bounded_json(document: object, chars_max: int) -> str:
+    """A few bytes of a record can stand for a very long name."""
+    pieces = []
+    for piece in json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).iterencode(document):
+        if (chars_max := chars_max - len(piece)) < 0:
+            raise DataError("it is too large as JSON")
+        pieces.append(piece)
+    return "".join(pieces)

@@ -1,0 +1,225 @@
+"""What `consume` prints, `produce` writes back as the same value."""
+
+import io
+import json
+import math
+import random
+
+import fastavro
+import pytest
+from google.protobuf import message_factory
+
+from barnabas.registry.errors import AmbiguousMessageError, DataError
+from barnabas.registry.formats import Style
+from tests.registry.memory import parse, proto, record
+
+ROUNDS = [150, pytest.param(20_000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
+TEXTS = ["", "A", "NaN", "1.50", "1970-01-02", "ab", "\0\n\xff", "long", "@long", "null"]
+NUMBERS = {
+    "int": [0, 1, -(2**31)],
+    "long": [0, 1, 2**53 + 1, -(2**63), 2**63 - 1],
+    "float": [0.0, -0.0, 1.0, 0.1, 1e-45, 3.4028234e38, math.inf, math.nan],
+    "double": [0.0, -0.0, 1.0, 0.1, 2.0**53, 5e-324, 1.7e308, -math.inf, math.nan],
+}
+LOGICAL = {
+    "int": ["date", "time-millis"],
+    "long": ["timestamp-millis", "timestamp-micros", "local-timestamp-micros", "time-micros"],
+}
+
+
+def primitive(kind, value):
+    fastavro.schemaless_writer(out := io.BytesIO(), kind, value)
+    return out.getvalue()
+
+
+def avro_type(generator, kind, depth):
+    """Return a schema, and a function that returns the bytes of a random value."""
+    name = f"T{generator.getrandbits(40)}"
+    if kind in NUMBERS:
+        logical = generator.choice([None, None, *LOGICAL.get(kind, ())])
+        return {"type": kind, "logicalType": logical}, lambda: primitive(
+            kind, generator.choice(NUMBERS[kind])
+        )
+    if kind in ("string", "bytes"):
+        encoding = "utf-8" if kind == "string" else "latin-1"
+        return kind, lambda: primitive("bytes", generator.choice(TEXTS).encode(encoding))
+    if kind in ("record", "array", "map"):
+        inner, value = avro_union(generator, depth - 1)
+        if kind == "record":
+            field = generator.choice(["a", "long"])
+            return record(name, **{field: inner}), value
+        key = (lambda: primitive("string", generator.choice(TEXTS))) if kind == "map" else bytes
+        return {
+            "type": kind,
+            "items": inner,
+            "values": inner,
+        }, lambda: generator.choice([b"", b"\2" + key() + value()]) + b"\0"
+    schema, values = {
+        "null": ("null", [b""]),
+        "boolean": ("boolean", [b"\0", b"\1"]),
+        "enum": ({"type": "enum", "name": name, "symbols": ["A", "NaN"]}, [b"\0", b"\2"]),
+        "fixed": ({"type": "fixed", "name": name, "size": 2}, [b"ab", b"\0\xff"]),
+        "decimal": (
+            {"type": "fixed", "name": name, "size": 2, "logicalType": "decimal", "precision": 5, "scale": 2},
+            [b"\0\x96", b"\x80\0"],
+        ),
+    }[kind]
+    return schema, lambda: generator.choice(values)
+
+
+def avro_union(generator, depth):
+    kinds = [*NUMBERS, "string", "bytes", "null", "boolean", "enum", "enum", "fixed", "decimal"]
+    kinds += ["record", "record", "record", "array", "map"] if depth else []
+    branches = [
+        avro_type(generator, kind, depth) for kind in generator.sample(kinds, generator.randint(1, 5))
+    ]
+
+    def value():
+        index = generator.randrange(len(branches))
+        return primitive("long", index) + branches[index][1]()
+
+    return [schema for schema, _ in branches], value
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_every_avro_record_is_written_back_with_the_same_bytes(rounds):
+    generator = random.Random(1)
+    for _ in range(rounds):
+        schema, value = avro_union(generator, 2)
+        parsed = parse("AVRO", schema)
+        for data in (value() for _ in range(10)):
+            assert parsed.encode(parsed.decode(data)) == data, (schema, parsed.decode(data))
+
+
+@pytest.mark.parametrize(
+    ("schema", "data", "printed"),
+    [
+        ([record("A", x="int"), record("B", x="int")], b"\0\2", '{"x":1}'),
+        ([record("A", x="int"), record("n.B", x="int")], b"\2\2", '{"n.B":{"x":1}}'),
+        ([record("A", x="int"), record("B", y="int")], b"\2\2", '{"y":1}'),
+        (["double", "long"], b"\2" + primitive("long", 2**53 + 1), "9007199254740993"),
+        (["long", "double"], b"\2" + primitive("double", 5), "5.0"),
+        (["int", "long"], b"\2\2", '{"long":1}'),
+        (["int", "long", {"type": "map", "values": "int"}], b"\2\2", '{"@long":1}'),
+        (["null", "string"], b"\2\2x", '"x"'),
+        ('"bytes"', b"\2ab", '"\\u0002ab"'),
+        ({"type": "bytes"}, b"", '""'),
+        (record(x="bytes"), b"\4ab", '{"x":"ab"}'),
+    ],
+)
+def test_avro_names_a_branch_only_where_it_must(schema, data, printed):
+    parsed = parse("AVRO", schema)
+    assert (parsed.decode(data), parsed.encode(printed)) == (printed, data)
+
+
+EVENTS = """syntax = "proto3"; package p; import "google/protobuf/timestamp.proto";
+message Order { int64 id = 1; map<string, string> labels = 2; float share = 3; optional bytes raw = 4;
+  oneof pick { Kind kind = 5; Order next = 6; } repeated double rates = 7; google.protobuf.Timestamp at = 8;
+  message Paid { int64 id = 1; } message Refunded { int64 id = 1; string why = 2; } }
+message Audit { int64 id = 1; } enum Kind { NONE = 0; }"""
+INDEXES = {"p.Order": b"\0", "p.Audit": b"\2\2", "p.Order.Paid": b"\4\0\2", "p.Order.Refunded": b"\4\0\4"}
+
+
+def order_fields(generator, depth):
+    fields = {
+        "id": generator.choice(NUMBERS["long"]),
+        "labels": {generator.choice(TEXTS): generator.choice(TEXTS)},
+        "share": generator.choice(NUMBERS["float"]),
+        "raw": generator.choice([b"", b"\xff"]),
+        "rates": generator.sample(NUMBERS["double"], 2),
+        "at": {"seconds": generator.choice([0, 2**31]), "nanos": generator.choice([0, 1])},
+    } | ({"next": order_fields(generator, depth - 1)} if depth else {"kind": generator.choice([0, 7])})
+    return {name: one for name, one in fields.items() if generator.random() < 0.5}
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_every_protobuf_record_is_written_back_as_the_same_message(rounds):
+    generator, parsed, style = random.Random(1), parse("PROTOBUF", EVENTS), Style(map_entries="counted")
+    for _ in range(rounds):
+        name = generator.choice(sorted(INDEXES))
+        kind = message_factory.GetMessageClass(parsed._pool.FindMessageTypeByName(name))
+        fields = (
+            order_fields(generator, 2) if name == "p.Order" else {"id": generator.choice(NUMBERS["long"])}
+        )
+        unknown = generator.choice([b"", b"", b"", b"\x78\x01"])
+        data = INDEXES[name] + kind(**fields).SerializeToString() + unknown
+        printed = parsed.decode(data, style)
+        assert parsed.encode(printed, style=style) == data, printed
+        assert ("@wire" in printed) == bool(
+            unknown or "3.4028235e+38" in printed
+        )  # which JSON cannot take back
+
+
+def test_protobuf_adds_to_its_json_only_what_would_be_lost():
+    parsed = parse("PROTOBUF", EVENTS)
+    assert parsed.decode(b"\0\x08\x01") == '{"id":"1"}'
+    assert parsed.decode(b"\2\2\x08\x01") == '{"@type":"p.Audit","id":"1"}'
+    assert parsed.decode(b"\2\2\x08\x01", Style(is_exact=False)) == '{"id":"1"}'
+    assert parsed.decode(b"\4\0\4\x12\x01x") == '{"why":"x"}'
+    with pytest.raises(DataError, match="differ from @wire"):
+        parsed.encode(parsed.decode(b"\0\x08\x01\x78\x01").replace('"1"', '"2"'))
+
+
+def test_an_index_that_clients_count_differently_is_never_guessed():
+    parsed, warnings = parse("PROTOBUF", EVENTS), []
+    counted, skipped = Style(map_entries="counted"), Style(map_entries="skipped")
+    either = b"\4\0\2\x08\x01"
+    with pytest.raises(
+        AmbiguousMessageError, match=r"Paid with --map-entries counted, and p\.Order\.Refunded"
+    ):
+        parsed.decode(either)
+    assert [parsed.message_name(either, one) for one in (counted, skipped)] == [
+        "p.Order.Paid",
+        "p.Order.Refunded",
+    ]
+    assert parsed.decode(either + b"\x12\x01x") == '{"id":"1","why":"x"}'  # Paid has no such field
+    assert parsed.message_name(b"\4\0\0") == "p.Order.Paid"
+    assert parsed.encode('{"id": 1}', "Order.Refunded", skipped) == either
+    assert parsed.encode('{"id": 1}', "Order.Paid", Style(warn=warnings.append)) == either
+    assert "--map-entries skipped" in warnings[0]
+
+
+def test_protobuf_without_indexes_or_behind_a_public_import_is_read():
+    assert parse("PROTOBUF", EVENTS).decode(b"\x08\x01") == '{"id":"1"}'
+    wrapper = parse(
+        "PROTOBUF", 'syntax = "proto3"; import public "m.proto";', {"m.proto": proto("int32 a = 1;")}
+    )
+    assert wrapper.decode(b"\0\x08\x01") == '{"a":1}'
+
+
+def json_value(generator, depth):
+    """Return JSON text, with numbers that a float would change."""
+    if depth and generator.random() < 0.6:
+        items = [json_value(generator, depth - 1) for _ in range(generator.randrange(3))]
+        named = (f"{json.dumps(generator.choice(TEXTS))}:{one}" for one in items)
+        return generator.choice([f"[{','.join(items)}]", f"{{{','.join(named)}}}"])
+    numbers = ["1.10", "-0.0", "1e400", "12345678901234567890.123", "9007199254740993"]
+    return generator.choice([*numbers, "null", '"a \\" b\\u00e9 é"', '"\\ud800"'])
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_every_json_record_is_written_back_with_the_same_bytes(rounds):
+    generator, parsed = random.Random(1), parse("JSON", {"items": {"$ref": "#"}, "exclusiveMinimum": -1})
+    for data in (json_value(generator, 3).encode() for _ in range(rounds)):
+        assert parsed.encode(parsed.decode(data)) == data
+
+
+OLD_DRAFT = {"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0, "exclusiveMinimum": True}
+
+
+@pytest.mark.parametrize(
+    ("schema", "fits", "does_not"),
+    [
+        ({"multipleOf": 0.01}, "19.99", "19.995"),
+        ({"multipleOf": 0.1}, "123456789012345678901.3", "0.30000000000000000001"),
+        ({"pattern": r"^(?<a>\p{Lu})[\p{L}\d]\k<a>$"}, '"ÉßÉ"', '"éßé"'),
+        ({"pattern": r"^[\w-.]\W$"}, '"-é"', '"+é"'),
+        ({"patternProperties": {r"^\p{L}$": {}}, "additionalProperties": False}, '{"é":1}', '{"1":1}'),
+        ({"$ref": "old.json"}, "0.5", "0"),
+    ],
+)
+def test_json_that_fits_its_schema_is_written(schema, fits, does_not):
+    parsed = parse("JSON", schema, {"old.json": OLD_DRAFT})
+    assert parsed.encode(fits) == fits.encode()
+    with pytest.raises(DataError):
+        parsed.encode(does_not)
