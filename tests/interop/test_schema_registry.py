@@ -1,5 +1,6 @@
 """Real serializers write records whose schemas have references, and read them after a `kill -9`."""
 
+import base64
 import json
 import subprocess
 from pathlib import Path
@@ -11,9 +12,10 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pool, message_factory
-from google.protobuf.descriptor_pb2 import FileDescriptorProto
-from google.protobuf.json_format import MessageToDict
+from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+from google.protobuf.json_format import MessageToDict, ParseDict
 
+from barnabas.registry.formats import protoc
 from barnabas.testing import KafkaBroker
 from harness import toolchain
 from tests.registry.memory import record, text
@@ -88,22 +90,157 @@ def output(*command):
 
 
 def test_franz_go(kafka):
-    try:
-        program = toolchain.built_go(HERE / "registry_go")
-    except toolchain.ToolchainMissingError as error:
-        toolchain.unavailable(str(error))
+    program = tool(toolchain.built_go, HERE / "registry_go")
     written = bytes.fromhex(output(program, kafka.schema_registry_url, "encode", json.dumps(ORDER)))
     data = across_a_kill(kafka, "go", written)
     assert json.loads(output(program, kafka.schema_registry_url, "decode", data.hex())) == ORDER
 
 
+MONEY = 'syntax = "proto3"; package shop; message Money { int32 cents = 1; map<string, int32> taxes = 2; }'
+SHOP = """syntax = "proto3"; package shop;
+import "shop/money.proto"; import "google/protobuf/timestamp.proto";
+message Order {
+  map<string, string> labels = 1; map<int32, Money> lines = 2; optional google.protobuf.Timestamp at = 3;
+  message Paid { Money total = 1; }
+  message Refunded { oneof cause { string why = 2; int32 code = 3; } }
+}"""
+EVENTS = [
+    {
+        "name": "shop.Order",
+        "value": {"labels": {"a": "é"}, "lines": {"7": {"taxes": {"vat": 2}}}, "at": "2026-01-31T10:00:00Z"},
+    },
+    {"name": "shop.Order.Paid", "value": {"total": {"cents": 5}}},
+    {"name": "shop.Order.Refunded", "value": {"why": "late"}},
+]
+VALUES = [one["value"] for one in EVENTS]
+DECLARED_MAPS = """syntax = "proto3";
+package shop;
+
+import "shop/money.proto";
+import "google/protobuf/timestamp.proto";
+
+message Order {
+  repeated .shop.Order.LabelsEntry labels = 1;
+  repeated .shop.Order.LinesEntry lines = 2;
+  optional .google.protobuf.Timestamp at = 3;
+
+  message LabelsEntry { option map_entry = true; string key = 1; string value = 2; }
+  message LinesEntry { option map_entry = true; int32 key = 1; .shop.Money value = 2; }
+  message Paid { .shop.Money total = 1; }
+  message Refunded { oneof cause { string why = 2; int32 code = 3; } }
+}
+"""
+"""The form in which Confluent's Java serializer, which is not on Maven Central, sends the same file."""
+
+
+@pytest.fixture(scope="module")
+def files():
+    return protoc.compile_text(SHOP, {"shop/money.proto": MONEY}).files
+
+
+def as_java(kafka, subject, schema):
+    kafka.schemas.register("java-money", MONEY)
+    kafka.schemas.register(subject, schema, references={"shop/money.proto": "java-money"})
+    return [kafka.schemas.encode(subject, one["value"], message=one["name"]) for one in EVENTS]
+
+
+@pytest.fixture(scope="module")
+def java_records(kafka):
+    return as_java(kafka, "java-events", DECLARED_MAPS)
+
+
+def tool(build, *arguments):
+    try:
+        return build(*arguments)
+    except toolchain.ToolchainMissingError as error:
+        toolchain.unavailable(str(error))
+
+
+def exchange(kafka, command, topic, files, write, read):
+    """Have a client write messages, and read its own records and then others. Return both results.
+
+    The job has the registry's `url`, the `topic`, the `files` as a descriptor set, the messages to `write`
+    by `name` and `value`, and the records to `read`. Bytes are in base64.
+    """
+    job = {"url": kafka.schema_registry_url, "topic": topic, "write": write, "read": read}
+    job["files"] = FileDescriptorSet(file=files).SerializeToString()
+    result = json.loads(output(*command, json.dumps(job, default=lambda one: base64.b64encode(one).decode())))
+    return [base64.b64decode(one) for one in result["written"]], result["read"]
+
+
+def test_maps_and_nested_messages_in_python(kafka, files, java_records):
+    pool, context = descriptor_pool.DescriptorPool(), SerializationContext("python", MessageField.VALUE)
+    for one in files:
+        pool.AddSerializedFile(one.SerializeToString())
+    client = SchemaRegistryClient({"url": kafka.schema_registry_url})
+    for event, theirs in zip(EVENTS, java_records, strict=True):
+        kind = message_factory.GetMessageClass(pool.FindMessageTypeByName(event["name"]))
+        data = ProtobufSerializer(kind, client)(ParseDict(event["value"], kind()), context)
+        assert (kafka.schemas.decode(data), data[5:]) == (event["value"], theirs[5:])
+        for one in (data, theirs):
+            assert MessageToDict(ProtobufDeserializer(kind, {}, client)(one, context)) == event["value"]
+
+
+def test_maps_and_nested_messages_in_go(kafka, files):
+    """It cannot parse a declared entry, which stays in Java's text if a nested message follows it."""
+    head, labels, lines, *rest = DECLARED_MAPS.removesuffix("}\n").split("  message ")
+    java_records = as_java(kafka, "java-maps-last", "message ".join([head, *rest, labels, lines]) + "}")
+    program = tool(toolchain.built_go, HERE / "registry_confluent_go")
+    written, read = exchange(kafka, [program], "go-events", files, EVENTS, java_records)
+    assert ([kafka.schemas.decode(one) for one in written], read) == (VALUES, EVENTS * 2)
+
+
+def test_maps_and_nested_messages_in_confluents_node_client(kafka, files, java_records):
+    """It skips maps in the indexes, so it cannot read a nested message that Java wrote."""
+    program = tool(toolchain.installed_node, HERE / "registry_node", "clients")
+    written, read = exchange(kafka, ["node", program, "confluent"], "node", files, EVENTS, java_records[:1])
+    assert ([kafka.schemas.decode(one) for one in written], read) == (VALUES, EVENTS + EVENTS[:1])
+    assert written[2][5:8] == b"\4\0\2"
+
+
+def test_references_in_kafkajs(kafka):
+    program = tool(toolchain.installed_node, HERE / "registry_node", "clients")
+    labelled = {"labels": {"a": "é"}} | ORDER
+    schemas = {
+        "AVRO": (
+            "shop.Customer",
+            CUSTOMER,
+            record("shop.Order", labels={"type": "map", "values": "string"}, customer="shop.Customer"),
+        ),
+        "JSON": (
+            "urn:shop:c",
+            {"$id": "urn:shop:c", "type": "object"},
+            {"type": "object", "properties": {"customer": {"$ref": "urn:shop:c"}}},
+        ),
+        "PROTOBUF": (
+            "c.proto",
+            'syntax = "proto3"; message Customer { string name = 1; }',
+            'syntax = "proto3"; import "c.proto"; '
+            "message Order { map<string, string> labels = 1; Customer customer = 2; }",
+        ),
+    }
+    write, read = [], []
+    for kind, (name, referenced, schema) in schemas.items():
+        write.append(
+            {
+                "type": kind,
+                "name": name,
+                "referenced": text(referenced),
+                "schema": text(schema),
+                "value": labelled,
+            }
+        )
+        kafka.schemas.register(f"own-{name}", referenced, schema_type=kind)
+        kafka.schemas.register(f"own-{kind}", schema, schema_type=kind, references={name: f"own-{name}"})
+        read.append(kafka.schemas.encode(f"own-{kind}", labelled))
+    written, values = exchange(kafka, ["node", program, "kafkajs"], "kafkajs", [], write, read)
+    assert ([kafka.schemas.decode(one) for one in written], values) == ([labelled] * 3, [labelled] * 6)
+
+
 @pytest.mark.java
 @pytest.mark.slow
 def test_spring_cloud_stream(kafka):
-    try:
-        classes = toolchain.compiled_java(HERE / "registry_java", toolchain.registry_classpath)
-    except toolchain.ToolchainMissingError as error:
-        toolchain.unavailable(str(error))
+    classes = tool(toolchain.compiled_java, HERE / "registry_java", toolchain.registry_classpath)
     java = [
         toolchain.java_command(),
         *toolchain.JVM_FLAGS,
