@@ -1,4 +1,4 @@
-"""Startup of a test broker with a schema registry relative to `barnabas serve`, and lookups by id.
+"""Startup of a test broker with a schema registry relative to `barnabas serve`, lookups, and registrations.
 
 python -m benchmarks.schema_registry [--rounds 15] [--schemas 10000]
 """
@@ -8,7 +8,9 @@ import http.client
 import json
 import random
 import tempfile
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from statistics import median
@@ -22,6 +24,7 @@ from harness.broker import BarnabasBroker
 
 FEW = 100
 LOOKUPS = 2000
+HISTORIES = (3, 300)
 
 
 def connect(kafka):
@@ -45,9 +48,57 @@ def registry_startup_ms():
         return (time.perf_counter() - began) * 1000
 
 
-def schema_text(number):
-    fields = [{"name": f"field{at}", "type": "long"} for at in range(10)]
-    return json.dumps({"type": "record", "name": f"R{number}", "fields": fields})
+def schema_text(number, fields=10):
+    described = [{"name": f"field{at}", "type": "long", "default": 0} for at in range(fields)]
+    return json.dumps({"type": "record", "name": f"R{number}", "fields": described})
+
+
+def body(text):
+    return json.dumps({"schema": text}).encode()
+
+
+def store_versions(kafka, versions, at_once):
+    store = Store()
+    with Cluster([("127.0.0.1", kafka.brokers[0].port)]) as cluster:
+        for at in range(0, len(versions), at_once):
+            store.write(cluster, lambda _, at=at: (None, versions[at : at + at_once]))
+
+
+def new_version_ms(kafka, history):
+    """Return the times of some new versions of 33 KB, after a history that the registry has never parsed."""
+    texts = [schema_text(history, 600 + at) for at in range(-history, 9)]
+    subject, first_id = f"history{history}", 1000 * history
+    stored = [
+        Version(subject=subject, version=at + 1, id=first_id + at, schema=Schema(type="AVRO", text=text))
+        for at, text in enumerate(texts[:history])
+    ]
+    store_versions(kafka, stored, 20)
+    with connect(kafka) as connection:
+        request_ms(connection, "/subjects")
+        return [request_ms(connection, f"/subjects/{subject}/versions", body(one)) for one in texts[history:]]
+
+
+def busy_lookups_ms(kafka):
+    """Return the times of a producer's lookups while four others keep registering schemas of 200 KB."""
+    stop = threading.Event()
+
+    def register(number):
+        with connect(kafka) as connection:
+            for fields in range(4000, 10_000):
+                if stop.is_set():
+                    return
+                request_ms(connection, f"/subjects/slow{number}/versions", body(schema_text(number, fields)))
+
+    with ThreadPoolExecutor(4) as pool, connect(kafka) as connection:
+        request_ms(connection, "/subjects/known/versions", known := body(schema_text(0)))
+        writers = [pool.submit(register, number) for number in range(4)]
+        try:
+            times = [request_ms(connection, "/subjects/known/versions", known) for _ in range(LOOKUPS // 2)]
+        finally:
+            stop.set()
+        for one in writers:
+            one.result()
+    return sorted(times)
 
 
 def fill(kafka, count):
@@ -56,15 +107,10 @@ def fill(kafka, count):
         Version(subject=f"s{at}", version=1, id=at + 1, schema=Schema(type="AVRO", text=schema_text(at)))
         for at in range(count - FEW)
     ]
-    store = Store()
-    with Cluster([("127.0.0.1", kafka.brokers[0].port)]) as cluster:
-        for at in range(0, len(bulk), 1000):
-            store.write(cluster, lambda _, at=at: (None, bulk[at : at + 1000]))
+    store_versions(kafka, bulk, 1000)
     with connect(kafka) as connection:
         return median(
-            request_ms(
-                connection, f"/subjects/s{at}/versions", json.dumps({"schema": schema_text(at)}).encode()
-            )
+            request_ms(connection, f"/subjects/s{at}/versions", body(schema_text(at)))
             for at in range(len(bulk), count)
         )
 
@@ -94,6 +140,15 @@ def main():
     for count, measured in times.items():
         ratio = median(measured) / median(times[FEW])
         print(f"lookup by id among {count:<9,} {median(measured):7.2f} ms  {ratio:.2f} x")
+    with KafkaBroker(schema_registry=True) as kafka:
+        new_version_ms(kafka, 1)  # imports the Avro library
+        short, long = (new_version_ms(kafka, history) for history in HISTORIES)
+        for history, (first, *later) in zip(HISTORIES, (short, long), strict=True):
+            usual, ratio = median(later), median(later) / median(short[1:])
+            print(f"new version after {history:<10} {usual:7.1f} ms  {ratio:.2f} x; the first {first:.0f} ms")
+        busy = busy_lookups_ms(kafka)
+        tail = f"p99 {busy[len(busy) * 99 // 100]:.0f} ms, longest {busy[-1]:.0f} ms (target: under 100)"
+        print(f"lookup beside 4 registrations {median(busy):6.1f} ms  {tail}")
 
 
 if __name__ == "__main__":
