@@ -10,7 +10,7 @@ from functools import cached_property
 from barnabas.client.errors import ClientError
 from barnabas.registry import serde
 from barnabas.registry.errors import Code, DataError, RegistryError
-from barnabas.registry.formats import Parsed, missing_packages
+from barnabas.registry.formats import Parsed, Style, missing_packages
 from barnabas.registry.model import PROTOBUF, Version
 from barnabas.registry.state import State
 from barnabas.web.console import formats
@@ -108,7 +108,7 @@ class RecordDecoder:
         self._visit = visit
         self._is_on = visit.text("format") != "hex" and not visit.text("raw")
         self._deadline_s = time.monotonic() + TIMEOUT_S
-        self._decoder = serde.Decoder(self._find)
+        self._decoder = serde.Decoder(self._find, Style(is_exact=False))
 
     @cached_property
     def _registry(self) -> State | str:
