@@ -1,6 +1,6 @@
 """One seed: producers, transactions, offset commits and consumers under random faults, then the checker.
 
-A client is a generator. It yields a pause in milliseconds, or a broker and requests to get their results.
+A client is a generator. It yields a pause in milliseconds, or a broker and a request to get its result.
 It stays with a broker until that fails it, so deposed leaders keep receiving requests.
 """
 
@@ -19,26 +19,20 @@ from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.history import ASSIGNMENT, PARTITIONS, TOPIC, History, Transaction
-from tests.cluster.simulator import CLIENT, CONTROLLER, World
+from tests.cluster.simulated_producers import RETRIABLE, JavaProducer, LibrdkafkaProducer, RefusedError
+from tests.cluster.simulator import CLIENT, CONTROLLER, SESSION_MS, World
 
 FAULTS_PER_SEED = 6
+BUFFERED_MAX = 20
 GROUPS, TRANSACTIONS = (OFFSETS_TOPIC, 0), (TRANSACTION_TOPIC, 0)
-RETRIABLE = {
-    E.NOT_LEADER_OR_FOLLOWER, E.REQUEST_TIMED_OUT, E.NOT_ENOUGH_REPLICAS, E.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-    E.NOT_COORDINATOR, E.COORDINATOR_NOT_AVAILABLE, E.COORDINATOR_LOAD_IN_PROGRESS, E.CONCURRENT_TRANSACTIONS,
-}  # fmt: skip
 TIMED_OUT_TRANSACTION = {E.PRODUCER_FENCED, E.INVALID_PRODUCER_EPOCH, E.INVALID_TXN_STATE}
-
-
-class RefusedError(Exception):
-    """A request failed for good; the argument is its error code."""
 
 
 class Run:
     def __init__(self, world):
         self.world, self.random, self.history = world, world.random, History()
         self.leaders, self.clients, self.is_over = {}, set(), False
-        self.has_crashed, self.backups = False, {}
+        self.has_crashed, self.backups, self.producers = False, {}, []
         self.history.syncs_appends = self.random.choice([True, False, False])
         flush = "1" if self.history.syncs_appends else str(2**63 - 1)
         request = topic_request(TOPIC, ASSIGNMENT, flush_messages=flush, segment_ms="2000")
@@ -52,22 +46,15 @@ class Run:
 
         def resume(response=None):
             try:
-                wanted = client.send(response)
+                wanted = client.send(requests.result(response))
             except StopIteration:
                 self.clients.remove(client)
                 return
             if isinstance(wanted, int):
                 self.world.client.call_later(wanted, resume)
             else:
-                node_id, *pipelined = wanted
-                collect = partial(arrived, [], len(pipelined))
-                for request in pipelined:
-                    channels[node_id].send(("localhost", node_id), request, collect, 600)
-
-        def arrived(results, expected, response):
-            results.append(requests.result(response))
-            if len(results) == expected:
-                resume(results)
+                node_id, request = wanted
+                channels[node_id].send(("localhost", node_id), request, resume, 600)
 
         self.clients.add(client)
         resume()
@@ -77,54 +64,49 @@ class Run:
     def rounds(self):
         return takewhile(lambda _: not self.is_over, count())
 
-    def once(self, partition, *pipelined):
-        """Return the results up to the first request that has to be repeated."""
-        results = yield self.leaders.get(partition, 1), *pipelined
-        for number, found in enumerate(results):
-            if found is None or found.error_code in RETRIABLE:
-                known = self.world.image.partition(*partition)
-                self.leaders[partition] = known.leader if known else -1
-                return results[:number]
-            if found.error_code:
-                raise RefusedError(E(found.error_code))
-        return results
+    def once(self, partition, request):
+        """Return the result, or None if the request has to be repeated."""
+        found = yield self.leaders.get(partition, 1), request
+        if found is None or found.error_code in RETRIABLE:
+            known = self.world.image.partition(*partition)
+            self.leaders[partition] = known.leader if known else -1
+            return None
+        if found.error_code:
+            raise RefusedError(E(found.error_code))
+        return found
 
     def call(self, partition, request):
-        while not (results := (yield from self.once(partition, request))):
+        while not (found := (yield from self.once(partition, request))):
             yield 100
-        return results[0]
+        return found
 
-    def write(self, partition, values, producer, first_sequence, transactional_id=None):
-        """Send one request per value, all in flight together."""
-        pending = {}
-        for sequence, value in enumerate(values, first_sequence):
-            batch = build_batch(
-                [value],
-                timestamp=self.world.clock.wall_ms(),
-                producer_id=producer.producer_id,
-                producer_epoch=producer.producer_epoch,
-                base_sequence=sequence,
-                is_transactional=bool(transactional_id),
-            )
-            pending[value] = requests.produce(
-                self.topic_id, partition, batch, transactional_id=transactional_id
-            )
-        while pending:
-            results = yield from self.once((TOPIC, partition), *pending.values())
-            for value, found in zip(list(pending), results, strict=False):
-                self.history.acknowledged.add((partition, found.base_offset, value))
-                del pending[value]
-            if pending:
-                yield 100
+    def write_in_transaction(self, partition, value, producer):
+        batch = build_batch(
+            [value],
+            timestamp=self.world.clock.wall_ms(),
+            producer_id=producer.producer_id,
+            producer_epoch=producer.producer_epoch,
+            base_sequence=0,
+            is_transactional=True,
+        )
+        request = requests.produce(self.topic_id, partition, batch, transactional_id="txn")
+        found = yield from self.call((TOPIC, partition), request)
+        self.history.acknowledged.add((partition, found.base_offset, value))
 
     def idempotent_producer(self, partition):
-        producer = yield from self.call((TOPIC, partition), m.InitProducerIdRequest(transactional_id=None))
-        numbers = range(1)  # alone, because a broker accepts any sequence from a producer it does not know
+        found = yield from self.call((TOPIC, partition), m.InitProducerIdRequest(transactional_id=None))
+        kind = self.random.choice([JavaProducer, JavaProducer, LibrdkafkaProducer])
+        producer = kind(self.world, (TOPIC, partition), found.producer_id, self.history.acknowledged)
+        producer.write(1)
+        while producer.pending:  # alone, because a broker accepts any sequence from a new producer
+            yield 100
+        self.producers.append(producer)
         for _ in self.rounds():
-            values = [b"plain-%d:%d" % (partition, number) for number in numbers]
-            yield from self.write(partition, values, producer, numbers.start)
-            numbers = range(numbers.stop, numbers.stop + self.random.choice([1, 1, 2, 5]))
+            if len(producer.pending) < BUFFERED_MAX:
+                producer.write(self.random.choice([1, 1, 2, 5]))
             yield self.random.randrange(500)
+        while producer.pending:
+            yield 100
 
     def transactional_producer(self):
         init = m.InitProducerIdRequest(transactional_id="txn", transaction_timeout_ms=2500)
@@ -139,7 +121,7 @@ class Run:
             }
             try:
                 for partition, value in enumerate(one.values):
-                    yield from self.write(partition, [value], producer, 0, "txn")
+                    yield from self.write_in_transaction(partition, value, producer)
                 yield from self.call(GROUPS, requests.commit_in_transaction(self.topic_id, one.group, **ids))
                 yield self.random.randrange(400)
                 commits = self.random.random() < 0.7
@@ -166,7 +148,7 @@ class Run:
             yield 80
             key = partition, isolation = self.random.randrange(PARTITIONS), self.random.randrange(2)
             request = requests.fetch(self.topic_id, partition, positions[key], isolation_level=isolation)
-            (found,) = yield self.random.randint(1, 3), request
+            found = yield self.random.randint(1, 3), request
             if found is None or not found.records:
                 continue
             aborted = {one.first_offset for one in found.aborted_transactions or ()}
@@ -187,7 +169,7 @@ class Run:
         world, victim, duration_ms = self.world, self.random.randint(1, 3), self.random.randrange(2500)
         self.has_crashed &= not world.is_in_sync()
         # A replica may lose data only while the controller can trust another, which a crash rules out.
-        kinds = ["isolate", "isolate", "cut", "pause", "kill", "stop", "controller", "reassign"]
+        kinds = ["isolate", "isolate", "cut", "pause", "kill", "stop", "controller", "reassign", "freeze"]
         match kind := self.random.choice(kinds + ([] if self.has_crashed else ["power", "wipe"])):
             case "isolate":
                 self.hold(duration_ms, lambda *ends: victim in ends[:2] and CLIENT not in ends[:2])
@@ -196,6 +178,9 @@ class Run:
                 self.hold(duration_ms, lambda *ends: ends[:2] == pair)
             case "pause":
                 world.loops[victim].paused_until_ms = world.now_ms + duration_ms
+            case "freeze":
+                for _ in range(self.random.randint(1, 3)):
+                    self.freeze_leader(victim - 1)
             case "reassign":
                 replicas = self.random.sample([1, 2, 3], 3)
                 world.send(victim, requests.reassign(TOPIC, self.random.randrange(PARTITIONS), replicas))
@@ -203,6 +188,20 @@ class Run:
             case _:
                 self.restart(CONTROLLER if kind == "controller" else victim, kind, duration_ms // 2)
         world.run_for(self.random.randrange(1200))
+
+    def freeze_leader(self, partition):
+        """A follower is slow, then the leader stops until it is replaced. Its connections hang for longer."""
+        world, state = self.world, self.world.image.partition(TOPIC, partition)
+        if len(state.isr) < 2:
+            return
+        leader, slow = state.leader, self.random.choice([one for one in state.isr if one != state.leader])
+        self.hold(self.random.choice([100, SESSION_MS + 400]), lambda *ends: ends[:2] == (slow, leader))
+        for producer in self.producers:
+            producer.write(self.random.randint(1, 12))
+        world.run_for(50)
+        self.hold(self.random.randrange(2000, 5000), lambda *ends: ends[:2] == (leader, CLIENT))
+        world.loops[leader].paused_until_ms = world.now_ms + SESSION_MS + 300
+        world.run_for(SESSION_MS + 400)
 
     def restart(self, victim, kind, down_ms):
         self.has_crashed |= kind in ("kill", "power", "wipe")

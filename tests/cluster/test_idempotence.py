@@ -1,5 +1,6 @@
 """Every batch that was appended but not acknowledged is recognized when its producer retries it."""
 
+from contextlib import ExitStack
 from unittest import mock
 
 import pytest
@@ -7,9 +8,11 @@ import pytest
 from barnabas.base.errors import ErrorCode as E
 from harness.batches import build_batch
 from tests.cluster import requests
-from tests.cluster.stage import Stage
+from tests.cluster.simulated_producers import JavaProducer, LibrdkafkaProducer
+from tests.cluster.simulator import CLIENT
+from tests.cluster.stage import TOPIC, Stage
 
-VALUES = [b"%d" % number for number in range(8)]
+VALUES = [b"%d" % number for number in range(20)]
 
 
 def numbered(stage, count, producer_id=7):
@@ -67,14 +70,88 @@ def test_five_batches_are_deduplicated_by_a_replica_that_has_truncated():
     [(7, (1, 2), 5), (7, (1, 2, 3), 1), (-1, (1, 2, 3), 8)],
     ids=["idempotent", "a replica on another kind of broker", "not idempotent"],
 )
-def test_no_more_batches_overlap_than_every_replica_remembers(producer_id, replicas, overlapping):
+@pytest.mark.parametrize("lacks", ["DURABLE_BATCHES", "OLD_DUPLICATES"])
+def test_no_more_batches_overlap_than_every_replica_remembers(producer_id, replicas, overlapping, lacks):
     with Stage() as stage:
         stage.stop(3)
-        with mock.patch("barnabas.cluster.membership.DURABLE_BATCHES", "another.feature"):
+        with mock.patch(f"barnabas.cluster.membership.{lacks}", "another.feature"):
             stage.start(3)
         stage.create([replicas])
         with stage.holding(2, 1):
             responses = send_together(stage, 1, numbered(stage, 8, producer_id))
             assert stage.values(1) == VALUES[:overlapping]
         stage.run_until(lambda: len(responses) == 8)
+        assert stage.values(1) == VALUES[:8]
+
+
+@pytest.mark.parametrize("kind", [JavaProducer, LibrdkafkaProducer])
+def test_a_producer_gets_through_leaders_that_freeze_one_after_the_other(kind):
+    with Stage() as stage, ExitStack() as hanging:
+        stage.create()
+        acknowledged = set()
+        producer = kind(stage, (TOPIC, 0), 7, acknowledged)
+        producer.write(1)
+        stage.run_until(lambda: acknowledged)
+        for frozen, slow in ((1, 3), (2, 1)):
+            stage.wait_for_isr(1, 2, 3)
+            assert stage.state.leader == frozen
+            hanging.enter_context(stage.holding(frozen, CLIENT))
+            with stage.holding(slow, frozen):
+                producer.write(30)
+                stage.run_for(50)
+                with stage.isolated(frozen):
+                    stage.wait_for_isr(*{1, 2, 3} - {frozen})
+                    stage.run_for(300)
+            stage.ask(3, requests.reassign(TOPIC, 0, [2, 3, 1]))
+        stage.run_until(lambda: not producer.pending)
+        assert stage.values(3) == [b"plain-7:%d" % number for number in range(61)]
+        assert [value for _, _, value in acknowledged if value not in stage.values(3)] == []
+        assert any(offset is None for _, offset, _ in acknowledged) == (kind is JavaProducer)
+
+
+@pytest.mark.parametrize("how", ["kill", "stop"])
+def test_older_batches_are_reported_as_duplicates_by_every_replica_also_after_a_restart(how):
+    with Stage() as stage:
+        stage.create()
+        batches = numbered(stage, 20)
+        retried(stage, 1, batches)
+        expected = [(E.DUPLICATE_SEQUENCE_NUMBER, -1)] * 15 + [(E.NONE, n) for n in range(15, 20)]
+        for _ in range(3):
+            leader = stage.state.leader
+            assert retried(stage, leader, batches) == expected
+            getattr(stage, how)(leader)
+            stage.start(leader)
+            stage.wait_for_isr(1, 2, 3)
         assert stage.values(1) == VALUES
+
+
+def test_an_older_batch_is_not_confirmed_before_it_is_replicated():
+    with Stage() as stage:
+        stage.create()
+        batches = numbered(stage, 8)
+        with stage.holding(2, 1):
+            send_together(stage, 1, batches[:4])
+            send_together(stage, 1, batches[4:])
+            assert retried(stage, 1, batches[:1]) == [(E.REQUEST_TIMED_OUT, -1)]
+        stage.run_for(100)
+        assert retried(stage, 1, batches[:1]) == [(E.DUPLICATE_SEQUENCE_NUMBER, -1)]
+
+
+def test_a_follower_does_not_take_a_gap_in_the_sequences_for_stored_batches():
+    with Stage() as stage:
+        stage.create()
+        batches = numbered(stage, 20)
+        retried(stage, 1, batches[:7])
+        stage.replica(1).log.producers.producers.clear()  # as when it expires, so any sequence is accepted
+        retried(stage, 1, batches[10:])
+        stage.stop(1)
+        codes = [code for code, _ in retried(stage, 2, batches[:15])]
+        assert codes == [E.OUT_OF_ORDER_SEQUENCE_NUMBER] * 10 + [E.DUPLICATE_SEQUENCE_NUMBER] * 5
+
+
+def test_strict_mode_refuses_an_older_batch_as_apache_kafka_does():
+    with Stage(compatibility_strict="true") as stage:
+        stage.create()
+        batches = numbered(stage, 6)
+        retried(stage, 1, batches)
+        assert retried(stage, 1, batches[:1]) == [(E.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)]

@@ -10,7 +10,8 @@ from barnabas.coordinator.runtime.appender import Appender
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_set import ReplicaSet
 from tests.cluster.history import ViolationError
-from tests.cluster.simulated_run import RefusedError, simulate
+from tests.cluster.simulated_producers import RefusedError
+from tests.cluster.simulated_run import simulate
 from tests.cluster.simulator import Served
 from tests.fast_path.paths import taking_the_fast_path
 

@@ -42,6 +42,7 @@ class Replication:
         )
         self.isr_changes.check_lag()
         replicas.partitions.adopts_logs = False
+        replicas.appends.reports_old_duplicates = not settings.is_strict
         controller.assignments.is_offline = replicas.partitions.is_offline
         replicas.partitions.on_changed = self._partition_changed
 

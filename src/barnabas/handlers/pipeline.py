@@ -3,14 +3,14 @@
 The next request starts only after all earlier ones have appended, and responses keep the request order. A
 producer with several requests in flight then needs one round of follower fetches, or one sync, for them all.
 
-Batches that are appended but not acknowledged must be recognized when they are retried. So no more than five
-requests of an idempotent producer overlap, and none if a broker that may forget them could become the leader.
+Batches that are appended but not acknowledged must be recognized when they are retried (ADR 15). So at most
+five requests of an idempotent producer overlap, and none if a broker that may forget them could lead next.
 """
 
 from collections.abc import Callable, Hashable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from barnabas.metadata.features import DURABLE_BATCHES
+from barnabas.metadata.features import DURABLE_BATCHES, OLD_DUPLICATES
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 
 if TYPE_CHECKING:
@@ -25,12 +25,13 @@ BYTES_MAX: Final = 1024 * 1024
 
 
 def survive_failover(context: "RequestContext", batches: "Sequence[AppendPartition | Partition]") -> bool:
-    """Return whether every replica would still know five batches of a producer after a restart."""
+    """Return whether every replica would recognize a retry of any batch, also after a restart."""
     image = context.services.image
     forgetful = {
         broker.broker_id
         for broker in image.brokers.values()
-        if DURABLE_BATCHES not in broker.features and broker.broker_id != context.services.node_id
+        if not (DURABLE_BATCHES in broker.features and OLD_DUPLICATES in broker.features)
+        and broker.broker_id != context.services.node_id
     }
     return not forgetful or all(
         forgetful.isdisjoint(known.replicas)

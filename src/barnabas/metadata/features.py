@@ -28,6 +28,8 @@ SUPPORTED_FEATURES: Final[dict[str, tuple[int, int]]] = {
 # A broker in a cluster also registers these. They are never finalized; other brokers look for their presence.
 DURABLE_BATCHES: Final = "barnabas.durable.producer.batches"
 """It keeps each producer's last five batches across a restart and a truncation, and its last run."""
+OLD_DUPLICATES: Final = "barnabas.old.duplicates"
+"""It also recognizes the retry of a batch before a producer's last five."""
 ACCEPTS_DATA_LOSS: Final = "barnabas.accepts.data.loss"
 """It was started with --accept-data-loss, so its followers may truncate committed records."""
 

@@ -92,12 +92,29 @@ static void note_in_segment(PyObject *grant, const Batch *batch, int64_t last_of
     }
 }
 
+/* Of the producer's last batch; without one, a value that no sequence follows. */
+static int64_t last_sequence_of(PyObject *producer) {
+    PyObject *batches = SLOT(producer, batches);
+    Py_ssize_t count = PyErr_Occurred() ? 0 : PySequence_Size(batches);
+    PyObject *last = count > 0 ? PySequence_GetItem(batches, count - 1) : NULL;
+    int64_t sequence = last ? field_of(last, 0) : INT32_MAX;
+    Py_XDECREF(last);
+    return sequence;
+}
+
 static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_offset) {
     PyObject *producer = producer_of(grant, batch);
     int64_t last_sequence = (batch->base_sequence + batch->last_delta) & INT32_MAX;
     int64_t fields[] = {last_sequence, last_offset, batch->last_delta, batch->max_timestamp};
     PyObject *metadata = tuple_like(SLOT(SLOT(grant, grants), batch_metadata), 4, fields);
-    push(SLOT(producer, batches), metadata);
+    if (last_sequence == last_sequence_of(producer) + batch->last_delta + 1) {
+        push(SLOT(producer, batches), metadata);
+        if (batch->max_timestamp > INT(producer, run_max_timestamp))
+            SET_INT(producer, run_max_timestamp, batch->max_timestamp);
+    } else { /* a gap, or the sequences wrap around */
+        Py_XDECREF(CALL(producer, "add_batch", "(O)", metadata));
+        Py_XDECREF(metadata);
+    }
     SET_INT(producer, last_timestamp, batch->max_timestamp);
 }
 

@@ -22,7 +22,7 @@ from barnabas.replica.produce import (
     AppendReason,
 )
 from barnabas.storage.batch_validation import RecordsRejectedError
-from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.storage.producer_state.states import AppendOrigin, OldDuplicateError
 from barnabas.timing.purgatory import Purgatory
 
 
@@ -32,9 +32,13 @@ class Appends:
     Args:
         produces: the produce purgatory, keyed by partition.
         wake: called after each append with the partition and whether its high watermark moved.
+
+    Attributes:
+        reports_old_duplicates: whether a retry of a batch before a producer's last five gets
+            DUPLICATE_SEQUENCE_NUMBER, which clients take as success (ADR 15).
     """
 
-    __slots__ = ("_clock", "_partitions", "_produces", "_wake")
+    __slots__ = ("_clock", "_partitions", "_produces", "_wake", "reports_old_duplicates")
 
     def __init__(
         self,
@@ -47,6 +51,7 @@ class Appends:
         self._produces = produces
         self._clock = clock
         self._wake = wake
+        self.reports_old_duplicates = False
 
     def append(
         self,
@@ -193,6 +198,11 @@ class Appends:
             partition.traffic.failed_produces += 1
         if partition is not None:
             partition.traffic.produces += 1
+        if partition is not None and isinstance(error, OldDuplicateError) and self.reports_old_duplicates:
+            is_committed = partition.high_watermark >= error.end_offset
+            result.error_code = (
+                ErrorCode.DUPLICATE_SEQUENCE_NUMBER if is_committed else ErrorCode.REQUEST_TIMED_OUT
+            )
         if isinstance(error, RecordsRejectedError):
             result.record_errors = error.record_errors
         if error.code is ErrorCode.NOT_LEADER_OR_FOLLOWER:

@@ -97,7 +97,8 @@ class ReplicaManager:
         self.list_offsets = OffsetsByTime(self.partitions, self.cold_lookups, self.steps).list_offsets
         self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn)
         self._produces = Purgatory("Produce", wheel, call_soon, tries_max=tries_max_per_turn)
-        self.append = Appends(self.partitions, self._produces, clock, self._wake).append
+        self.appends = Appends(self.partitions, self._produces, clock, self._wake)
+        self.append = self.appends.append
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
         purgatories = (self.fetch_purgatory, self._produces, self._deletions)
         self.grants = Grants(

@@ -32,7 +32,7 @@ from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import EndTransactionMarker, ProducerStates, parse_marker
 from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, LogSegment
-from barnabas.system.disk import Disk, DiskFile
+from barnabas.system.disk import Buffer, Disk, DiskFile
 
 _PIECE_BYTES = 1024 * 1024
 """Bytes per read. Smaller reads hand the GIL over more often: two threads take a third longer at 256 KiB."""
@@ -45,8 +45,9 @@ _OLD_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
 _OLD_CRC_FROM = 16
 _OLD_SIZE_MIN = 26
 
-_FIELDS = Struct(">qiibIhi8xqqh")
-"""Base offset, length, leader epoch, magic, CRC, attributes, last offset delta, max timestamp, producer."""
+_FIELDS = Struct(">qiibIhi8xqqhi")
+"""Base offset, length, leader epoch, magic, CRC, attributes, last offset delta, max timestamp, producer id,
+producer epoch and base sequence."""
 
 _KIND = TRANSACTIONAL_BIT | CONTROL_BIT
 _KEPT_BATCH = Struct(f">q{HEADER_BYTES}sbi")
@@ -155,7 +156,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
             if have < HEADER_BYTES:
                 damage = _describe_bad_header(file, size_max, piece_start)
                 break
-        (base, length, epoch, magic, crc, attributes, delta, max_time, producer_id, producer_epoch
+        (base, length, epoch, magic, crc, attributes, delta, max_time, producer_id, producer_epoch, sequence
          ) = unpack_from(buffer, at)  # fmt: skip
         size = length + LOG_OVERHEAD_BYTES
         end = at + size
@@ -204,7 +205,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
                 kept.add_control(producer_id, piece_start + at, buffer[at : at + HEADER_BYTES], marker)
             else:
                 key = producer_id, producer_epoch, attributes & _KIND
-                kept.add(key, piece_start + at, buffer[at : at + HEADER_BYTES])
+                kept.add(key, piece_start + at, buffer[at : at + HEADER_BYTES], sequence, delta, max_time)
         next_offset = last_offset + 1
         at = end
     if next_offset > base_offset:
@@ -217,30 +218,72 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
     )  # fmt: skip
 
 
+class _Run:
+    """One producer's batches in one epoch, all transactional or none, with consecutive sequences.
+
+    Attributes:
+        second_sequence: where the batches after the first one start.
+        last: the position and header of the last of those.
+    """
+
+    __slots__ = ("key", "last", "max_timestamp", "next_sequence", "second_sequence")
+
+    def __init__(self, key: tuple[int, int, int], next_sequence: int) -> None:
+        self.key = key
+        self.second_sequence = self.next_sequence = next_sequence
+        self.max_timestamp = NO_TIMESTAMP
+        self.last: deque[tuple[int, bytearray]] = deque(maxlen=BATCHES_REMEMBERED)
+
+    def middle(self) -> tuple[int, bytes] | None:
+        """Return a position and one header that stand for the batches between the first and the last."""
+        if not self.last:
+            return None
+        position, header = self.last[0]
+        *start, _, base_time, _, producer_id, epoch, sequence, _ = HEADER.unpack(header)
+        if not (count := sequence - self.second_sequence):
+            return None
+        times = base_time, self.max_timestamp
+        return position, HEADER.pack(
+            *start, count - 1, *times, producer_id, epoch, self.second_sequence, count
+        )
+
+
 class _ProducerBatches:
     """Collects the batches that determine the producer state at the end of a segment.
 
-    A run is one producer's batches in one epoch, all transactional or none. Its first batch may start a
-    transaction and is always kept. Its last five are needed to detect duplicates.
+    The first batch of a run may start a transaction and is always kept. The rest is needed to detect
+    duplicates: the last five batches, and the sequences of those between.
     """
 
     __slots__ = ("_runs", "packed")
 
     def __init__(self) -> None:
         self.packed = bytearray()
-        self._runs: dict[int, tuple[tuple[int, int, int], deque[tuple[int, bytearray]]]] = {}
+        self._runs: dict[int, _Run] = {}
 
-    def add(self, key: tuple[int, int, int], position: int, header: bytearray) -> None:
+    def add(  # noqa: PLR0917 - fields that the scan has parsed already
+        self,
+        key: tuple[int, int, int],
+        position: int,
+        header: bytearray,
+        sequence: int,
+        delta: int,
+        time: int,
+    ) -> None:
         run = self._runs.get(key[0])
-        if run is not None and run[0] == key:
-            run[1].append((position, header))
+        next_sequence = sequence if sequence < 0 else sequence + delta + 1  # coordinators use no sequences
+        if run is not None and run.key == key and run.next_sequence == sequence:
+            run.last.append((position, header))
+            run.next_sequence = next_sequence
+            if time > run.max_timestamp:  # noqa: PLR1730 - faster than max()
+                run.max_timestamp = time
             return
         if run is not None:
             self._flush(key[0])
         elif len(self._runs) >= _RUNS_MAX:
             self.finish()
         self._keep(position, header)
-        self._runs[key[0]] = key, deque(maxlen=BATCHES_REMEMBERED)
+        self._runs[key[0]] = _Run(key, next_sequence)
 
     def add_control(
         self, producer_id: int, position: int, header: bytearray, marker: EndTransactionMarker | None
@@ -256,11 +299,11 @@ class _ProducerBatches:
     def _flush(self, producer_id: int) -> None:
         run = self._runs.pop(producer_id, None)
         if run is not None:
-            for position, header in run[1]:
+            for position, header in filter(None, (run.middle(), *run.last)):
                 self._keep(position, header)
 
     def _keep(
-        self, position: int, header: bytearray, marker: int = _NO_MARKER, coordinator_epoch: int = 0
+        self, position: int, header: Buffer, marker: int = _NO_MARKER, coordinator_epoch: int = 0
     ) -> None:
         self.packed += _KEPT_BATCH.pack(position, bytes(header), marker, coordinator_epoch)
 

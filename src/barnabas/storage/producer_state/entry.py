@@ -4,15 +4,18 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from barnabas.protocol.record_batch import TIMESTAMP_TYPE_BIT
 from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.snapshots import SnapshotEntry
 
 BATCHES_REMEMBERED = 5
-"""Duplicates are detected this far back. A producer has at most five requests in flight."""
+"""The offsets of this many batches are kept. A connection has at most five requests in flight."""
 NO_EPOCH = -1
 NO_SEQUENCE = -1
 SEQUENCE_MAX = 2**31 - 1
+_RUN_MAX = 2**30
+"""Sequences wrap around, so one that seems to be further back than this may be ahead instead."""
 
 
 class BatchMetadata(NamedTuple):
@@ -37,15 +40,23 @@ class ProducerState:
 
     Attributes:
         batches: its most recent batches, oldest first.
+        run_start: every sequence from this one to the last is in the log (ADR 15). It is negative if the
+            sequences have wrapped around since.
+        run_max_timestamp: of those batches.
         txn_first_offset: the start of its open transaction, or None.
     """
 
-    __slots__ = ("batches", "coordinator_epoch", "epoch", "last_timestamp", "producer_id", "txn_first_offset")
+    __slots__ = (
+        "batches", "coordinator_epoch", "epoch", "last_timestamp", "producer_id", "run_max_timestamp",
+        "run_start", "txn_first_offset",
+    )  # fmt: skip
 
     def __init__(self, producer_id: int) -> None:
         self.producer_id = producer_id
         self.epoch = NO_EPOCH
         self.batches: deque[BatchMetadata] = deque(maxlen=BATCHES_REMEMBERED)
+        self.run_start = 0
+        self.run_max_timestamp = -1
         self.coordinator_epoch = -1
         self.last_timestamp = -1
         self.txn_first_offset: int | None = None
@@ -64,6 +75,18 @@ class ProducerState:
             self.batches.clear()
             self.epoch = epoch
 
+    def add_batch(self, batch: BatchMetadata) -> None:
+        """Remember the newest batch. After a gap in the sequences, it starts a new run."""
+        previous = self.last_sequence
+        if not self.batches or batch.first_sequence != (previous + 1) & SEQUENCE_MAX:
+            self.run_start = batch.last_sequence - batch.offset_delta
+            self.run_max_timestamp = batch.timestamp
+        else:
+            if batch.last_sequence <= previous:
+                self.run_start -= SEQUENCE_MAX + 1
+            self.run_max_timestamp = max(self.run_max_timestamp, batch.timestamp)
+        self.batches.append(batch)
+
     def find_duplicate(self, head: BatchHead) -> BatchMetadata | None:
         """Return the remembered batch that has this one's epoch and sequences, or None."""
         if head.producer_epoch == self.epoch:
@@ -73,13 +96,37 @@ class ProducerState:
                     return batch
         return None
 
+    def is_old_duplicate(self, head: BatchHead) -> bool:
+        """Return whether a batch repeats one that is in the log, but is older than the remembered ones."""
+        older = self._older_batches()
+        if older is None or head.producer_epoch != self.epoch:
+            return False
+        start = (head.base_sequence - older.first_sequence) & SEQUENCE_MAX
+        # A later timestamp reveals new records under sequences that were used before.
+        is_new = head.max_timestamp > older.timestamp and not head.attributes & TIMESTAMP_TYPE_BIT
+        return start + head.last_offset - head.base_offset <= older.offset_delta and not is_new
+
+    def _older_batches(self) -> BatchMetadata | None:
+        """Return the part of the run before the remembered batches, as if it were one batch."""
+        if len(self.batches) < BATCHES_REMEMBERED:
+            return None
+        oldest = self.batches[0]
+        end = self.last_sequence - ((self.last_sequence - oldest.first_sequence) & SEQUENCE_MAX)
+        count = end - max(self.run_start, self.last_sequence - _RUN_MAX)
+        if count <= 0:
+            return None
+        return BatchMetadata(
+            (end - 1) & SEQUENCE_MAX, oldest.first_offset - 1, count - 1, self.run_max_timestamp
+        )
+
     def batch_entries(self) -> list[SnapshotEntry]:
-        """Return the remembered batches, or none if `snapshot` has all that can be retried."""
+        """Return the known batches, or none if `snapshot` has all that can be retried."""
         if len(self.batches) < 2 or self.last_sequence < 0:
             return []
         return [
             SnapshotEntry(self.producer_id, self.epoch, *batch, -1, snapshots.NO_OFFSET)
-            for batch in self.batches
+            for batch in (self._older_batches(), *self.batches)
+            if batch is not None
         ]
 
     def restore_batches(self, entries: Sequence[SnapshotEntry]) -> None:
@@ -91,7 +138,9 @@ class ProducerState:
             self.epoch,
             self.batches[-1][:3],
         ):
-            self.batches = deque(batches, maxlen=BATCHES_REMEMBERED)
+            self.batches.clear()
+            for batch in batches:
+                self.add_batch(batch)
 
     def snapshot(self) -> SnapshotEntry:
         last = self.batches[-1] if self.batches else None

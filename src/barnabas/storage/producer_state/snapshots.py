@@ -5,7 +5,8 @@ is rejected whole, and an older one is used.
 
 A snapshot has only each producer's last batch. That suffices for Kafka, which appends one request per
 connection at a time. This broker overlaps them, so `<offset>.batches` has all recent batches in the same
-encoding, oldest first. Kafka ignores that file.
+encoding, oldest first. Before a producer's last five, one entry may stand for all earlier batches that have
+no gap between them. Kafka ignores that file.
 """
 
 from collections.abc import Iterable

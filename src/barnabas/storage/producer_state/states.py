@@ -40,6 +40,18 @@ class AppendOrigin(Enum):
     REPLICATION = "replication"
 
 
+class OldDuplicateError(ApiError):
+    """A batch repeats one whose offsets are no longer remembered. Apache Kafka calls that out of order.
+
+    Attributes:
+        end_offset: the stored batch is below this offset.
+    """
+
+    def __init__(self, message: str, end_offset: int) -> None:
+        super().__init__(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, message)
+        self.end_offset = end_offset
+
+
 class EndTransactionMarker(NamedTuple):
     """The content of a control batch that ends a transaction."""
 
@@ -262,11 +274,13 @@ class ProducerStates:
             if sequence == last + 1 or (sequence == 0 and last == SEQUENCE_MAX):
                 return
             expected = last + 1
-        raise ApiError(
-            ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
+        message = (
             f"producer {head.producer_id} epoch {head.producer_epoch}: "
-            f"sequence {sequence} where {expected} is expected",
+            f"sequence {sequence} where {expected} is expected"
         )
+        if state.is_old_duplicate(head):
+            raise OldDuplicateError(message, state.batches[0].first_offset)
+        raise ApiError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, message)
 
     def check_marker(self, head: BatchHead, marker: EndTransactionMarker, origin: AppendOrigin) -> None:
         """Reject a marker from a fenced producer or coordinator. Followers accept every marker.
@@ -298,9 +312,7 @@ class ProducerStates:
             state = self._producers[head.producer_id] = ProducerState(head.producer_id)
         state.raise_epoch(head.producer_epoch)
         offset_delta = head.last_offset - head.base_offset
-        state.batches.append(
-            BatchMetadata(head.last_sequence, head.last_offset, offset_delta, head.max_timestamp)
-        )
+        state.add_batch(BatchMetadata(head.last_sequence, head.last_offset, offset_delta, head.max_timestamp))
         state.last_timestamp = head.max_timestamp
         if head.attributes & TRANSACTIONAL_BIT:
             self._verifications.pop(head.producer_id, None)
@@ -476,7 +488,7 @@ class ProducerStates:
         state = ProducerState(entry.producer_id)
         state.epoch = entry.producer_epoch
         if entry.last_offset >= 0:
-            state.batches.append(
+            state.add_batch(
                 BatchMetadata(entry.last_sequence, entry.last_offset, entry.offset_delta, entry.timestamp)
             )
         state.coordinator_epoch = entry.coordinator_epoch
