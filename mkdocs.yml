@@ -27,6 +27,7 @@ nav:
       - docs/guides/configuration.md
       - docs/guides/command-line.md
       - docs/guides/cluster.md
+      - docs/guides/lost-data.md
       - docs/guides/tls.md
       - docs/guides/security.md
       - docs/guides/quotas.md

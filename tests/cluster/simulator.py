@@ -13,6 +13,9 @@ from functools import partial
 from types import SimpleNamespace
 from unittest import mock
 
+from barnabas.client.cluster import Cluster, Retry
+from barnabas.client.errors import ConnectionLostError
+from barnabas.client.recovery import Recovery
 from barnabas.cluster.channel import Channel, Connector
 from barnabas.config.settings import load_settings
 from barnabas.handlers.controller.memory_connection import MemoryConnection
@@ -235,6 +238,27 @@ def _content(part):
     return content
 
 
+class SimulatedCluster(Cluster):
+    """The commands' blocking client, with its requests sent through the simulated network."""
+
+    def __init__(self, world):
+        super().__init__([("localhost", node_id) for node_id in (1, 2, 3)])
+        self.world = world
+        self.retry = Retry(
+            30, sleep=lambda s: world.run_for(int(s * 1000)), now_s=lambda: world.now_ms / 1000
+        )
+
+    def _connect(self, _host, port):
+        def request(_api_key, message, _extra_wait_s=0):
+            if (response := self.world.ask(port, message)) is None:
+                raise ConnectionLostError(f"no response from broker {port}")
+            return response
+
+        if port not in self.world.brokers:
+            raise ConnectionLostError(f"cannot reach broker {port}")
+        return SimpleNamespace(request=request, close=lambda: None)
+
+
 class _NoInternalErrors(logging.Handler):
     def emit(self, record):
         if record.exc_info:
@@ -362,6 +386,24 @@ class World(ExitStack):
     def is_in_sync(self):
         partitions = [one for topic in self.image.topics.values() for one in topic.partitions.values()]
         return all(set(one.isr) == set(one.replicas) for one in partitions)
+
+    def recovery(self, **options):
+        """Return the steps of `barnabas cluster recover`, and a function that runs one with its retries."""
+        cluster = SimulatedCluster(self)
+        recovery = Recovery(cluster, **options)
+
+        def step():
+            notices = cluster.retry.run(recovery.step, cluster.close)
+            self.run_for(100)
+            return notices
+
+        return recovery, step
+
+    def recover(self, **options):
+        """Run `barnabas cluster recover --execute`, and return what it reported."""
+        (recovery, step), notices = self.recovery(**options), []
+        self.run_until(lambda: notices.extend(step()) or not recovery.incomplete)
+        return list(dict.fromkeys(notices))
 
     def channel(self):
         dial = partial(Link, self.client)

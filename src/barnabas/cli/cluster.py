@@ -1,9 +1,10 @@
-"""`barnabas cluster`: run a local cluster, describe any cluster, convert a standalone directory."""
+"""`barnabas cluster`: run a local cluster, describe or recover any, convert a standalone directory."""
 
 import os
 import shlex
 import tempfile
 import time
+from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -17,6 +18,7 @@ from barnabas.cli.output import Cell, Column, counted, print_json, print_line, p
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.address import address_text, parse_address
+from barnabas.client.recovery import Recovery, StuckPartition
 from barnabas.client.replication import ClusterStatus, describe_cluster
 from barnabas.config.definitions import broker_definition
 from barnabas.config.policy import unknown_reason
@@ -25,6 +27,8 @@ from barnabas.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, 
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
 from barnabas.system.disk import OsDisk
+
+_RECOVERY_STEP_S = 0.5
 
 _PER_NODE = (
     "node.id",
@@ -39,7 +43,7 @@ _PER_NODE = (
 
 @click.group()
 def command() -> None:
-    """Run a local cluster, describe a cluster, or prepare a broker to join one."""
+    """Run a local cluster, describe or recover a cluster, or prepare a broker to join one."""
 
 
 @command.command()
@@ -218,6 +222,111 @@ def _print_brokers(status: ClusterStatus) -> None:
         ],
         rows,
     )
+
+
+@command.command()
+@click.option("--execute", is_flag=True, help="Recover the partitions. Without it, nothing is changed.")
+@click.option("--topic", "topics", type=TopicName(), multiple=True, help="Only this topic.")
+@click.option(
+    "--partition", "partitions", type=click.IntRange(0), multiple=True, help="Only this partition of --topic."
+)
+@click.option(
+    "--keep", type=click.IntRange(0), metavar="BROKER", help="Keep this broker's log, not the most complete."
+)
+@click.option(
+    "--without",
+    type=click.IntRange(0),
+    multiple=True,
+    metavar="BROKER",
+    help="Go on although this broker is down. If it returns, it discards what the kept log lacks.",
+)
+@click.option(
+    "--wait",
+    "wait_s",
+    type=click.FloatRange(0),
+    default=600,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long --execute waits for all replicas to be in sync.",
+)
+@bootstrap_option
+@output_option
+def recover(
+    *,
+    execute: bool,
+    topics: tuple[str, ...],
+    partitions: tuple[int, ...],
+    keep: int | None,
+    without: tuple[int, ...],
+    wait_s: float,
+    bootstrap_server: Bootstrap,
+    timeout: float,
+    output: str,
+) -> None:
+    """List the partitions that are stuck after a loss of data, and continue with their most complete logs.
+
+    A partition is stuck if it has no leader, or a follower has committed records that the leader lacks. If
+    the command is interrupted, run it again.
+
+    \b
+    Examples:
+      barnabas cluster recover
+      barnabas cluster recover --execute
+      barnabas cluster recover --execute --topic orders --partition 3 --keep 2
+    """
+    if partitions and not topics:
+        raise click.UsageError("--partition needs --topic")
+    with connect(bootstrap_server, timeout) as cluster:
+        recovery = Recovery(cluster, topics=topics, partitions=partitions, keep=keep, without=without)
+        stuck = cluster.retry.run(recovery.survey, cluster.close)
+        kept = [choice.broker if choice else None for choice in map(recovery.choice, stuck)]
+        if output == "json":
+            print_json([asdict(one) | {"keep": broker} for one, broker in zip(stuck, kept, strict=True)])
+        else:
+            _print_stuck(stuck, kept)
+        if execute:
+            _run_recovery(recovery, lambda: cluster.retry.run(recovery.step, cluster.close), wait_s)
+        elif stuck:
+            print_notice("nothing was changed; --execute continues with the logs that are marked as kept")
+
+
+def _print_stuck(stuck: list[StuckPartition], kept: list[int | None]) -> None:
+    print_line(f"{counted(len(stuck), 'partition')} stuck")
+    rows: list[list[Cell]] = []
+    for one, broker in zip(stuck, kept, strict=True):
+        for choice in one.choices:
+            notes = ["leader"] * (choice.broker == one.leader) + ["kept"] * (choice.broker == broker)
+            counts = choice.end_offset, choice.discards, choice.discards_committed
+            rows.append([one.topic, one.partition, choice.broker, *counts, ", ".join(notes) or None])
+        rows += [
+            [one.topic, one.partition, down, None, None, None, "unavailable"] for down in one.unavailable
+        ]
+    if rows:
+        print_line()
+        headings = "Topic", "Partition", "Broker", "End", "Discards", "Committed", "Note"
+        print_table([Column(heading=heading) for heading in headings], rows)
+    if any(one.unavailable and broker is None for one, broker in zip(stuck, kept, strict=True)):
+        print_notice("an unavailable replica may be the most complete; start its broker, or use --without")
+
+
+def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: float) -> None:
+    deadline_s = time.monotonic() + wait_s
+    before: list[str] = []
+    while True:
+        notices = list(dict.fromkeys(step()))
+        for notice in notices:
+            if notice not in before:
+                print_notice(notice)
+        before = notices
+        if not recovery.incomplete:
+            print_notice("all replicas are in sync")
+            return
+        if time.monotonic() >= deadline_s:
+            raise CommandFailed(
+                f"{counted(len(recovery.incomplete), 'partition')} not in sync after {wait_s:g} s; see "
+                "`barnabas cluster describe --under-replicated`, and run this command again"
+            )
+        time.sleep(_RECOVERY_STEP_S)
 
 
 @command.command()

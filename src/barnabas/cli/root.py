@@ -20,7 +20,7 @@ from barnabas.client.errors import ClientError
 _COMMANDS = {
     "cluster": (
         "barnabas.cli.cluster",
-        "Run a local cluster, describe a cluster, or prepare a broker to join one.",
+        "Run a local cluster, describe or recover a cluster, or prepare a broker to join one.",
     ),
     "acls": ("barnabas.cli.acls", "List, add and remove ACLs."),
     "configs": ("barnabas.cli.configs", "List, describe and alter configuration."),

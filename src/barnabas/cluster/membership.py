@@ -14,7 +14,13 @@ from barnabas.cluster.metadata_observer import MetadataObserver
 from barnabas.cluster.quorum import Quorum
 from barnabas.config.settings import Settings
 from barnabas.controller.node_records import NodeIdentity
-from barnabas.metadata.features import ACCEPTS_DATA_LOSS, DURABLE_BATCHES, OLD_DUPLICATES, SUPPORTED_FEATURES
+from barnabas.metadata.features import (
+    ACCEPTS_DATA_LOSS,
+    DURABLE_BATCHES,
+    OLD_DUPLICATES,
+    STORES_CONSENT,
+    SUPPORTED_FEATURES,
+)
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.metadata.snapshot_records import CORDONED_SINCE
 from barnabas.net.contracts import Timer
@@ -96,7 +102,9 @@ class Membership:
                     f"unsupported feature level: the cluster has {name}={level}, supported are {low}-{high}"
                 )
                 return
-        markers = [DURABLE_BATCHES] if self._settings.is_strict else [DURABLE_BATCHES, OLD_DUPLICATES]
+        markers = [DURABLE_BATCHES, STORES_CONSENT]
+        if not self._settings.is_strict:
+            markers.append(OLD_DUPLICATES)
         if self._settings.boolean("unsafe.accept.data.loss"):
             markers.append(ACCEPTS_DATA_LOSS)
         before = image.brokers.get(self._node_id)

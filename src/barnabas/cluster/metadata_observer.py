@@ -18,6 +18,7 @@ from barnabas.client.address import address_text
 from barnabas.client.errors import error_name
 from barnabas.cluster.last_run import MetadataPosition
 from barnabas.cluster.quorum import Quorum
+from barnabas.cluster.unclean_elections import UncleanElections
 from barnabas.config.settings import Settings
 from barnabas.metadata.batches import LogRecord, read_records
 from barnabas.metadata.image import MetadataDelta, MetadataImage
@@ -45,8 +46,7 @@ class MetadataObserver:
         end_offset: everything below it is in the image.
         position: the last record in the image.
         expected: a record that an earlier run has applied; see `has_expected`.
-        left_out: the partitions that had an unclean election while this broker was away, and whose ISR it has
-            not joined since, as far as the log shows. The controller's fallback to the last leader is none.
+        unclean_elections: as far as the log shows them; a snapshot does not.
         is_caught_up: whether the image has reached the high watermark at least once.
         failures: why each controller did not serve metadata; empty while one does.
     """
@@ -64,7 +64,7 @@ class MetadataObserver:
         self.kraft_version = 0
         self.end_offset = 0
         self.position = self.expected = MetadataPosition()
-        self.left_out: set[tuple[bytes, int]] = set()
+        self.unclean_elections = UncleanElections()
         self._has_diverged = False
         self.leader_epoch = 0
         self.is_caught_up = False
@@ -225,6 +225,7 @@ class MetadataObserver:
         start = uncommitted[-1].offset + 1 if uncommitted else self.end_offset
         uncommitted += read_records(data.records or b"", where=TOPIC, from_offset=start, is_fetched=True)
         self._high_watermark = data.high_watermark
+        self.unclean_elections.prepare(uncommitted)
         delta = MetadataDelta()
         while uncommitted and uncommitted[0].offset < data.high_watermark:
             entry = uncommitted.popleft()
@@ -242,7 +243,7 @@ class MetadataObserver:
     def _replay(self, entry: LogRecord, image: MetadataImage, delta: MetadataDelta) -> None:
         if entry.record is not None:
             if entry.record.type_name == "PartitionChangeRecord":
-                self._note_election(entry.record.message, image)
+                self.unclean_elections.note(entry.record.message, entry.timestamp, image)
             if entry.record.type_name != "NoOpRecord":  # two a second on an idle cluster
                 image.replay(entry.record, delta)
         elif entry.control is ControlType.KRAFT_VERSION:
@@ -254,17 +255,6 @@ class MetadataObserver:
                 for endpoint in voter.endpoints
                 if endpoint.name == self._quorum.connector.listener
             }
-
-    def _note_election(self, change: Any, image: MetadataImage) -> None:
-        key, node_id = (bytes(change.topic_id), change.partition_id), self._settings.node_id
-        if change.leader_recovery_state > 0 and (topic := image.topics_by_id.get(key[0])):
-            own = image.brokers.get(node_id)
-            if own and own.fenced and change.leader not in topic.partitions[key[1]].last_known_elr:
-                self.left_out.add(key)
-            else:
-                self.left_out.discard(key)
-        elif node_id in (change.isr or ()):
-            self.left_out.discard(key)
 
     def _check_continues(self, loaded: MetadataImage, end_offset: int) -> None:
         """Refuse a snapshot of controllers that were reset or restored."""

@@ -20,6 +20,7 @@ from barnabas.cluster.peers import Peers
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
 from barnabas.fetch.session import INITIAL_EPOCH, next_session_epoch
+from barnabas.metadata.recovery_configs import AcceptedLoss
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import HEADER_BYTES, parse_header
 from barnabas.replica.partition import Partition
@@ -73,7 +74,8 @@ class ReplicaFetcher:
     """Keeps one Fetch in flight to a leader.
 
     Args:
-        accepts_loss: whether a partition's committed records may be truncated (R21).
+        accepts_loss: whether any committed records of a partition may be truncated (R21).
+        accepted_loss: otherwise, the consent that covers them.
 
     Attributes:
         following: by topic id and partition.
@@ -90,12 +92,14 @@ class ReplicaFetcher:
         count_bytes: Callable[[Partition, int], None],
         throttle: ReplicationThrottle,
         accepts_loss: Callable[[Partition], bool] = lambda _: False,
+        accepted_loss: Callable[[Partition], AcceptedLoss | None] = lambda _: None,
     ) -> None:
         self.following: dict[Key, Following] = {}
         self._leader_id = leader_id
         self._peers = peers
         self._throttle = throttle
         self._accepts_loss = accepts_loss
+        self._accepted_loss = accepted_loss
         self._replicas = replicas
         self._settings = settings
         self._count_bytes = count_bytes
@@ -304,17 +308,30 @@ class ReplicaFetcher:
         lost_from = leader_end_offset if partition.log.config.compact else offset
         if lost_from < partition.high_watermark:
             lost = f"the committed offsets {lost_from} to {partition.high_watermark - 1}"
-            if not self._accepts_loss(partition):
+            if not (self._accepts_loss(partition) or (yield from self._is_accepted(one))):
                 raise ApiError(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
-                    f"the leader lacks {lost}, so this replica keeps its log. See 'Lost data' in the cluster "
-                    "guide; restarting this broker with --accept-data-loss discards them",
+                    f"the leader lacks {lost}, so this replica keeps its log; run `barnabas cluster recover`",
                 )
             _log.warning("%s: discarding %s, which broker %d lacks", partition.log.name, lost, leader)
         yield from truncate(
             partition, offset, self._replicas.logs, lambda: self.following.get(one.key) is one
         )
         self._truncated(one)
+
+    def _is_accepted(self, one: Following) -> Steps[bool]:
+        """Return whether there is consent, and the leader has lost nothing since it was given."""
+        consent = self._accepted_loss(one.partition)
+        if consent is None or consent.leader_epoch > one.leader_epoch:
+            return False
+        partition = m.OffsetForLeaderEpochRequestOffsetForLeaderPartition(
+            partition=one.key[1], current_leader_epoch=one.leader_epoch, leader_epoch=consent.leader_epoch - 1
+        )
+        topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(
+            topic=one.partition.topic, partitions=[partition]
+        )
+        request = m.OffsetForLeaderEpochRequest(replica_id=self._replicas.local_id, topics=[topic])
+        return bool((yield from self._ask_leader(one, request)).end_offset >= consent.end_offset)
 
     def _restart(self, one: Following, offset: int) -> Steps[None]:
         def is_wanted() -> bool:
@@ -368,13 +385,17 @@ class ReplicaFetcher:
         )
         topic = m.ListOffsetsRequestListOffsetsTopic(name=one.partition.topic, partitions=[partition])
         request = m.ListOffsetsRequest(replica_id=self._replicas.local_id, topics=[topic])
+        return int((yield from self._ask_leader(one, request)).offset)
+
+    def _ask_leader(self, one: Following, request: m.Message) -> Steps[Any]:
+        """Return the result of a request about one partition, or raise ApiError."""
         response = yield from wait_for(partial(self._send, request))
         if response is None or self.following.get(one.key) is not one:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         found = response.topics[0].partitions[0]
         if found.error_code:
             raise ApiError(ErrorCode(found.error_code))
-        return int(found.offset)
+        return found
 
     def _keeps_failing(self, one: Following) -> bool:
         """Note a failure; return whether they have lasted long enough to cost a place in the ISR."""

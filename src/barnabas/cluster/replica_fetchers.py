@@ -9,6 +9,7 @@ from barnabas.cluster.peers import Peers
 from barnabas.cluster.replica_fetcher import Following, ReplicaFetcher
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
+from barnabas.metadata.recovery_configs import AcceptedLoss
 from barnabas.replica.partition import NO_LEADER, Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.replica_manager import ReplicaManager
@@ -30,11 +31,13 @@ class ReplicaFetchers:
         throttle: ReplicationThrottle,
         *,
         accepts_loss: Callable[[Partition], bool] = lambda _: False,
+        accepted_loss: Callable[[Partition], AcceptedLoss | None] = lambda _: None,
     ) -> None:
         self.bytes_in = 0
         self._peers = peers
         self._throttle = throttle
         self._accepts_loss = accepts_loss
+        self._accepted_loss = accepted_loss
         self._replicas = replicas
         self._settings = settings
         self._broker_epoch = broker_epoch
@@ -67,7 +70,7 @@ class ReplicaFetchers:
                 self._fetchers[slot] = ReplicaFetcher(
                     slot[0], self._peers, self._replicas, self._settings,
                     broker_epoch=self._broker_epoch, count_bytes=self._count_bytes, throttle=self._throttle,
-                    accepts_loss=self._accepts_loss,
+                    accepts_loss=self._accepts_loss, accepted_loss=self._accepted_loss,
                 )  # fmt: skip
             self._slots[partition] = slot
             self._fetchers[slot].add(partition)

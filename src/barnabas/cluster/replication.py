@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from barnabas.base.clock import Clock
 from barnabas.cluster.isr_changes import IsrChanges
+from barnabas.cluster.loss_consent import LossConsent
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
-from barnabas.metadata.features import ACCEPTS_DATA_LOSS
+from barnabas.metadata.image import MetadataDelta
+from barnabas.metadata.recovery_configs import PartitionId, chosen_replica, stored_decisions
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 
@@ -29,9 +31,12 @@ class Replication:
         self._replicas = replicas
         self.leader_throttle = ReplicationThrottle("leader", controller, settings, clock)
         throttle = ReplicationThrottle("follower", controller, settings, clock)
+        self._consent = LossConsent(controller, replicas.partitions, replicas.local_id)
+        self._stepped_aside = self._find_stepped_aside()
         self.fetchers = ReplicaFetchers(
-            peers, replicas, settings, controller.broker_epoch, throttle, accepts_loss=self._accepts_loss
-        )
+            peers, replicas, settings, controller.broker_epoch, throttle,
+            accepts_loss=self._accepts_loss, accepted_loss=self._consent.accepted_loss,
+        )  # fmt: skip
         self.isr_changes = IsrChanges(
             replicas,
             controller.image,
@@ -43,23 +48,33 @@ class Replication:
         self.isr_changes.check_lag()
         replicas.partitions.adopts_logs = False
         replicas.appends.reports_old_duplicates = not settings.is_strict
-        controller.assignments.is_offline = replicas.partitions.is_offline
+        controller.assignments.is_offline = self._is_offline
         replicas.partitions.on_changed = self._partition_changed
 
     def _partition_changed(self, partition: Partition) -> None:
         partition.replica_set.policy = self.isr_changes
         self.isr_changes.partition_changed(partition)
         self.fetchers.partition_changed(partition)
+        self._consent.partition_changed(partition)
+
+    def metadata_changed(self, delta: MetadataDelta) -> set[PartitionId]:
+        """Return the replicas that step aside or return, whose directory must be reported again."""
+        self.isr_changes.metadata_changed(delta)
+        self._consent.store()
+        before, self._stepped_aside = self._stepped_aside, self._find_stepped_aside()
+        return before ^ self._stepped_aside
+
+    def _find_stepped_aside(self) -> set[PartitionId]:
+        """Return the partitions for which `cluster recover` waits to elect another broker."""
+        image, own = self.controller.image, self._replicas.local_id
+        return {key for _, key in stored_decisions(image) if chosen_replica(image, key) not in (None, own)}
+
+    def _is_offline(self, name: tuple[str, int]) -> bool:
+        topic_id = self.controller.image.topics[name[0]].topic_id
+        return self._replicas.partitions.is_offline(name) or (topic_id, name[1]) in self._stepped_aside
 
     def _accepts_loss(self, partition: Partition) -> bool:
-        """Return whether an operator has allowed or requested that this leader replaces committed records."""
-        observer, log = self.controller.observer, partition.log
-        brokers = map(observer.image.brokers.get, (partition.leader_id, partition.local_id))
-        return (
-            log.config.unclean_leader_election_enable
-            or (partition.topic_id, partition.partition) in observer.left_out
-            or any(broker is not None and ACCEPTS_DATA_LOSS in broker.features for broker in brokers)
-        )
+        return self._consent.accepts_any_loss(partition)
 
     def problems(self) -> list[str]:
         """Return why the broker is not ready for clients."""

@@ -25,6 +25,9 @@ from barnabas.config.status import (
 from barnabas.config.topic_table import TOPIC_SYNONYMS
 from barnabas.config.value_types import ConfigDefinition
 
+RECOVERY_PREFIX: Final = "barnabas.recovery."
+"""Of the dynamic configs that hold decisions about lost records."""
+
 _REPLACED: Final = {
     "host.name": "listeners",
     "port": "listeners",
@@ -150,6 +153,8 @@ class BrokerPolicy:
 
     def dynamic_status(self, name: str, text: str) -> Status:
         """Return what a dynamic config does. Runs on the event loop, so it searches for no similar names."""
+        if self._is_clustered and name.startswith(RECOVERY_PREFIX):
+            return APPLIED
         if name not in BROKER and not name.startswith(LISTENER_PREFIX):
             return Status(Effect.REFUSED if self._looks_like_tls(name) else Effect.NONE, _UNKNOWN)
         status, definition = self._known_status(name, text), broker_definition(name)

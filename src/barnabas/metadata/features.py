@@ -30,6 +30,8 @@ DURABLE_BATCHES: Final = "barnabas.durable.producer.batches"
 """It keeps each producer's last five batches across a restart and a truncation, and its last run."""
 OLD_DUPLICATES: Final = "barnabas.old.duplicates"
 """It also recognizes the retry of a batch before a producer's last five."""
+STORES_CONSENT: Final = "barnabas.stores.consent"
+"""It keeps the consent to an unclean election in the metadata."""
 ACCEPTS_DATA_LOSS: Final = "barnabas.accepts.data.loss"
 """It was started with --accept-data-loss, so its followers may truncate committed records."""
 

@@ -535,7 +535,7 @@ class Broker:
     def _metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._replicas.apply_delta(delta, image)
         if self._cluster and self._cluster.replication:
-            self._cluster.replication.isr_changes.metadata_changed(delta)
+            self._moves.tell(self._cluster.replication.metadata_changed(delta))
         self._dynamic.changed(delta, self._reactor.call_soon)
         if self._tiering is not None:
             self._tiering.metadata_changed(delta)

@@ -176,8 +176,8 @@ class ClusterMember:
         lost = admission.lost_replicas()
         self._unless_accepted(
             admission.refusal(lost),
-            "Put the data back, or start the other replicas first; if they elect no leader, see 'Lost data' "
-            "in the cluster guide. To give up the records on all replicas, start with --accept-data-loss",
+            "Put the data back, or start the other replicas first; if they elect no leader, run "
+            "`barnabas cluster recover`. To give up the records everywhere, start with --accept-data-loss",
         )
         if self._settings.boolean("unsafe.accept.data.loss"):
             _log.warning("--accept-data-loss turns off safety checks; restart without it when all is in sync")

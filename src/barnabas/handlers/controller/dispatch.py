@@ -32,6 +32,7 @@ def _own(key: ApiKey, bound: Bound = _SMALL, first_version: int = 0) -> dict[int
 FORWARDED_ROUTES: Final = {key: ROUTES[key] for key in ROUTES if key in _ADMIN} | _own(ApiKey.DESCRIBE_QUORUM)
 CONTROLLER_ROUTES: Final[dict[int, Route]] = {
     ApiKey.API_VERSIONS: ROUTES[ApiKey.API_VERSIONS],
+    ApiKey.DESCRIBE_CONFIGS: ROUTES[ApiKey.DESCRIBE_CONFIGS],
     **FORWARDED_ROUTES,
     **_own(ApiKey.FETCH, first_version=13),
     **_own(ApiKey.ALTER_PARTITION, _LARGE),

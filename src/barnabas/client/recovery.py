@@ -1,0 +1,300 @@
+"""Finds partitions that wait for an operator after a loss of data, and continues each with one replica's log.
+
+Logs are compared by their leader epochs, as a follower compares its log with the leader's. Every step is
+derived from the state of the cluster, so a recovery that was interrupted can be run again (ADR 16).
+"""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import combinations, groupby
+from operator import attrgetter
+from typing import Any, Final
+
+from barnabas.base.errors import ErrorCode
+from barnabas.base.limits import CONFIG_CHANGES_MAX
+from barnabas.client import configs
+from barnabas.client.cluster import Cluster, PartitionInfo
+from barnabas.client.errors import BrokerError
+from barnabas.client.replication import PartitionStatus, describe_cluster
+from barnabas.metadata.image import ConfigResourceType
+from barnabas.metadata.recovery_configs import ACCEPTED_LOSS, CHOSEN_REPLICA, AcceptedLoss, config_name
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+
+_BEYOND_ANY_LOG: Final = 2**62
+_UNCLEAN: Final = 1
+_STEPS_TO_STEP_ASIDE: Final = 20
+"""After this many steps, a replica that is still online is taken to be on a broker that cannot step aside."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice:
+    """One replica's log, and what continuing with it would discard from the other running replicas.
+
+    Attributes:
+        discards: in offsets, each counted once however many replicas have it.
+        discards_committed: those of them that a replica knows to be committed.
+    """
+
+    broker: int
+    end_offset: int
+    discards: int
+    discards_committed: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StuckPartition:
+    """A partition without a leader, or with a follower that keeps committed records that the leader lacks.
+
+    Attributes:
+        choices: the most complete first.
+        unavailable: the replicas whose log cannot be examined.
+    """
+
+    topic: str
+    partition: int
+    leader: int
+    choices: list[Choice]
+    unavailable: list[int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicaLog:
+    """The offsets of one replica."""
+
+    start_offset: int
+    high_watermark: int
+    end_offset: int
+
+
+def rank_choices(
+    logs: Mapping[int, ReplicaLog], shared: Mapping[frozenset[int], int], leader: int
+) -> list[Choice]:
+    """Return a choice for each replica: the fewest committed records lost first, then the fewest of any.
+
+    Args:
+        shared: for each pair of replicas, the offset below which their logs are the same.
+    """
+
+    def discarded(kept: int, end_of: Callable[[ReplicaLog], int]) -> int:
+        counted, total = {kept: logs[kept].end_offset}, 0
+        for broker in sorted(logs.keys() - {kept}):
+            known = (min(end, shared[frozenset((broker, other))]) for other, end in counted.items())
+            total += max(0, end_of(logs[broker]) - max(logs[broker].start_offset, *known))
+            counted[broker] = end_of(logs[broker])
+        return total
+
+    choices = [
+        Choice(
+            broker=broker,
+            end_offset=log.end_offset,
+            discards=discarded(broker, lambda one: one.end_offset),
+            discards_committed=discarded(broker, lambda one: one.high_watermark),
+        )
+        for broker, log in logs.items()
+    ]
+    return sorted(choices, key=lambda one: (one.discards_committed, one.discards, one.broker != leader))
+
+
+class _Logs:
+    """Asks the replicas of one partition about their logs. Methods raise ClientError."""
+
+    def __init__(self, cluster: Cluster, status: PartitionStatus) -> None:
+        self._cluster = cluster
+        self._ends = status.log_ends
+        self.info: PartitionInfo = cluster.topic(status.topic).partitions[status.partition]
+
+    def describe(self, broker: int) -> ReplicaLog:
+        epoch, end_offset = self._ends[broker]
+        if (found := self._epoch_end(broker, epoch)) is None:
+            return ReplicaLog(start_offset=end_offset, high_watermark=end_offset, end_offset=end_offset)
+        return ReplicaLog(
+            start_offset=found.log_start_offset,
+            high_watermark=found.high_watermark,
+            end_offset=max(end_offset, found.diverging_epoch.end_offset),
+        )
+
+    def shared_end(self, brokers: Collection[int]) -> int:
+        """Return the offset below which the logs are the same: the lower end of their last common epoch."""
+        epoch = min(self._ends[one][0] for one in brokers)
+        while all(found := [self._epoch_end(one, epoch) for one in brokers]):
+            epochs = {one.diverging_epoch.epoch for one in found}
+            if len(epochs) == 1:
+                return int(min(one.diverging_epoch.end_offset for one in found))
+            epoch = min(epochs)
+        return 0
+
+    def consent(self) -> AcceptedLoss:
+        """Return the consent to discard what the present leader lacks."""
+        info = self.info
+        found = self._epoch_end(info.leader, info.leader_epoch - 1)
+        end_offset = found.diverging_epoch.end_offset if found else 0
+        return AcceptedLoss(leader_epoch=info.leader_epoch, end_offset=end_offset, replicas=info.replicas)
+
+    def _epoch_end(self, broker: int, epoch: int) -> Any:
+        """Return the Fetch result that has the end of the latest epoch up to this one; None without epochs.
+
+        Followers do not serve OffsetForLeaderEpoch, but any replica tells a reader where it has diverged.
+        """
+        info = self.info
+        for tried in range(epoch, -1, -1):  # an epoch above the replica's last is out of range
+            partition = m.FetchRequestFetchPartition(
+                partition=info.partition,
+                current_leader_epoch=info.leader_epoch,
+                fetch_offset=_BEYOND_ANY_LOG,
+                last_fetched_epoch=tried,
+            )
+            topic = m.FetchRequestFetchTopic(topic=info.topic, topic_id=info.topic_id, partitions=[partition])
+            response = self._cluster.request_broker(broker, ApiKey.FETCH, m.FetchRequest(topics=[topic]))
+            code = response.error_code or response.responses[0].partitions[0].error_code
+            if not code:
+                return response.responses[0].partitions[0]
+            if code != ErrorCode.OFFSET_OUT_OF_RANGE:
+                raise BrokerError(code, f"{info.topic}-{info.partition} on broker {broker}")
+        return None
+
+
+class Recovery:
+    """Methods raise ClientError; after a retriable one, call them again.
+
+    Args:
+        topics, partitions: empty for all.
+        keep: the broker whose log is kept; None for the most complete one.
+        without: brokers that are not waited for. They later discard what the kept log lacks.
+
+    Attributes:
+        incomplete: after `survey`, the partitions with a replica outside the ISR, apart from `without`.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        *,
+        topics: Collection[str] = (),
+        partitions: Collection[int] = (),
+        keep: int | None = None,
+        without: Collection[int] = (),
+    ) -> None:
+        self.incomplete: list[PartitionStatus] = []
+        self._cluster = cluster
+        self._topics = sorted(topics) or None
+        self._partitions = partitions
+        self._keep = keep
+        self._without = set(without)
+        self._waited: Counter[tuple[str, int, int]] = Counter()
+        self._stopping: dict[tuple[str, int], set[int]] = {}
+
+    def survey(self) -> list[StuckPartition]:
+        """Return the stuck partitions. Changes nothing."""
+        for one in self.incomplete:
+            self._cluster.forget_topic(one.topic)  # it may have been deleted
+        self.incomplete = [
+            one
+            for one in describe_cluster(self._cluster, self._topics).partitions
+            if (one.leader < 0 or set(one.replicas) - set(one.isr) - self._without)
+            and (not self._partitions or one.partition in self._partitions)
+        ]
+        return list(filter(None, map(self._examine, self.incomplete)))
+
+    def _examine(self, status: PartitionStatus) -> StuckPartition | None:
+        leader = status.leader
+        stuck = [one for one, problem in status.problems.items() if problem == "stuck"]
+        if leader >= 0 and not (stuck and leader in status.log_ends):
+            return None
+        asked = _Logs(self._cluster, status)
+        logs = {broker: asked.describe(broker) for broker in status.log_ends}
+        shared = {frozenset(pair): asked.shared_end(pair) for pair in combinations(logs, 2)}
+        if leader >= 0 and not any(
+            max(logs[one].start_offset, shared[frozenset((one, leader))]) < logs[one].high_watermark
+            for one in stuck
+        ):
+            return None  # stuck for another reason
+        return StuckPartition(
+            topic=status.topic,
+            partition=status.partition,
+            leader=leader,
+            choices=rank_choices(logs, shared, leader),
+            unavailable=[one for one in status.replicas if one not in logs],
+        )
+
+    def choice(self, stuck: StuckPartition) -> Choice | None:
+        """Return the log to keep, or None while one that could be more complete cannot be examined."""
+        stopping = self._stopping.get((stuck.topic, stuck.partition), ())
+        if set(stuck.unavailable).difference(self._without, stopping):
+            return None
+        return next((one for one in stuck.choices if self._keep in (None, one.broker)), None)
+
+    def step(self) -> list[str]:
+        """Advance each stuck partition. Return what was decided, and what the operator must do."""
+        stuck = {(one.topic, one.partition): one for one in self.survey()}
+        self._stopping = {name: brokers for name, brokers in self._stopping.items() if name in stuck}
+        notices, decisions, elections = [], {}, []
+        for status in self.incomplete:
+            one = stuck.get((status.topic, status.partition))
+            if one is None or (kept := self.choice(one)) is None:
+                continue
+            notices.append(f"{one.topic}-{one.partition}: keeping the log of broker {kept.broker}")
+            logs = _Logs(self._cluster, status)
+            info, key = logs.info, (logs.info.topic_id, one.partition)
+            if info.leader == kept.broker:
+                decisions[config_name(ACCEPTED_LOSS, key)] = str(logs.consent())
+                continue
+            decisions[config_name(CHOSEN_REPLICA, key)] = str(kept.broker)
+            if rivals := set(info.replicas) - {kept.broker, *info.offline}:
+                notices += self._wait_for(rivals, one, kept.broker)
+            else:
+                elections.append(info)
+        _store(self._cluster, decisions)
+        if elections:
+            _elect(self._cluster, elections)
+        return notices if self._stopping else [*notices, *self._obstacles(stuck)]
+
+    def _wait_for(self, rivals: set[int], stuck: StuckPartition, kept: int) -> Iterator[str]:
+        """Name the brokers that do not step aside, one set at a time: another partition may need them."""
+        name = stuck.topic, stuck.partition
+        self._waited[*name, kept] += 1
+        if self._waited[*name, kept] > _STEPS_TO_STEP_ASIDE and all(
+            rivals <= brokers for brokers in self._stopping.values()
+        ):
+            self._stopping.setdefault(name, set()).update(rivals)
+            for broker in sorted(rivals):
+                yield (
+                    f"stop broker {broker}: the controller could elect it instead of the kept log, and "
+                    "Apache Kafka and earlier releases of Barnabas cannot give up a single partition"
+                )
+
+    def _obstacles(self, stuck: Mapping[tuple[str, int], StuckPartition]) -> Iterator[str]:
+        for status in self.incomplete:
+            name, one = f"{status.topic}-{status.partition}", stuck.get((status.topic, status.partition))
+            for broker in sorted(set(status.replicas) - status.log_ends.keys() - self._without):
+                verb = "restart" if broker in status.problems else "start"
+                yield f"{verb} broker {broker}, or run again with --without {broker} if its data is gone"
+            if one is not None and self.choice(one) is None and not set(one.unavailable) - self._without:
+                kept = "no replica is running" if self._keep is None else f"broker {self._keep} has no log"
+                yield f"{name} cannot be recovered: {kept}"
+
+
+def _store(cluster: Cluster, decisions: Mapping[str, str]) -> None:
+    changes = [
+        configs.Alteration(operation=configs.Operation.SET, name=name, value=value)
+        for name, value in decisions.items()
+    ]
+    all_brokers = configs.Resource(kind=ConfigResourceType.BROKER, name="")
+    for start in range(0, len(changes), CONFIG_CHANGES_MAX):
+        configs.alter(cluster, all_brokers, changes[start : start + CONFIG_CHANGES_MAX])
+
+
+def _elect(cluster: Cluster, partitions: Collection[PartitionInfo]) -> None:
+    def check(response: Any) -> None:
+        results = (one for topic in response.replica_election_results for one in topic.partition_result)
+        for code in (response.error_code, *(one.error_code for one in results)):
+            if code not in (0, ErrorCode.ELECTION_NOT_NEEDED, ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE):
+                raise BrokerError(code, "electing leaders")
+
+    topics = [
+        m.ElectLeadersRequestTopicPartitions(topic=topic, partitions=[one.partition for one in some])
+        for topic, some in groupby(partitions, attrgetter("topic"))
+    ]
+    request = m.ElectLeadersRequest(election_type=_UNCLEAN, topic_partitions=topics)
+    cluster.request_controller(ApiKey.ELECT_LEADERS, request, check)

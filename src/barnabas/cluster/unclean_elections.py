@@ -1,0 +1,61 @@
+"""Finds the unclean elections that an operator has requested or allowed, in the records of the metadata log.
+
+When no replica is known to be complete, the controller falls back to the last leader by itself. That election
+has the same record, but nobody has agreed to a loss.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from barnabas.metadata.batches import LogRecord
+from barnabas.metadata.image import NO_LEADER, MetadataImage, merge_partition
+from barnabas.metadata.recovery_configs import AcceptedLoss, PartitionId
+
+
+class UncleanElections:
+    """The latest such election of each partition, until its ISR is full again."""
+
+    def __init__(self) -> None:
+        self.latest: dict[PartitionId, AcceptedLoss] = {}
+        self._distrusted: set[tuple[int, int]] = set()
+
+    def accept(self, partition: PartitionId, loss: AcceptedLoss) -> None:
+        """Add consent from another source, unless there is a later one."""
+        known = self.latest.get(partition)
+        if known is None or known.leader_epoch <= loss.leader_epoch:
+            self.latest[partition] = loss
+
+    def prepare(self, entries: Sequence[LogRecord]) -> None:
+        """Look at whole batches before the replay: a registration can follow the election it caused."""
+        self._distrusted = set(_registrations(entries))
+
+    def note(self, change: Any, timestamp: int, image: MetadataImage) -> None:
+        """Look at a PartitionChangeRecord before it is applied to the image."""
+        key = bytes(change.topic_id), change.partition_id
+        topic = image.topics_by_id.get(key[0])
+        before = topic.partitions.get(key[1]) if topic else None
+        if before is None:
+            return
+        eligible = before.eligible_leader_replicas
+        if change.leader < 0 or change.leader in (*before.isr, *eligible):
+            if key in self.latest and set(before.replicas) <= set(change.isr or ()):
+                del self.latest[key]
+            return
+        if change.leader in before.last_known_elr and all(
+            (timestamp, one) in self._distrusted for one in eligible
+        ):
+            return
+        after = merge_partition(before, change)
+        covered = after.replicas
+        if before.leader == NO_LEADER:
+            # The election takes the first live replica, which another live one may be ahead of.
+            covered = tuple(one for one in covered if one not in image.brokers or image.brokers[one].fenced)
+        if covered:
+            self.latest[key] = AcceptedLoss(leader_epoch=after.leader_epoch, replicas=covered)
+
+
+def _registrations(entries: Sequence[LogRecord]) -> Iterator[tuple[int, int]]:
+    """Yield the timestamp and broker of each record that can remove it from the eligible replicas."""
+    for entry in entries:
+        if entry.record and entry.record.type_name in ("RegisterBrokerRecord", "UnregisterBrokerRecord"):
+            yield entry.timestamp, entry.record.message.broker_id

@@ -1,0 +1,85 @@
+"""An operator's decisions about lost records, kept in the metadata as default broker configs (ADR 16).
+
+Apache Kafka's controller stores broker configs that it does not know, so these survive restarts and snapshots
+and reach every broker. A key names one partition by its topic id.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from barnabas.base.uuids import uuid_from_text, uuid_text
+from barnabas.config.policy import RECOVERY_PREFIX
+from barnabas.metadata.image import ConfigResourceType, MetadataImage
+
+ACCEPTED_LOSS: Final = "accepted.loss"
+"""The value is an `AcceptedLoss`."""
+CHOSEN_REPLICA: Final = "chosen.replica"
+"""The value is a broker id. The other replicas step aside, so that an election finds only that one."""
+
+_KEY: Final = re.compile(rf"{re.escape(RECOVERY_PREFIX)}[a-z.]+\.([\w-]{{22}})\.(\d{{1,10}})", re.ASCII)
+_LOSS: Final = re.compile(r"epoch=(\d{1,9}) offset=(\d{1,18}) replicas=(\d{1,10}(?:,\d{1,10})*)", re.ASCII)
+
+PartitionId = tuple[bytes, int]
+"""A topic id and a partition number."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AcceptedLoss:
+    """Consent to discard the committed records that the log of one leader lacked.
+
+    Attributes:
+        leader_epoch: that leader's. Records of this epoch and later ones are not covered.
+        end_offset: where its log ended, or 0 if unknown. A leader that has less is not covered.
+        replicas: those that may discard records.
+    """
+
+    leader_epoch: int
+    end_offset: int = 0
+    replicas: tuple[int, ...]
+
+    def __str__(self) -> str:
+        return (
+            f"epoch={self.leader_epoch} offset={self.end_offset} replicas={','.join(map(str, self.replicas))}"
+        )
+
+
+def config_name(decision: str, partition: PartitionId) -> str:
+    """Return the key of ACCEPTED_LOSS or CHOSEN_REPLICA for a partition."""
+    return f"{RECOVERY_PREFIX}{decision}.{uuid_text(partition[0])}.{partition[1]}"
+
+
+def stored_decisions(image: MetadataImage) -> Iterator[tuple[str, PartitionId]]:
+    """Yield the key and the partition of each decision."""
+    for name in image.config(ConfigResourceType.BROKER, ""):
+        if found := _KEY.fullmatch(name):
+            yield name, (uuid_from_text(found[1]), int(found[2]))
+
+
+def accepted_loss(image: MetadataImage, partition: PartitionId) -> AcceptedLoss | None:
+    """Return the stored consent. A malformed one allows nothing."""
+    found = _LOSS.fullmatch(_value(image, ACCEPTED_LOSS, partition))
+    if found is None:
+        return None
+    replicas = tuple(map(int, found[3].split(",")))
+    return AcceptedLoss(leader_epoch=int(found[1]), end_offset=int(found[2]), replicas=replicas)
+
+
+def chosen_replica(image: MetadataImage, partition: PartitionId) -> int | None:
+    """Return the broker that an operator has chosen, while it is active and does not lead yet."""
+    topic = image.topics_by_id.get(partition[0])
+    state = topic.partitions.get(partition[1]) if topic else None
+    if state is None:
+        return None
+    value = _value(image, CHOSEN_REPLICA, partition)
+    chosen = next((image.brokers.get(one) for one in state.replicas if str(one) == value), None)
+    if chosen is None or chosen.fenced or chosen.broker_id == state.leader:
+        return None
+    return chosen.broker_id
+
+
+def _value(image: MetadataImage, decision: str, partition: PartitionId) -> str:
+    return image.config(ConfigResourceType.BROKER, "").get(config_name(decision, partition), "")
