@@ -5,17 +5,27 @@ with a reason. Either way the operator then undoes the mistake, and the workload
 """
 
 import os
+import re
 import shutil
+import subprocess
+import sys
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
+from barnabas.replica.produce import OFFSETS_TOPIC
+from barnabas.storage.checkpoints.checkpoint_file import (
+    HIGH_WATERMARK_FILE,
+    RECOVERY_POINT_FILE,
+    read_offsets,
+)
+from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
-from harness.cluster import BARNABAS, eventually, start_together
+from harness.cluster import BARNABAS, TIMEOUT_S, eventually, start_together
 from tests.cluster import requests
-from tests.cluster.history import TOPIC
+from tests.cluster.history import PARTITIONS, TOPIC
 
 RECREATED = "recreated"
 STORE_URL = "remote.log.storage.url"
@@ -27,10 +37,12 @@ class Faults:
 
     Attributes:
         refusals: the last line of each broker that exited after a mistake.
+        recoveries: the partitions that needed `barnabas cluster recover`.
     """
 
     def __init__(self, cluster, workload):
         self.cluster, self.workload, self.refusals = cluster, workload, []
+        self.recoveries = []
         self._brokers = list(cluster.brokers.values())
 
     def inject(self, kind, victim, duration_s):
@@ -67,6 +79,19 @@ class Faults:
         start_together(self.cluster.controllers)
         start_together(self._brokers)
 
+    def frozen_leader(self, victim, duration_s):
+        """Batches are stored but not acknowledged, and their connections hang while other brokers lead."""
+        self.cluster.wait_in_sync()
+        slow = self._brokers[victim.node_id % len(self._brokers)]
+        slow.pause()
+        time.sleep(0.7)
+        victim.pause()
+        slow.resume()
+        self.cluster.wait_in_sync()
+        time.sleep(2 + duration_s / 2)  # for a metadata refresh, and many more batches
+        victim.kill()
+        victim.start()
+
     def cut_brokers(self, victim, duration_s):
         self._cut(victim, self._brokers, duration_s)
 
@@ -87,6 +112,70 @@ class Faults:
         found = requests.result(self.cluster.live[0].ask(m.DescribeQuorumRequest(topics=[topic])))
         active = (one for one in self.cluster.controllers if one.node_id == found.leader_id)
         return not found.error_code and next(active, None)
+
+    # Lost records
+
+    def power_loss(self, victim, _duration_s):
+        """All nodes stop at once. Of each partition, one replica loses committed records that are not synced,
+        one loses only uncommitted ones and one nothing, so that recovery can keep all that were acknowledged.
+        """
+        self.cluster.wait_in_sync()
+        names = [(topic, number) for topic in (TOPIC, OFFSETS_TOPIC) for number in range(PARTITIONS)]
+        eventually(
+            lambda: all(_can_lose(self._brokers, (TOPIC, number)) for number in range(PARTITIONS)),
+            "high watermark checkpoints above the recovery points",
+        )
+        self.cluster.wait_in_sync()
+        for node in self._brokers:
+            node.pause()
+        _kill(*self._brokers, *self.cluster.controllers)
+        for turn, name in enumerate(names, victim.node_id):
+            if offsets := _can_lose(self._brokers, name):
+                _cut_log(
+                    self._brokers[(turn + 1) % 3], name, min(_log_end(one, name) for one in self._brokers)
+                )
+                _cut_log(self._brokers[turn % 3], name, offsets[len(offsets) // 2])
+        start_together(self.cluster.controllers)
+        start_together(self._brokers)
+        self.recoveries += self._recover()
+
+    def unclean_election(self, victim, _duration_s):
+        """The victim is elected for a topic of its own although it lacks records, and crashes once."""
+        self.cluster.wait_in_sync()
+        others = [node for node in self._brokers if node is not victim]
+        everybody = [node.node_id for node in (*others, victim)]
+        topic_id = self._create(everybody)
+        self._append(topic_id, b"kept", 100)
+        self._wait_for_isr(everybody)
+        victim.stop()
+        self._append(topic_id, b"lost", 200)
+        eventually(
+            lambda: all(_checkpoint(node, HIGH_WATERMARK_FILE, (RECREATED, 0)) == 200 for node in others),
+            "high watermark checkpoints",
+        )
+        _kill(*others)
+        victim.start()
+        partitions = [m.ElectLeadersRequestTopicPartitions(topic=RECREATED, partitions=[0])]
+
+        def is_elected():
+            victim.ask(m.ElectLeadersRequest(election_type=1, topic_partitions=partitions))
+            return self.cluster.partitions(RECREATED)[0].leader_id == victim.node_id
+
+        eventually(is_elected, "an unclean election")
+        victim.kill()
+        victim.start()
+        start_together(others)
+        self._wait_for_isr(everybody)
+        assert [_log_end(node, (RECREATED, 0)) for node in self._brokers] == [100] * 3
+        self._delete()
+
+    def _recover(self):
+        """Return the partitions that `barnabas cluster recover` has recovered."""
+        command = [sys.executable, "-m", "barnabas", "cluster", "recover", "-b", self.cluster.bootstrap]
+        command += ["--execute", "--wait", str(TIMEOUT_S)]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return re.findall(r"(\S+): keeping the log", done.stderr)
 
     # Mistakes with a broker's directory
 
@@ -264,6 +353,38 @@ class Faults:
 def _kill(*nodes):
     for node in nodes:
         node.kill()
+
+
+def _checkpoint(node, file_name, name):
+    return read_offsets(OsDisk(), str(node.data_dir / file_name)).get(name, 0)
+
+
+def _last_segment(node, name):
+    return max(node.data_dir.glob("{}-{}/*.log".format(*name)))
+
+
+def _log_end(node, name):
+    segment = _last_segment(node, name)
+    ends = (header.next_offset for _, header in iter_batches(segment.read_bytes(), allow_partial_tail=True))
+    return max(ends, default=int(segment.stem))
+
+
+def _can_lose(nodes, name):
+    """Return the offsets that no replica has synced, and that all know to be committed."""
+    synced = max(
+        max(_checkpoint(node, RECOVERY_POINT_FILE, name), int(_last_segment(node, name).stem))
+        for node in nodes
+    )
+    return range(synced, min(_checkpoint(node, HIGH_WATERMARK_FILE, name) for node in nodes))
+
+
+def _cut_log(node, name, offset):
+    """Leave a torn write in the place of the batch that has this offset."""
+    segment = _last_segment(node, name)
+    for position, header in iter_batches(segment.read_bytes(), allow_partial_tail=True):
+        if header.next_offset > offset:
+            os.truncate(segment, position + header.size_bytes // 2)
+            return
 
 
 def _backup(node):

@@ -3,6 +3,7 @@
 A record's value is `writer:number`. Each writer counts up, so values are unique and show their order.
 """
 
+import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -40,6 +41,32 @@ class Refusal(NamedTuple):
     base_sequence: int
 
 
+class Deliveries:
+    """The records that producers reported as failed, although their partition was not down for that long.
+
+    Attributes:
+        failures: (partition, value).
+    """
+
+    def __init__(self, now_s=time.monotonic):
+        self.failures = set()
+        self._now_s = now_s
+        self._last_success_s = defaultdict(now_s)
+        self._outages = defaultdict(list)
+
+    def succeeded(self, partition):
+        now_s, before_s = self._now_s(), self._last_success_s[partition]
+        self._last_success_s[partition] = now_s
+        if now_s - before_s > 1:
+            self._outages[partition].append((before_s, now_s))
+
+    def failed(self, partition, value, timeout_s):
+        now_s = self._now_s()
+        outages = [*self._outages[partition], (self._last_success_s[partition], now_s)]
+        if not any(end_s - start_s >= timeout_s > now_s - end_s for start_s, end_s in outages):
+            self.failures.add((partition, value))
+
+
 @dataclass
 class History:
     """Records are (partition, offset, value).
@@ -49,6 +76,7 @@ class History:
         groups: those whose one offset commit was acknowledged or read back.
         refusals: those that made a producer bump its epoch.
         forgotten: retries of timed-out batches that a restarted Apache Kafka broker refused.
+        stopped_writers: the producers that such a refusal stopped, which fail all their pending records.
         excused: after `check`, the duplicates that Apache Kafka would have stored too.
         syncs_appends: the topic had `flush.messages=1`.
     """
@@ -62,6 +90,8 @@ class History:
     refusals: set = field(default_factory=set)
     forgotten: set = field(default_factory=set)
     excused: set = field(default_factory=set)
+    deliveries: Deliveries = field(default_factory=Deliveries)
+    stopped_writers: set = field(default_factory=set)
 
     def check(self, replicas, has_offset):
         """Raise ViolationError, or return the committed records.
@@ -82,6 +112,10 @@ class History:
         )
         _none("read but never replicated", self.read - stored)
         _none("read but not committed", self.read_committed - committed)
+        failed = {
+            one for one in self.deliveries.failures if one[1].split(b":")[0] not in self.stopped_writers
+        }
+        _none("stored but reported as failed", failed & {(p, value) for p, _, value in committed})
         self.excused = self._check_duplicates(batch_of)
         self._check_forgotten(batch_of)
         numbers = defaultdict(list)

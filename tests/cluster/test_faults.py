@@ -22,17 +22,19 @@ DURABLE = {"min.insync.replicas": "2"}
 
 FAILURES = {
     "kill": 40, "pause": 33, "wipe": 16, "kill_controller": 16, "kill_all": 4,
-    "cut_all": 24, "cut_brokers": 16, "cut_controllers": 16,
+    "cut_all": 24, "cut_brokers": 16, "cut_controllers": 16, "frozen_leader": 8, "power_loss": 4,
 }  # fmt: skip
 MISTAKES = {
     "empty_mount": 3, "empty_mount_after_kill_all": 3, "empty_mount_on_last_leader": 3, "wrong_mount": 2,
     "old_backup": 3, "old_backup_on_last_leader": 3, "old_snapshot": 3, "swapped_directories": 3,
     "recreated_topic": 4, "wrong_bucket": 4, "reset_controllers": 2, "restored_controllers": 2,
+    "unclean_election": 3,
 }  # fmt: skip
-"""How often each fault occurs in 200. The victim of a mistake is always a Barnabas broker."""
+"""How often each fault occurs in the long run. The victim of a mistake is always a Barnabas broker."""
 
-NOT_WITH_KAFKA = ("wrong_bucket", "reset_controllers", "restored_controllers")
-"""Kafka's broker cannot use our remote tier, and makes no promise about controllers that lose metadata."""
+NOT_WITH_KAFKA = ("wrong_bucket", "reset_controllers", "restored_controllers", "power_loss")
+"""Kafka's broker cannot use our remote tier, and makes no promise about controllers that lose metadata, or
+about records that the elected leader has lost."""
 
 
 def wait_for_the_fast_path(cluster):
@@ -53,7 +55,17 @@ def settings(directory, brokers):
 @pytest.mark.parametrize(
     ("brokers", "controller", "mistakes"),
     [
-        (OURS, BARNABAS, ("wrong_bucket", "old_backup", "empty_mount_on_last_leader", "reset_controllers")),
+        (
+            OURS,
+            BARNABAS,
+            (
+                "frozen_leader",
+                "wrong_bucket",
+                "old_backup",
+                "empty_mount_on_last_leader",
+                "reset_controllers",
+            ),
+        ),
         (MIXED, KAFKA, ()),
     ],
     ids=["ours", "mixed"],
@@ -98,6 +110,7 @@ def run_faults(directory, brokers, kinds):
         wait_for_the_fast_path(cluster)
     history = workload.history
     print(f"{len(kinds)} faults in {time.monotonic() - began:.0f} s, {len(faults.refusals)} exits of brokers")
+    print(f"{len(faults.recoveries)} partitions needed `cluster recover`")
     print("acknowledged records:", {name: len(records) for name, records in workload.written.items()})
     print(f"{len(history.transactions)} transactions, {len(history.groups)} offset commits")
     print(f"{len(history.refusals)} refused sequences, {len(history.excused)} excused duplicates")
@@ -112,13 +125,25 @@ def test_each_fault_once(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("controller", [BARNABAS, KAFKA])
+def test_all_acknowledged_records_are_recovered_after_power_failures(tmp_path, controller):
+    with Cluster(tmp_path, OURS, [controller], overrides=DURABLE) as cluster, Workload(cluster) as workload:
+        faults = Faults(cluster, workload)
+        for kind in ("power_loss", "unclean_election", "power_loss"):
+            workload.wait_for_progress(of_all=True)
+            faults.inject(kind, 1, 0)
+    assert faults.recoveries
+
+
+@pytest.mark.slow
 @pytest.mark.timeout(5400)
 @pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
 def test_200_faults(tmp_path, brokers):
     kinds = list(Counter(FAILURES | MISTAKES).elements())
     if KAFKA in brokers:
         kinds = ["kill" if kind in NOT_WITH_KAFKA else kind for kind in kinds]
-    assert len(kinds) == 200
+    assert len(kinds) >= 200
     run_faults(tmp_path, brokers, kinds)
 
 

@@ -1,6 +1,7 @@
 """The checker excuses only those duplicates that Apache Kafka would have stored too."""
 
 import logging
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -10,7 +11,15 @@ from barnabas import testing
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA
-from tests.cluster.history import CHECKED, TOPIC, History, Refusal, ViolationError, equally_compacted
+from tests.cluster.history import (
+    CHECKED,
+    TOPIC,
+    Deliveries,
+    History,
+    Refusal,
+    ViolationError,
+    equally_compacted,
+)
 from tests.cluster.librdkafka_logs import RefusalLog
 
 PRODUCER = 7
@@ -173,3 +182,27 @@ def keyed(text):
 )
 def test_only_compaction_may_make_replicas_differ(one, other, is_equal):
     assert (len(set(equally_compacted([keyed(one), keyed(other)]))) == 1) is is_equal
+
+
+@pytest.mark.parametrize(
+    ("successes_s", "value", "is_violation"),
+    [
+        pytest.param([0, 100, 200], b"plain:1", True, id="two short outages"),
+        pytest.param([0, 130, 200, 251], b"plain:1", True, id="a long outage that ended long before"),
+        pytest.param([0, 100, 230], b"plain:1", False, id="a long outage"),
+        pytest.param([0, 100], b"plain:1", False, id="a long outage that goes on"),
+        pytest.param([0, 100, 200], b"plain:9", False, id="not stored"),
+    ],
+)
+def test_only_a_long_outage_excuses_a_stored_record_that_was_reported_as_failed(
+    successes_s, value, is_violation
+):
+    clock = SimpleNamespace(now_s=0)
+    history = History(deliveries=Deliveries(lambda: clock.now_s))
+    for clock.now_s in successes_s:
+        history.deliveries.succeeded(0)
+    clock.now_s = 251
+    history.deliveries.failed(0, value, timeout_s=120)
+    logs = {name: [b""] for name in CHECKED} | {CHECKED[0]: [log_of(RESENT[:1])]}
+    with pytest.raises(ViolationError, match="reported as failed") if is_violation else nullcontext():
+        history.check(logs, None)

@@ -14,9 +14,10 @@ from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.console import reserved_port
 from harness.wire import ClosedError, Wire, produce_request
-from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History
+from tests.cluster.history import ASSIGNMENT, CHECKED, PARTITIONS, TIERED_TOPIC, TOPIC, History
 from tests.cluster.java_clients import JavaClients
 from tests.cluster.librdkafka_logs import RefusalLog
+from tests.cluster.stage import values_of
 from tests.cluster.workload import IMPATIENT_PRODUCER
 
 pytestmark = pytest.mark.timeout(600)
@@ -156,6 +157,45 @@ def test_only_a_restarted_kafka_broker_forgets_a_batch_that_timed_out(tmp_path, 
             assert log.forgotten.base_sequence == 1
         else:
             assert (errors[1], log.forgotten) == (None, None)
+
+
+@pytest.mark.interop
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
+@pytest.mark.parametrize("in_flight", [5, 1])
+def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, kind, in_flight):
+    """Kafka stops it with a gap, unless only one batch of the partition is in flight to the old leader."""
+    topics = [TOPIC] if in_flight == 5 else [TOPIC, TIERED_TOPIC]
+    with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
+        frozen, _, slow = cluster.brokers.values()
+        for topic in topics:
+            replicas = ASSIGNMENT if in_flight == 5 else [(1, 2, 3)] * PARTITIONS
+            cluster.create_topic(topic, replicas, min_insync_replicas="2")
+        log_path = tmp_path / "java.log"
+        with JavaClients(cluster.bootstrap, topics, log_path, pause_us=100_000, refresh_ms=1000) as java:
+
+            def acknowledged():
+                return sum(value.startswith(b"refreshing") for _, _, value in list(java.acknowledged))
+
+            eventually(lambda: acknowledged() > 30, "progress")
+            slow.pause()
+            time.sleep(2)
+            frozen.pause()
+            slow.resume()
+            cluster.wait_in_sync()
+            time.sleep(12)  # for a metadata refresh, and more than five batches of each partition
+            frozen.kill()
+            java.stop_producing()
+        stored_values = {
+            value
+            for name in CHECKED[: len(topics) * PARTITIONS]
+            for value in values_of(slow.log_bytes(*name))
+        }
+    unreported = stored_values - {value for _, _, value in java.acknowledged}
+    is_refused = kind == KAFKA and in_flight == 1
+    assert (bool(unreported), bool(java.errors)) == (is_refused, is_refused)
+    has_old_duplicates = any(offset is None for _, offset, _ in java.acknowledged)
+    assert has_old_duplicates == (kind == BARNABAS)
 
 
 @pytest.mark.interop

@@ -40,6 +40,9 @@ IMPATIENT = {
     "socket.timeout.ms": 10_000,
 }
 IMPATIENT_PRODUCER = IMPATIENT | {"request.timeout.ms": 3000}
+MESSAGE_TIMEOUT_S = 300
+NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"}
+"""A re-bootstrap can deadlock librdkafka 2.16 (confluentinc/librdkafka#5476)."""
 
 
 def tiered_storage(directory):
@@ -85,8 +88,17 @@ class Workload:
                 TIERED_TOPIC, ASSIGNMENT, min_insync_replicas="2", **tiered
             )
         self._partitions = [name for name in CHECKED if name[0] in self.topic_ids]
+        self._has_kafka = any(node.kind == KAFKA for node in cluster.brokers.values())
         self._java = JavaClients(
-            cluster.bootstrap, self.topic_ids, cluster.directory / "java.log", pause_us=15_000, group="java"
+            cluster.bootstrap,
+            self.topic_ids,
+            cluster.directory / "java.log",
+            pause_us=15_000,
+            group="java",
+            refresh_ms=None
+            if self._has_kafka
+            else 1000,  # Kafka can refuse its retries (test_retried_batches.py)
+            deliveries=self.history.deliveries,
         )
         self.written = {"plain": set(), "txn": set(), "default": set(), "java": self._java.acknowledged}
         self.consumed = {group: set() for group in (*PROTOCOLS, "default")} | {"java": self._java.read}
@@ -100,7 +112,7 @@ class Workload:
         self._writers += [
             submit(self._produce, *one) for one in (("plain", IMPATIENT_PRODUCER), ("default", {}))
         ]
-        self._readers = [submit(self._consume, "default", {})]
+        self._readers = [submit(self._consume, "default", NO_REBOOTSTRAP)]
         for protocol in PROTOCOLS * 2:
             config = IMPATIENT | {"group.protocol": protocol, "auto.commit.interval.ms": 500}
             config["debug"] = "consumer,broker"  # their frequent requests would flood a fuller log
@@ -231,8 +243,16 @@ class Workload:
                 (CHECKED.index((message.topic(), message.partition())), message.offset(), message.value())
             )
 
+    def _delivered(self, records, error, message):
+        self._record(records, error, message)
+        partition = CHECKED.index((message.topic(), message.partition()))
+        if error is None:
+            self.history.deliveries.succeeded(partition)
+        else:
+            self.history.deliveries.failed(partition, message.value(), MESSAGE_TIMEOUT_S)
+
     def _producer(self, name, config):
-        delivered = partial(self._record, self.written[name])
+        delivered = partial(self._delivered, self.written[name])
         required = {"bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True}
         return Producer(required | {"on_delivery": delivered} | config)
 
@@ -241,14 +261,14 @@ class Workload:
 
     def _produce(self, name, config):
         """Replace the producer only after the one fatal error that an all-Kafka cluster causes too."""
-        has_kafka = any(node.kind == KAFKA for node in self.cluster.brokers.values())
-        config = config | {"debug": "eos,msg" if has_kafka else "eos"}
+        config = config | {"debug": "eos,msg" if self._has_kafka else "eos"}
         with self._debug_file(f"producer-{name}") as file:
             for instance in count():
                 log = RefusalLog(self.history.refusals, self.cluster.brokers, file)
                 producer = self._producer(name, config | {"logger": log})
+                writer = f"{name}-{instance}".encode()
                 try:
-                    self._write(producer, f"{name}-{instance}".encode())
+                    self._write(producer, writer)
                     return
                 except KafkaException:
                     with suppress(KafkaException):
@@ -256,6 +276,7 @@ class Workload:
                     if log.forgotten is None:
                         raise
                     self.history.forgotten.add(log.forgotten)
+                    self.history.stopped_writers.add(writer)
 
     def _write(self, producer, writer):
         for number in self._rounds(0.09 / len(self._partitions)):

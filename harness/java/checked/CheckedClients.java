@@ -15,7 +15,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * A producer and a consumer with default settings that print what happens to each record.
  *
  * <p>Arguments: BOOTSTRAP TOPICS PARTITIONS PAUSE_US [GROUP]. Without a group there is no consumer. A line
- * on standard input stops the producer, and the end of the input ends the program.
+ * on standard input stops the producer, and the end of the input ends the program. The system property
+ * "refresh" adds a second producer with that metadata.max.age.ms.
  */
 public final class CheckedClients {
     private static volatile boolean producing = true;
@@ -29,7 +30,13 @@ public final class CheckedClients {
         List<String> topics = List.of(arguments[1].split(","));
         int partitions = Integer.parseInt(arguments[2]);
         long pauseUs = Long.parseLong(arguments[3]);
-        new Thread(() -> produce(bootstrap, topics, partitions, pauseUs)).start();
+        Map<String, Object> defaults = Map.of("bootstrap.servers", bootstrap);
+        new Thread(() -> produce("java", defaults, topics, partitions, pauseUs)).start();
+        String refreshMs = System.getProperty("refresh");
+        if (refreshMs != null) {
+            Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "metadata.max.age.ms", refreshMs);
+            new Thread(() -> produce("refreshing", config, topics, partitions, pauseUs)).start();
+        }
         if (arguments.length > 4) {
             new Thread(() -> consume(bootstrap, topics, arguments[4])).start();
         }
@@ -40,16 +47,18 @@ public final class CheckedClients {
         Runtime.getRuntime().halt(0);
     }
 
-    private static void produce(String bootstrap, List<String> topics, int partitions, long pauseUs) {
-        Map<String, Object> config = withLogin(Map.of("bootstrap.servers", bootstrap));
+    private static void produce(
+            String name, Map<String, Object> settings, List<String> topics, int partitions, long pauseUs) {
+        Map<String, Object> config = withLogin(settings);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             for (int number = 0; producing; number++) {
                 String topic = topics.get(number / partitions % topics.size());
-                String value = "java:" + number;
+                String value = name + ":" + number;
                 producer.send(new ProducerRecord<>(topic, number % partitions, null, value), (at, error) -> {
                     if (error == null) {
                         print("acknowledged", topic, at.partition(), at.offset(), value);
                     } else {
+                        print("failed", topic, at.partition(), -1, value);
                         System.out.println("error " + error.toString().replace('\n', ' '));
                     }
                 });
