@@ -22,8 +22,15 @@ nav:
   - Home: README.md
   - docs/getting-started.md
   - CHANGELOG.md
-  - Guides:
+  - Testing:
       - docs/guides/testing.md
+      - docs/guides/testing-python.md
+      - docs/guides/testing-java.md
+      - docs/guides/testing-go.md
+      - docs/guides/testing-node.md
+      - docs/guides/testing-faults.md
+      - docs/guides/testing-containers.md
+  - Guides:
       - docs/guides/configuration.md
       - docs/guides/command-line.md
       - docs/guides/cluster.md
@@ -54,6 +61,8 @@ nav:
       - docs/reference/cli.md
       - docs/reference/metrics.md
       - docs/reference/python-api.md
+      - docs/reference/test-brokers.md
+      - docs/reference/test-server.md
       - docs/reference/schema-registry.md
       - docs/reference/kafka-compatibility.md
       - docs/reference/clients.md

@@ -98,17 +98,18 @@ def test_python_examples():
 
 
 def test_the_manual(tmp_path):
-    for page in (ROOT / "README.md", ROOT / "docs/guides/testing.md"):
+    for page in (ROOT / "README.md", *ROOT.glob("docs/guides/testing*.md")):
         blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
-        (tmp_path / f"test_{page.stem}.py").write_text("\n".join(blocks))
+        (tmp_path / f"test_{page.stem.replace('-', '_')}.py").write_text("\n".join(blocks))
     done = run_pytest(tmp_path)
     assert (done.returncode, "5 passed" in done.stdout) == (0, True), done.stdout
 
 
 def test_the_manual_replaces_a_compose_file(tmp_path):
-    page = (ROOT / "docs/guides/testing.md").read_text()
+    page = (ROOT / "docs/guides/testing-containers.md").read_text()
+    seeds = (ROOT / "docs/reference/test-brokers.md").read_text()
     script = re.search(r"compose file\n.*?```sh\n(.*?)```", page, re.DOTALL)[1]
-    (tmp_path / "seed.toml").write_text(re.search(r"```toml\n(.*?)```", page, re.DOTALL)[1])
+    (tmp_path / "seed.toml").write_text(re.search(r"```toml\n(.*?)```", seeds, re.DOTALL)[1])
     tests = "barnabas consume orders -b localhost:9092 --from-beginning --exit-at-end"
     ports = dict(zip(("9092", "29092"), map(str, free_ports(2)), strict=True))
     script = re.sub("2?9092", lambda port: ports[port[0]], script.replace("./integration-tests", tests))

@@ -1,6 +1,7 @@
 """`pytest --kafka-explore`, run as users run it, and the restart fault that it needs."""
 
 import re
+import shlex
 import shutil
 from pathlib import Path
 
@@ -8,8 +9,10 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas.testing import KafkaBroker, KafkaCluster
-from barnabas.testing.fault_plan import plan
+from barnabas.testing.fault_plan import Fault, plan
+from barnabas.testing.fault_search import Outcome, excerpt, search
 from barnabas.testing.processes import wait_while
+from harness import toolchain
 from harness.wire import Wire
 from tests.support.user_commands import run_pytest
 
@@ -79,6 +82,51 @@ def test_the_plan_tries_first_requests_first():
     )
 
 
+def test_every_planned_fault_survives_its_option():
+    apis = dict.fromkeys(("Produce", "Heartbeat", "InitProducerId"), 2)
+    faults = plan({("", None): apis, ("", 1): apis, ("kafka_cluster", 0): apis})
+    assert [Fault.parse(one.option) for one in faults] == faults
+    assert Fault.parse("drop-response:Produce,after=1").option == "drop_response:Produce,after=1"
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["", "delay:Produce", "error:Produce", "restart:Prod", "restart:Fetch,after=-1", "rebalance,after=1"],
+)
+def test_a_malformed_fault_is_refused(text):
+    with pytest.raises(ValueError, match=r"not a fault|unknown API|takes no after"):
+        Fault.parse(text)
+
+
+@pytest.mark.parametrize(
+    ("runs", "verdict", "is_blamed"),
+    [
+        ("hit", "survived", False),
+        ("missed", "not reached", False),
+        ("hit-fails hit-fails control", "BROKE IT\n    one\n    two\n  Replay: again", True),
+        ("hit-fails hit", "not repeatably", False),
+        ("hit-fails missed-fails control", "not repeatably", False),
+        ("missed-fails control", "not repeatably", False),
+        ("hit-fails hit-fails control-fails", "fails without a fault too", False),
+    ],
+)
+def test_a_fault_is_blamed_only_if_it_breaks_the_test_again(runs, verdict, is_blamed):
+    def run(fault):
+        word = script.pop(0)
+        assert (fault is None) == word.startswith("control")
+        return Outcome(word.startswith("hit"), "one" if word.endswith("fails") else None, "one\ntwo")
+
+    script, shown = runs.split(), []
+    faults = [Fault.parse("rebalance")]
+    findings = search(faults, 1, run=run, name=str, replay=lambda _: "again", show=shown.append)
+    assert (script, verdict in shown[0], bool(findings.broken)) == ([], True, is_blamed)
+
+
+def test_a_long_failure_keeps_its_start_and_end():
+    lines = excerpt("\n".join(map(str, range(100)))).split()
+    assert (lines[0], lines[9:13], lines[-1]) == ("0", ["9", "...", "60", "line(s)"], "99")
+
+
 def test_a_restart_rule_keeps_records_rules_and_clock():
     with KafkaBroker(topics="a") as kafka, Wire(kafka.brokers[0].port) as idle:
         kafka.faults.advance_clock(300)
@@ -127,6 +175,90 @@ def test_awkward_tests_under_xdist(tmp_path):
     ):
         assert text in done.stdout, done.stdout
     assert (tmp_path / "teardowns").read_text() == "x"
+
+
+SENDING = AWKWARD_TESTS.partition("@pytest.fixture")[0]
+
+INDIRECT_TEST = """
+@pytest.fixture
+def application(kafka_broker):
+    return kafka_broker
+
+def test_indirect(application):
+    send(application, acks=0)
+    while not application.records("a") and "1 hit" not in application.report():
+        time.sleep(0.02)
+    assert application.records("a"), "first line\\nsecond line"
+"""
+
+
+def test_the_replay_line_works_when_the_test_has_no_broker_argument(tmp_path):
+    (tmp_path / "test_user.py").write_text(SENDING + INDIRECT_TEST)
+    done, _ = explore(tmp_path, "--kafka-explore-budget=1")
+    finding = done.stdout.partition("= FAILURES =")[0]
+    assert re.search(r"BROKE IT\n.*E +second line\n", finding, re.DOTALL), done.stdout
+    assert "kafka_broker.faults" not in done.stdout
+    replayed = run_pytest(tmp_path, *shlex.split(re.search(r"Replay: pytest (.*)", finding)[1]))
+    assert (replayed.returncode, "second line" in replayed.stdout) == (1, True), replayed.stdout
+
+
+BLOCKED_TEST = """
+import ctypes, os
+
+def block_in_c():
+    # A second lock of a plain mutex never returns, and ignores signals.
+    mutex, library = ctypes.create_string_buffer(128), ctypes.%s(None)
+    library.pthread_mutex_lock(mutex)
+    library.pthread_mutex_lock(mutex)
+
+def test_blocks(kafka_broker):
+    if os.path.exists("ran"):
+        %s
+    send(kafka_broker)
+    open("ran", "w").close()
+"""
+
+
+@pytest.mark.parametrize(
+    ("library", "hang", "options", "text"),
+    [
+        ("CDLL", "block_in_c()", [], "Replay: pytest test_user.py::test_blocks --kafka-fault drop_request"),
+        pytest.param("PyDLL", "block_in_c()", [], "in block_in_c", marks=pytest.mark.slow),
+        pytest.param(
+            "CDLL",
+            "block_in_c()",
+            ["-p", "xdist.plugin", "-n1"],
+            "crashed while running",
+            marks=pytest.mark.slow,
+        ),
+        *(
+            pytest.param(
+                "CDLL",
+                "time.sleep(1000)",
+                ["-p", "pytest_timeout", "--timeout=8", "--kafka-explore-timeout=2000", "-o", only],
+                "it did not finish within 8 s",
+                marks=pytest.mark.slow,
+            )
+            for only in ("timeout_func_only=true", "timeout_func_only=false")
+        ),
+    ],
+    ids=["in C", "with the GIL", "xdist", "pytest-timeout on calls", "pytest-timeout"],
+)
+def test_a_time_limit_ends_a_rerun_that_blocks(tmp_path, library, hang, options, text):
+    (tmp_path / "test_user.py").write_text(SENDING + BLOCKED_TEST % (library, hang))
+    done, _ = explore(tmp_path, "--kafka-explore-timeout=0.2", *options)
+    assert text in done.stdout, done.stdout
+    assert done.returncode == 1 or hang.startswith("time")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_a_time_limit_ends_a_rerun_in_the_poll_of_an_older_confluent_kafka(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(toolchain.installed_python("confluent-kafka==2.11.1")))
+    hang = "import confluent_kafka as ck; ck.Consumer({'group.id': 'g'}).poll()"
+    (tmp_path / "test_user.py").write_text(SENDING + BLOCKED_TEST % ("CDLL", hang))
+    done, _ = explore(tmp_path, "--kafka-explore-timeout=1")
+    assert "did not finish within" in done.stdout, done.stdout
 
 
 @pytest.mark.timeout(900)

@@ -50,6 +50,9 @@ def test_pause_keeps_connections(broker):
         ({"security": "tls"}, ValueError, "SASL_SSL"),
         ({"sasl_mechanism": "PLAIN"}, ValueError, "needs security"),
         ({"config": {"listeners": "x"}}, ValueError, "cannot be set"),
+        ({"broker_config": {2: {}}}, ValueError, "unknown node id 2; use 1"),
+        ({"broker_config": {1: {"node.id": 2}}}, ValueError, r"broker_config\[1\]: node.id cannot be set"),
+        ({"broker_config": {1: {"num.io.threads": 1}}}, UserWarning, "no effect"),
         ({"config": {"num.partition": 1}}, StartupError, "is it num.partitions"),
         ({"config": {"num.io.threads": 1}}, UserWarning, "no effect"),
     ],
@@ -145,6 +148,22 @@ def test_a_cluster_keeps_records_through_failovers():
                 getattr(node, action)()
         cluster.wait_until_in_sync()
         assert values(cluster) == [b"kill", b"stop"]
+
+
+def test_a_consumer_reads_from_the_follower_in_its_rack():
+    selector = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
+    racks = {number: {"broker.rack": f"rack-{number}"} for number in (1, 2)}
+    with KafkaCluster(2, topics="a", config=selector, broker_config=racks) as cluster:
+        cluster.produce("a", "x")
+        (follower,) = set(cluster.brokers) - {cluster.leader("a")}
+        follower.restart()
+        cluster.wait_until_in_sync()
+        config = {"group.id": "g", "client.rack": f"rack-{follower.node_id}"}
+        with Consumer(cluster.confluent_config | config) as consumer:
+            consumer.assign([TopicPartition("a", 0, 0)])
+            assert consumer.poll(60).value() == b"x"
+        fetches = cluster.report().partition(f"Last fetches on broker {follower.node_id}:\n")[2]
+        assert "(received offset(s) 0" in fetches.splitlines()[0]
 
 
 def test_a_cancelled_startup_is_cleaned_up():

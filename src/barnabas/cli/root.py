@@ -39,6 +39,10 @@ _COMMANDS = {
     "quotas": ("barnabas.cli.quotas", "List, set and delete client quotas."),
     "run": ("barnabas.cli.run", "Run a command against a temporary broker."),
     "serve": ("barnabas.cli.serve_command", "Run a broker."),
+    "test-server": (
+        "barnabas.cli.control_server",
+        "Serve test brokers to the Java, Go and Node.js libraries.",
+    ),
     "topics": ("barnabas.cli.topics", "List, create, describe, alter and delete topics."),
     "users": ("barnabas.cli.users", "List, create and delete SCRAM users."),
     "wait": ("barnabas.cli.wait", "Wait until a cluster serves clients."),

@@ -1,22 +1,36 @@
 """`barnabas run`: runs a command against a temporary broker."""
 
 import os
-import signal
-import subprocess
+import shlex
 import warnings
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import click
 
+from barnabas.cli.exit_codes import EXIT_FAILURE
 from barnabas.cli.options import KeyValue
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_notice, warn_once
 from barnabas.cli.root import CommandFailed
+from barnabas.cli.run_command import run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
+from barnabas.testing import shared_trial
+from barnabas.testing.fault_plan import Fault, plan
+from barnabas.testing.fault_search import Outcome, Seen, search
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS
-from barnabas.testing.processes import StartupError
+from barnabas.testing.processes import StartupError, now_s
 from barnabas.testing.seed import command_topics
+
+Kafka = KafkaBroker | KafkaCluster
+
+_NOT_REPLAYED = ("arguments", "explore", "explore_budget", "explore_timeout")
+_CACHE_HINT = (
+    "it must use KAFKA_BOOTSTRAP_SERVERS, and cache no test results (go test -count=1, gradle --rerun)"
+)
 
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
@@ -29,6 +43,14 @@ from barnabas.testing.seed import command_topics
 )
 @click.option(
     "--override", "overrides", multiple=True, type=KeyValue(), help="Set a broker config. May be repeated."
+)
+@click.option(
+    "--broker-override",
+    "broker_overrides",
+    multiple=True,
+    type=KeyValue(),
+    metavar="ID:KEY=VALUE",
+    help="Set a config of one broker, such as 2:broker.rack=east. May be repeated.",
 )
 @click.option("--brokers", type=int, default=1, show_default=True, help="More than one starts a cluster.")
 @click.option(
@@ -58,6 +80,28 @@ from barnabas.testing.seed import command_topics
 @click.option("--console", is_flag=True, help="Serve the web console, and print its address.")
 @click.option("--schema-registry", is_flag=True, help="Serve a schema registry at SCHEMA_REGISTRY_URL.")
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")
+@click.option(
+    "--explore",
+    is_flag=True,
+    help="If the command passes, rerun it once for each fault that it must survive.",
+)
+@click.option(
+    "--explore-budget",
+    type=click.IntRange(1),
+    default=50,
+    show_default=True,
+    metavar="N",
+    help="The most faults to try.",
+)
+@click.option(
+    "--explore-timeout",
+    type=click.FloatRange(0, 86_400, min_open=True),
+    default=60,
+    show_default=True,
+    metavar="SECONDS",
+    help="A rerun fails after this long plus twice the time of the first run.",
+)
+@click.option("--fault", metavar="FAULT", help="Inject one fault, as --explore prints it.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(
     *,
@@ -65,6 +109,11 @@ def command(
     overrides: tuple[tuple[str, str], ...],
     brokers: int,
     report: bool,
+    broker_overrides: tuple[tuple[str, str], ...] = (),
+    explore: bool = False,
+    explore_budget: int = 50,
+    explore_timeout: float = 60,
+    fault: str | None = None,
     arguments: tuple[str, ...],
     **given: Any,
 ) -> None:
@@ -80,33 +129,37 @@ def command(
       barnabas run --topic orders:3 -- npm test
       barnabas run --brokers 3 -- go test ./...
       barnabas run --port 9092 --seed seed.toml -- mvn verify
+      barnabas run --explore -- go test -count=1 ./...
     """
+    if explore and fault:
+        raise click.UsageError("--fault cannot be combined with --explore")
+    if not explore and any(map(_is_given, ("explore_budget", "explore_timeout"))):
+        raise click.UsageError("--explore-budget and --explore-timeout need --explore")
     try:
         declared = command_topics(parse_topics(topics), os.environ, brokers, _warn)
         options = {key: value for key, value in given.items() if value is not None}
         options |= {"topics": declared, "config": dict(overrides)}
-        kafka = KafkaBroker(**options) if brokers == 1 else KafkaCluster(brokers, **options)
+        options["broker_config"] = _by_broker(broker_overrides)
+        make = partial(KafkaBroker, **options) if brokers == 1 else partial(KafkaCluster, brokers, **options)
+        make()
+        injected = None if fault is None else Fault.parse(fault)
+        if not explore_timeout > 0:
+            raise ValueError("--explore-timeout must be a number")
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    with warnings.catch_warnings(record=True) as warned:
-        try:
-            kafka.start()
-        except (StartupError, ImportError) as error:
-            raise CommandFailed(str(error)) from None
-    with closing(kafka):
-        for warning in warned:
-            _warn(str(warning.message))
-        variables = _variables(kafka)
-        if given["container_listener"]:
-            variables["KAFKA_CONTAINER_BOOTSTRAP_SERVERS"] = kafka.container_bootstrap_servers
+    runs = _Runs(make=make, options=options, is_observed=explore or injected is not None)
+    with runs.one(injected) as (kafka, variables):
         if given["console"]:
-            variables["BARNABAS_CONSOLE_URL"] = kafka.console_url
             print_notice(f"console on {kafka.console_url}")
-        if given["schema_registry"]:
-            variables["SCHEMA_REGISTRY_URL"] = kafka.schema_registry_url
-        code = _run(arguments, variables)
+        began_s = now_s()
+        code = run_in_foreground(arguments, variables)
+        timeout_s = explore_timeout + 2 * (now_s() - began_s)
         if code and report:
             click.echo(kafka.report(), err=True)
+    if injected and not runs.is_hit:
+        _warn(f"no request met the fault {fault}")
+    if explore and not code:
+        code = _explore(runs, arguments, explore_budget, timeout_s, shows_report=report)
     click.get_current_context().exit(code)
 
 
@@ -114,44 +167,111 @@ def _warn(text: str) -> None:
     print_notice(f"warning: {text}")
 
 
-def _variables(kafka: KafkaBroker | KafkaCluster) -> dict[str, str]:
-    properties = kafka.brokers[0].data_dir.with_name("client.properties")
-    properties.write_text(kafka.login().java_properties)
-    return {
-        f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in kafka.confluent_config.items()
-    } | {
-        "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
-        "BARNABAS_COMMAND_CONFIG": str(properties),
-        "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),
-    }
+def _is_given(name: str) -> bool:
+    return click.get_current_context().get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE
 
 
-def _run(arguments: tuple[str, ...], variables: dict[str, str]) -> int:
-    """Return the exit code as a shell would. The broker outlives the command, also after a signal."""
-    child: subprocess.Popen[bytes] | None = None
-    early: list[int] = []
-
-    def forward(number: int, _frame: object) -> None:
-        if child is None:
-            early.append(number)
-        elif number != signal.SIGINT or not _is_in_foreground():  # a terminal sends Ctrl-C to both
-            child.send_signal(number)
-
-    for stop in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(stop) != signal.SIG_IGN:
-            signal.signal(stop, forward)
-    try:
-        child = subprocess.Popen(arguments, env=os.environ | variables, close_fds=False)
-    except OSError as error:
-        print_notice(f"cannot run {arguments[0]}: {error.strerror}")
-        return 127 if isinstance(error, FileNotFoundError) else 126
-    for number in early:
-        child.send_signal(number)
-    code = child.wait()
-    return code if code >= 0 else 128 - code
+def _by_broker(overrides: tuple[tuple[str, str], ...]) -> dict[str, dict[str, str]]:
+    found: dict[str, dict[str, str]] = {}
+    for name, value in overrides:
+        node_id, _, key = name.partition(":")
+        if not key:
+            raise ValueError(f"--broker-override: {name}={value} is not ID:KEY=VALUE")
+        found.setdefault(node_id, {})[key] = value
+    return found
 
 
-def _is_in_foreground() -> bool:
-    with suppress(OSError), open(os.ctermid(), "rb", buffering=0) as terminal:
-        return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
-    return False
+@dataclass(slots=True, kw_only=True)
+class _Runs:
+    """Gives each run of the command a fresh broker.
+
+    Attributes:
+        is_observed: whether to inject faults, and to set `is_hit` and `seen` after each run.
+    """
+
+    make: Callable[[], Kafka]
+    options: Mapping[str, Any]
+    is_observed: bool
+    is_hit: bool = False
+    seen: Seen = field(default_factory=dict)
+    warn: Callable[[str], None] = field(default_factory=warn_once)
+
+    @contextmanager
+    def one(self, fault: Fault | None) -> Iterator[tuple[Kafka, dict[str, str]]]:
+        """Yield the broker and the command's environment variables."""
+        with warnings.catch_warnings(record=True) as warned:
+            try:
+                kafka = self.make().start()
+            except (StartupError, ImportError) as error:
+                raise CommandFailed(str(error)) from None
+        with closing(kafka):
+            for warning in warned:
+                self.warn(str(warning.message))
+            if not self.is_observed:
+                yield kafka, self._variables(kafka)
+                return
+            directory = kafka.brokers[0].data_dir.parent
+            trial = shared_trial.SharedTrial.create(directory, fault)
+            trial.add(kafka)
+            yield kafka, self._variables(kafka) | {shared_trial.VARIABLE: str(directory)}
+            trial.finish(kafka)
+            self.is_hit, self.seen = trial.collect()
+
+    def _variables(self, kafka: Kafka) -> dict[str, str]:
+        properties = kafka.brokers[0].data_dir.with_name("client.properties")
+        properties.write_text(kafka.login().java_properties)
+        variables = {
+            f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in kafka.confluent_config.items()
+        } | {
+            "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
+            "BARNABAS_COMMAND_CONFIG": str(properties),
+            "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),
+        }
+        if self.options.get("container_listener"):
+            variables["KAFKA_CONTAINER_BOOTSTRAP_SERVERS"] = kafka.container_bootstrap_servers
+        if self.options.get("console"):
+            variables["BARNABAS_CONSOLE_URL"] = kafka.console_url
+        if self.options.get("schema_registry"):
+            variables["SCHEMA_REGISTRY_URL"] = kafka.schema_registry_url
+        return variables
+
+
+def _explore(
+    runs: _Runs, arguments: tuple[str, ...], budget: int, timeout_s: float, *, shows_report: bool
+) -> int:
+    """Return the exit code: 0 only if faults were injected and the command survived them."""
+
+    def run(fault: Fault | None) -> Outcome:
+        with runs.one(fault) as (kafka, variables):
+            failure, output = run_unattended(arguments, variables, timeout_s)
+            details = [output.rstrip(), kafka.report() if failure and shows_report else "", f"({failure})"]
+        return Outcome(runs.is_hit, failure, "\n".join(filter(None, details)))
+
+    def replay(fault: Fault) -> str:
+        return shlex.join(["barnabas", "run", *_given_options(), "--fault", fault.option, "--", *arguments])
+
+    def show(text: str) -> None:
+        click.echo(f"explore: {text}", err=True)
+
+    findings = search(plan(runs.seen), budget, run=run, name=lambda one: one.option, replay=replay, show=show)
+    show(f"{findings.tried} fault(s) injected; {len(findings.broken)} broke the command")
+    for fault in findings.broken:
+        click.echo(f"  {replay(fault)}", err=True)
+    if findings.unconfirmed:
+        show(f"{len(findings.unconfirmed)} failure(s) did not repeat, so the command also fails by chance")
+    if findings.is_repeatable and findings.left:
+        show(f"{findings.left} more fault(s) exceed --explore-budget")
+    if findings.is_repeatable and not findings.tried:
+        show(f"the command sent no request that a fault could hit; {_CACHE_HINT}")
+    return 0 if findings.is_repeatable and findings.tried and not findings.broken else EXIT_FAILURE
+
+
+def _given_options() -> Iterator[str]:
+    context = click.get_current_context()
+    for option in context.command.params:
+        if (name := str(option.name)) in _NOT_REPLAYED or not _is_given(name):
+            continue
+        for value in context.params[name] if option.multiple else [context.params[name]]:
+            yield option.opts[0]
+            if value is not True:
+                yield "=".join(value) if isinstance(value, tuple) else str(value)

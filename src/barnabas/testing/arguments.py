@@ -60,7 +60,10 @@ def data(name: str, value: object) -> bytes | None:
         return bytes(value)
     if not isinstance(value, str | None):
         wrong_type(name, "bytes, str or None", value)
-    return None if value is None else value.encode()
+    try:
+        return None if value is None else value.encode()
+    except UnicodeEncodeError:
+        raise InvalidArgumentError(f"{name} has a lone surrogate, which UTF-8 cannot encode") from None
 
 
 def items(name: str, value: object) -> list[Any]:

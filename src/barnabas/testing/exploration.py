@@ -6,19 +6,22 @@ codes, JUnit files and xdist need nothing of their own.
 
 from __future__ import annotations
 
-import signal
+import inspect
+import math
+import shlex
 import sys
-import threading
-from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Generator
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, Final
 
 import pytest
 from _pytest.runner import runtestprotocol
 
 from barnabas.testing.fault_plan import Fault, plan
-from barnabas.testing.faults import Rule
+from barnabas.testing.fault_search import Findings, Outcome, Seen, Trial, excerpt, search
 from barnabas.testing.processes import now_s
+from barnabas.testing.time_limit import time_limit
 
 _FIXTURES: Final = frozenset(("kafka_broker", "kafka_cluster", "kafka_session_broker"))
 _NOT_REPEATABLE: Final = (
@@ -26,39 +29,63 @@ _NOT_REPEATABLE: Final = (
 )
 
 
-@contextmanager
-def _time_limit(seconds: float) -> Iterator[None]:
-    """A fault can leave a test polling forever for a record that is lost."""
-
-    def expire(*_: object) -> None:
-        pytest.fail(f"it did not finish within {seconds:.0f} s", pytrace=False)
-
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    previous = signal.signal(signal.SIGALRM, expire)
-    signal.setitimer(signal.ITIMER_REAL, seconds, seconds)  # again, in case its cleanup hangs too
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, previous)
-
-
-def _failure(reports: list[pytest.TestReport]) -> str | None:
-    """Return the first line of the first error."""
+def _outcome(reports: list[pytest.TestReport], *, is_hit: bool) -> Outcome:
     for report in reports:
         if report.failed:
             crash = getattr(report.longrepr, "reprcrash", None)
-            return str(crash.message if crash else report.longrepr).strip().partition("\n")[0][:300]
-    return None
+            headline = str(crash.message if crash else report.longrepr).strip().partition("\n")[0][:300]
+            return Outcome(is_hit, headline, report.longreprtext)
+    return Outcome(is_hit)
 
 
-class Explorer:
-    """A pytest plugin.
+def _command(item: pytest.Item, fault: Fault) -> str:
+    """Return the command that replays a fault from the directory in which pytest was started."""
+    test = item.config.cwd_relative_nodeid(item.nodeid)
+    if getattr(item.config.option, "loadgroup", False) and item.get_closest_marker("xdist_group"):
+        test = test.rpartition("@")[0]
+    return shlex.join(["pytest", test, "--kafka-fault", fault.option])
+
+
+def _notes(findings: Findings) -> list[str]:
+    notes = [f"failed once by chance, with {fault}" for fault in findings.unconfirmed]
+    if not findings.is_repeatable:
+        notes.append(f"not explored further: {_NOT_REPEATABLE}")
+    elif findings.left:
+        notes.append(f"{findings.left} more fault(s) exceed --kafka-explore-budget")
+    return notes
+
+
+class Injector:
+    """The pytest plugin of `--kafka-fault`.
 
     Args:
         fixtures_of: returns the brokers and clusters that a running test uses, by fixture name.
+    """
+
+    def __init__(self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], fault: Fault | None) -> None:
+        self._fixtures_of, self.fault = fixtures_of, fault
+        self.seen: Seen = {}
+        self.is_hit = False
+        self.arguments: set[str] = set()
+        """The fixtures that the last test could call by name."""
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
+        """Count and inject from the test's first line on, which is where the reported line belongs."""
+        fixtures, function = self._fixtures_of(item), getattr(item, "function", None)
+        names = inspect.signature(function).parameters if function else ()
+        given = getattr(item, "funcargs", {})
+        self.arguments = {name for name in fixtures if name in names and given.get(name) is fixtures[name]}
+        trials = [Trial(name, kafka, self.fault) for name, kafka in fixtures.items()]
+        self.seen = {target: counts for trial in trials for target, counts in trial.seen.items()}
+        yield
+        self.is_hit = sum(trial.finish() for trial in trials) > 0
+
+
+class Explorer(Injector):
+    """The pytest plugin of `--kafka-explore`.
+
+    Args:
         budget: the most faults to try on one test.
         timeout_s: how much longer than twice its first run a rerun may take.
     """
@@ -66,39 +93,40 @@ class Explorer:
     def __init__(
         self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], budget: int, timeout_s: float
     ) -> None:
-        self._fixtures_of, self._budget, self._timeout_s = fixtures_of, budget, timeout_s
-        self._fault: Fault | None = None
-        self._rule: Rule | None = None
-        self._seen: dict[tuple[str, int | None], dict[str, int]] = {}
+        super().__init__(fixtures_of, None)
+        self._budget, self._timeout_s = budget, timeout_s
+        self._plugin_timeouts_s: dict[pytest.Item, float] = {}
+        self._is_rerunning = False
         self._results: dict[str, dict[str, Any]] = {}
 
-    @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
-        """Count and inject from the test's first line on, which is where the reported line belongs."""
-        fixtures = self._fixtures_of(item)
-        nodes = {
-            (name, number if len(kafka._nodes) > 1 else None): node
-            for name, kafka in fixtures.items()
-            for number, node in enumerate(kafka._nodes)
-            if node.is_running
-        }
-        self._seen = {target: node._count_requests() for target, node in nodes.items()}
-        if self._fault is not None and self._fault.fixture in fixtures:
-            self._rule = self._fault.install(fixtures[self._fault.fixture])
-        yield
-        for node in nodes.values():
-            node._sync_rules()
+    @pytest.hookimpl(optionalhook=True, tryfirst=True)
+    def pytest_timeout_set_timer(self, item: pytest.Item, settings: Any) -> bool | None:
+        """pytest-timeout limits the first run. `_limit` applies its limit to each of the others."""
+        self._plugin_timeouts_s = {item: settings.timeout}
+        return self._is_rerunning or None
+
+    @pytest.hookimpl(optionalhook=True, tryfirst=True)
+    def pytest_timeout_cancel_timer(self) -> bool | None:
+        return self._is_rerunning or None
+
+    def _limit(self, item: pytest.Item, seconds: float, fault: Fault | None) -> AbstractContextManager[None]:
+        seconds = min(seconds, self._plugin_timeouts_s.get(item) or math.inf)
+        late = f"did not finish within {seconds:.0f} s"
+        last_words = (
+            f"kafka-explore: {item.nodeid} {late} and cannot be interrupted, so this process ends. "
+            "To go on, mark it no_kafka_explore, or use xdist, which replaces the process."
+        )
+        last_words += f"\n  Replay: {_command(item, fault)}" if fault else ""
+        return time_limit(seconds, partial(pytest.fail, f"it {late}"), last_words)
 
     def _run(self, item: pytest.Item, fault: Fault | None) -> list[pytest.TestReport]:
-        self._fault, self._rule = fault, None
+        self.fault, self.is_hit = fault, False
         try:
             # With its parent as the next item, only the test's own fixtures are torn down.
             return runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
         finally:
-            self._fault = None
-            if (
-                getattr(item, "_instance", None) is not None
-            ):  # the next run gets a new instance of the test class
+            self.fault = None
+            if getattr(item, "_instance", None) is not None:  # each run gets a new instance of its class
                 delattr(item, "_instance")
                 item._obj = None  # type: ignore[attr-defined]
 
@@ -111,17 +139,16 @@ class Explorer:
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
         began_s = now_s()
         reports = self._run(item, None)
+        teardown_limit: AbstractContextManager[None] = nullcontext()
         if len(reports) == 3 and all(one.passed and not hasattr(one, "wasxfail") for one in reports):
-            if hasattr(item.ihook, "pytest_timeout_cancel_timer"):  # its limit is meant for one run
-                item.ihook.pytest_timeout_cancel_timer(item=item)
-            result = self._explore(item, plan(self._seen), self._timeout_s + 2 * (now_s() - began_s))
-            vars(reports[1])["kafka_explore"] = result
-            if result["broken"]:
-                heading = "These faults break the test. To replay one, make it the test's first line:"
-                reports[1].outcome, reports[1].longrepr = "failed", "\n".join([heading, *result["broken"]])
-        ending = pytest.CallInfo.from_call(
-            lambda: item.session._setupstate.teardown_exact(nextitem), "teardown"
-        )
+            timeout_s = self._timeout_s + 2 * (now_s() - began_s)
+            self._explore(item, reports[1], timeout_s)
+            if item in self._plugin_timeouts_s:
+                teardown_limit = self._limit(item, math.inf, None)
+        with teardown_limit:
+            ending = pytest.CallInfo.from_call(
+                lambda: item.session._setupstate.teardown_exact(nextitem), "teardown"
+            )
         if ending.excinfo is not None:
             reports[-1] = pytest.TestReport.from_item_and_call(item, ending)
         for report in reports:
@@ -129,30 +156,50 @@ class Explorer:
         item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
         return True
 
-    def _explore(self, item: pytest.Item, faults: list[Fault], timeout_s: float) -> dict[str, Any]:
-        def failure_with(fault: Fault | None) -> str | None:
-            with _time_limit(timeout_s):
-                return _failure(self._run(item, fault))
+    def _explore(self, item: pytest.Item, report: pytest.TestReport, timeout_s: float) -> None:
+        """Search, and fail the report of the test's first run if a fault breaks it."""
+        arguments, lead = self.arguments, ["\n"]
 
-        chosen = faults[: self._budget]
-        result: dict[str, Any] = {"tried": 0, "broken": [], "note": None}
-        if left := len(faults) - len(chosen):
-            result["note"] = f"{left} more fault(s) exceed --kafka-explore-budget"
-        for number, fault in enumerate(chosen, 1):
-            failure = failure_with(fault)
-            is_hit = self._rule is not None and self._rule.hits > 0
-            if failure is not None and (not is_hit or failure_with(None) is not None):
-                result["note"] = f"not explored further: {_NOT_REPEATABLE}"
-                break
-            result["tried"] += is_hit
-            if failure is not None:
-                result["broken"].append(f"  {fault}  # {failure}")
-            outcome = "BROKE IT" if failure is not None else "survived" if is_hit else "not reached"
+        def run(fault: Fault | None) -> Outcome:
+            try:
+                with self._limit(item, timeout_s, fault):
+                    reports = self._run(item, fault)
+            except pytest.fail.Exception as late:  # between the test's phases
+                item.session._setupstate.teardown_exact(item.parent)  # type: ignore[arg-type]
+                return Outcome(self.is_hit, str(late), str(late))
+            return _outcome(reports, is_hit=self.is_hit)
+
+        def name(fault: Fault) -> str:
+            return str(fault) if fault.fixture in arguments else fault.option
+
+        def show(text: str) -> None:
             # xdist workers share only standard error with the terminal.
-            lead = "\n" if number == 1 else ""
-            sys.stderr.write(f"{lead}{item.name} [{number}/{len(chosen)}] {fault}: {outcome}\n")
+            sys.stderr.write(f"{lead.pop() if lead else ''}{item.name} {text}\n")
             sys.stderr.flush()
-        return result
+
+        if hasattr(item.ihook, "pytest_timeout_cancel_timer"):
+            item.ihook.pytest_timeout_cancel_timer(item=item)
+        self._is_rerunning = True
+        try:
+            findings = search(
+                plan(self.seen), self._budget, run=run, name=name, replay=partial(_command, item), show=show
+            )
+        finally:
+            self._is_rerunning = False
+        broken, text = [], ["These faults break the test:"]
+        for fault, outcome in findings.broken.items():
+            line = str(fault) if fault.fixture in arguments else _command(item, fault)
+            broken.append(f"  {line}  # {outcome.failure}")
+            text += ["", f"  {_command(item, fault)}"]
+            text += [f"  or, as the test's first line: {fault}"] if fault.fixture in arguments else []
+            text.append(excerpt(outcome.details))
+        vars(report)["kafka_explore"] = {
+            "tried": findings.tried,
+            "broken": broken,
+            "note": "\n  ".join(_notes(findings)) or None,
+        }
+        if broken:
+            report.outcome, report.longrepr = "failed", "\n".join(text)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if result := getattr(report, "kafka_explore", None):

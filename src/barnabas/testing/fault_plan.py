@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -37,10 +38,18 @@ _POLLING: Final = ("Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat",
 
 _TO_ANY_BROKER: Final = ("InitProducerId", "FindCoordinator")
 
+_ARGUMENT_COUNTS: Final = {"drop_request": 1, "drop_response": 1, "restart": 1, "error": 2, "rebalance": 0}
+_PLACE: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+")
+
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One call of a `Faults` method, on a fixture or on one broker of it."""
+    """One call of a `Faults` method that hits once.
+
+    Attributes:
+        fixture: the pytest fixture that gets it; all brokers and clusters in use if empty.
+        broker: a position in a cluster's `brokers`; all of them if None.
+    """
 
     fixture: str
     broker: int | None
@@ -53,6 +62,32 @@ class Fault:
         target = self.fixture if self.broker is None else f"{self.fixture}.brokers[{self.broker}]"
         texts = [*(f'"{one}"' for one in self.arguments), *(f"{k}={v}" for k, v in self._match.items())]
         return f"{target}.faults.{self.method}({', '.join(texts)})"
+
+    @property
+    def option(self) -> str:
+        """The text that `parse` reads, for `barnabas run --fault` and `pytest --kafka-fault`."""
+        places = {"after": self.after or None, "broker": self.broker, "fixture": self.fixture or None}
+        given = (f"{key}={value}" for key, value in places.items() if value is not None)
+        return ",".join([":".join([self.method, *self.arguments]), *given])
+
+    @classmethod
+    def parse(cls, text: str) -> Fault:
+        """Read METHOD[:API[:ERROR]][,after=N][,broker=N][,fixture=NAME], or raise ValueError."""
+        from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
+
+        call, *places = text.split(",")
+        method, *arguments = call.replace("-", "_").split(":")
+        if len(arguments) != _ARGUMENT_COUNTS.get(method) or not all(map(_PLACE.fullmatch, places)):
+            raise ValueError(
+                f"{text!r} is not a fault; use drop_request:API, drop_response:API, restart:API, "
+                "error:API:ERROR or rebalance, and optionally ,after=N and ,broker=N"
+            )
+        get = dict(place.split("=") for place in places).get
+        if method == "rebalance" and get("after"):
+            raise ValueError("rebalance takes no after")
+        FaultRule(action=method, **dict(zip(("api", "error"), arguments, strict=False)))  # type: ignore[arg-type]
+        broker = None if get("broker") is None else int(get("broker", 0))
+        return cls(get("fixture", ""), broker, method, tuple(arguments), int(get("after", 0)))
 
     @property
     def _match(self) -> dict[str, int]:
@@ -80,7 +115,7 @@ def plan(seen: Mapping[tuple[str, int | None], Mapping[str, int]]) -> list[Fault
         )
         for api, (error, methods) in _FAULTS.items()
         for method in methods
-        for (fixture, broker), counts in sorted(seen.items())
+        for (fixture, broker), counts in sorted(seen.items(), key=lambda one: (one[0][0], one[0][1] or 0))
         for after in range(min(counts.get(api, 0), 1) if api in _POLLING else counts.get(api, 0))
     ]
     return sorted(dict.fromkeys(faults), key=lambda fault: fault.after)

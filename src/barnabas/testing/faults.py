@@ -113,4 +113,4 @@ class Faults:
 
     def clear(self) -> None:
         """Remove all rules."""
-        Rule([(node, state) for node in self._nodes() for state in node._rules.values()]).remove()
+        Rule([(node, state) for node in self._nodes() for state in list(node._rules.values())]).remove()

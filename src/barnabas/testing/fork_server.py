@@ -1,8 +1,8 @@
 """A helper process that has imported the broker once, and forks a process for each test broker.
 
 That gives real `kill -9`, a startup of milliseconds, and no effect on the test's process. The test process
-passes one socket per node over standard input. When that closes, for whatever reason, the helper kills its
-nodes and removes their files.
+passes one socket per node over standard input. When that closes or the test process dies, the helper kills
+its nodes and removes their files. It checks both, because a fork of the test process keeps the socket open.
 """
 
 import gc
@@ -32,6 +32,7 @@ from barnabas.protocol import messages
 from barnabas.server.broker import StartError
 from barnabas.server.controller_node import ControllerServer
 from barnabas.system import disk, file_calls
+from barnabas.system.features import IS_LINUX
 from barnabas.testing.injection import FaultBroker, ShiftedClock
 from barnabas.testing.node_settings import HOST, INTERNAL_LISTENER
 from barnabas.web.metrics_process import MetricsError, MetricsProcess
@@ -42,6 +43,30 @@ _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
 
 _PRELOADED_PACKAGES: Final = ("handlers", "controller", "server", "coordinator", "cluster", "diagnostics")
 _PRELOADED_APIS: Final = (18, 3, 19, 0, 1, 2, 22, 10, 11, 14, 12, 13, 8, 9, 68, 56, 58, 60, 62, 63, 67)
+
+
+_PARENT_CHECK_S: Final = 0.25
+
+
+def _adopt(fd: int) -> socket.socket:
+    """The test process made the socket, and under gevent or eventlet it made it non-blocking."""
+    adopted = socket.socket(fileno=fd)
+    adopted.setblocking(True)
+    return adopted
+
+
+def _clean_descriptors() -> None:
+    """Close what the test process left inheritable, and keep new descriptors off standard error's number."""
+    try:
+        highest = max(map(int, os.listdir("/proc/self/fd" if IS_LINUX else "/dev/fd")))
+    except OSError:
+        highest = min(os.sysconf("SC_OPEN_MAX"), 2**20)
+    os.closerange(3, highest + 1)
+    try:
+        os.fstat(2)
+    except OSError:
+        os.dup2(1, 2)
+    sys.stderr = open(2, "w", buffering=1, errors="backslashreplace", closefd=False)  # noqa: SIM115
 
 
 def _preload() -> Iterator[object]:
@@ -116,6 +141,8 @@ def _run_node(channel: socket.socket) -> None:
             if settings.is_controller_only
             else FaultBroker(settings, ShiftedClock(order["clock_shift_ms"]), may_restart=True)
         )
+        if isinstance(server, FaultBroker) and order["recent"]:
+            server.recent.restore(order["recent"])
         threading.Thread(target=_obey, args=(reader, lambda: server, stopping), daemon=True).start()
         web = start()
     except (SettingsError, StartError, MetricsError) as error:
@@ -139,14 +166,14 @@ def _become_node(fd: int) -> NoReturn:
             signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, [])
         os.dup2(1, 0)  # the null device replaces the helper's socket
-        _run_node(socket.socket(fileno=fd))
+        _run_node(_adopt(fd))
     except Exception:
         traceback.print_exc()
     finally:
         os._exit(0)
 
 
-def _serve(host: socket.socket, children: set[int]) -> None:
+def _serve(host: socket.socket, parent: int, children: set[int]) -> None:
     def reap(*_: object) -> None:
         with suppress(ChildProcessError):
             while pid := os.waitpid(-1, os.WNOHANG)[0]:
@@ -155,9 +182,10 @@ def _serve(host: socket.socket, children: set[int]) -> None:
     signal.signal(signal.SIGCHLD, reap)
     preload = _preload()
     while True:
-        # The timeout lets `reap` run if its signal arrived just before the wait.
-        while not select.select([host], [], [], 0 if next(preload, None) else 1)[0]:
-            pass
+        # The timeout also lets `reap` run if its signal arrived just before the wait.
+        while not select.select([host], [], [], 0 if next(preload, None) else _PARENT_CHECK_S)[0]:
+            if os.getppid() != parent:
+                return
         fds = socket.recv_fds(host, 1, 1)[1]
         if not fds:
             return
@@ -175,13 +203,14 @@ def main() -> None:
     vars(file_calls)["sync"] = vars(disk)["sync_volume"] = lambda *_, **__: True
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # sent when the test process dies while a node is paused
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    host = socket.socket(fileno=0)
+    _clean_descriptors()
+    host, parent = _adopt(0), os.getppid()
     children: set[int] = set()
     root = tempfile.mkdtemp(prefix="barnabas-")
     try:
         with suppress(ConnectionError):
             host.sendall(json.dumps({"root": root}).encode() + b"\n")
-            _serve(host, children)
+            _serve(host, parent, children)
     finally:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD, signal.SIGTERM])
         for pid in list(children):

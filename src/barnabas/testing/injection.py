@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from dataclasses import asdict
 from functools import partial
@@ -25,14 +26,18 @@ from barnabas.system.region import FileSlice
 from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER
 from barnabas.testing.rules import FaultRule, check_number
-from barnabas.testing.traffic import RecentTraffic, structs, topics_in
+from barnabas.testing.traffic import RecentTraffic, groups_in, topics_in
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.net.reactor import Reactor
 
-_INSPECTED_BYTES_MAX: Final = 16 * 1024
+_COPIED_BYTES_MAX: Final = 16 * 1024
+_INSPECTED_BYTES_MAX: Final = 256 * 1024
+"""Except for fetches, a larger message has so many entries that inspecting it would stall the broker."""
+
+_RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _DROPPED: Final = "dropped by a fault rule"
 
 
@@ -68,6 +73,11 @@ class FaultBroker(Broker):
         self._dispatcher.compact = lambda: self._cleaning.look_now()  # noqa: PLW0108 - made at startup
         self._dispatcher.restart = self._restart if may_restart else None
 
+    @property
+    def recent(self) -> RecentTraffic:
+        """What the report of a failed test is made from."""
+        return self._dispatcher.recent
+
     def _restart(self) -> None:
         if not self._is_restarting:
             self._is_restarting = True
@@ -88,9 +98,13 @@ def broker_with_faults(settings: Settings, clock_shift_ms: int = 0) -> Broker:
     return FaultBroker(settings, ShiftedClock(clock_shift_ms))
 
 
+def _joined(parts: Sequence[Part]) -> bytes:
+    return b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts)
+
+
 def _take_bytes(parts: Sequence[Part]) -> bytes:
     try:
-        return b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts)
+        return _joined(parts)
     finally:
         for part in parts:
             if isinstance(part, FileSlice):
@@ -116,31 +130,53 @@ class _FaultContext(RequestContext):
         self._duration_ms = round((rule.seconds or 0) * 1000) if rule else 0
 
     def respond_parts(self, parts: Sequence[Part]) -> None:
-        if self._action or sum(map(len, parts)) <= _INSPECTED_BYTES_MAX:
+        size, response = sum(map(len, parts)), None
+        if self._action or size <= _COPIED_BYTES_MAX:
             if (traffic := self.connection.traffic) is not None:
                 traffic.output.staged_bytes += sum(len(one) for one in parts if isinstance(one, FileSlice))
             try:
-                parts = [self._inspect(_take_bytes(parts))]
+                frame, response = self._alter(_take_bytes(parts))
             except OSError as error:
                 self.hang_up(f"the records could not be read: {error}")
                 return
-        self._finish(partial(super().respond_parts, parts))
+            parts = [frame]
+        elif size <= _INSPECTED_BYTES_MAX or self.spec.key in _RECORD_APIS:
+            with suppress(OSError, DecodeError):  # sending the slices meets the same failure
+                response = self._decode(_joined(parts))[1]
+        self._finish(partial(self._note_and_respond, parts, response))
+
+    def _note_and_respond(self, parts: Sequence[Part], response: messages.Message | None) -> None:
+        if response is None:
+            self._note("a response that was not checked for errors")
+        elif self.connection.is_open:
+            recent, image = self._owner.recent, self.services.image
+            recent.note_response(self.client_id, self.spec.name, response, image, self.connection)
+        super().respond_parts(parts)
+
+    def _note(self, what: str) -> None:
+        if self.connection.is_open:
+            self._owner.recent.note_error(self.client_id, self.spec.name, what)
 
     def respond_nothing(self) -> None:
         self._finish(super().respond_nothing)
 
-    def _inspect(self, frame: bytes) -> bytes:
-        version = self.api_version
-        body = frames.decode_response_header(memoryview(frame), self.spec.key, version)[1]
-        response: Any = self.spec.response.decode_from(frame, version, body)[0]
+    def hang_up(self, reason: str) -> None:
+        self._note(f"no response, {reason}")
+        super().hang_up(reason)
+
+    def _decode(self, frame: bytes) -> tuple[int, Any]:
+        body = frames.decode_response_header(memoryview(frame), self.spec.key, self.api_version)[1]
+        return body, self.spec.response.decode_from(frame, self.api_version, body)[0]
+
+    def _alter(self, frame: bytes) -> tuple[bytes, messages.Message]:
+        body, response = self._decode(frame)
         if name := _topic_list(self._failed):
             getattr(response, name).extend(getattr(self._failed, name))
-        self._owner.recent.note_response(self.client_id, self.spec.name, response, self.services.image)
         if self._action == "throttle":
             response.throttle_time_ms = self._duration_ms
         elif not name:
-            return frame
-        return frame[:body] + bytes(response.encode(version))
+            return frame, response
+        return frame[:body] + bytes(response.encode(self.api_version)), response
 
     def _finish(self, send: Callable[[], None]) -> None:
         connection = self.connection
@@ -212,6 +248,10 @@ class FaultDispatcher(Dispatcher):
                 clock.shift_ms += round(seconds * 1000)
             case [("reset_counts", True)]:
                 self._requests.clear()
+            case [("traffic", True)]:
+                return self.recent.state(self.services.image)
+            case [("clear_traffic", True)]:
+                self.recent.clear()
             case [("clean_logs", True)]:
                 pending = list(pending_cleanup(self.services))
                 self.compact()
@@ -228,6 +268,7 @@ class FaultDispatcher(Dispatcher):
 
     def connection_closed(self, connection: ClientConnection) -> None:
         self.muted_until.pop(connection, None)
+        self.recent.note_close(connection)
         super().connection_closed(connection)
 
     def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
@@ -244,9 +285,11 @@ class FaultDispatcher(Dispatcher):
             self.reactor.call_later(wait_ms, partial(self._unmute, connection, frame))
             return
         header = frames.decode_request_header(frame)
-        rule, request = self._match(header, frame)
+        rule, request = self._match(connection, header, frame)
         self._apply_to_next(rule)
         if rule is not None and rule.action == "drop_request":
+            api = messages.BY_KEY[header.api_key].name
+            self.recent.note_error(header.client_id, api, f"not handled, {_DROPPED}")
             connection.close(_DROPPED)
         elif rule is not None and rule.errors[header.api_key]:
             self._fail(connection, header, request, rule)
@@ -265,19 +308,25 @@ class FaultDispatcher(Dispatcher):
         except ProtocolError as error:
             connection.close(str(error))
 
-    def _match(self, header: frames.RequestHeader, frame: memoryview) -> tuple[FaultRule | None, Any]:
+    def _match(
+        self, connection: ClientConnection, header: frames.RequestHeader, frame: memoryview
+    ) -> tuple[FaultRule | None, Any]:
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
         decode = self._served_version(key, header.api_version).decode
         self._requests[key] += 1
-        if decode is None or not (rules or key == ApiKey.FETCH):
+        # Clients refresh the metadata of every topic that they ever used.
+        is_noted = key in _RECORD_APIS or (key != ApiKey.METADATA and len(frame) <= _INSPECTED_BYTES_MAX)
+        if decode is None or not (rules or is_noted):
             return None, None
         try:
             request = decode(frame, header.body_offset, REFUSED_ENTRIES_MAX)[0]
         except DecodeError:  # the ordinary path deals with it
             return None, None
+        if is_noted:
+            self.recent.note_request(request, image)
         if key == ApiKey.FETCH:
-            self.recent.note_fetch(header.client_id, request, image)
+            self.recent.note_fetch(header.client_id, request, image, connection)
         if not rules:
             return None, None
         topics = topics_in(request, image)
@@ -285,7 +334,7 @@ class FaultDispatcher(Dispatcher):
             topics = {name for name, _ in self._fetched(request, header.api_version)}
         if key == ApiKey.CONSUMER_GROUP_HEARTBEAT and request.member_epoch <= 0:  # joining or leaving
             rules = [rule for rule in rules if rule.action != "rebalance"]
-        groups = {one.group_id for one in structs(request) if hasattr(one, "group_id")}
+        groups = groups_in(request)
         return next((rule for rule in rules if rule.fires(header.client_id, topics, groups)), None), request
 
     def _fetched(self, request: messages.FetchRequest, version: int) -> set[tuple[str, int]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final
 
@@ -14,8 +14,11 @@ from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.net.local_client import NoBrokerError
 from barnabas.testing.node import Node
+from barnabas.testing.traffic import Used as Used  # noqa: PLC0414
 
 _LINES_MAX: Final = 30
+_PARTITIONS_MAX: Final = 8
+"""For each topic, so that one wide topic does not fill its section."""
 
 Offsets = Mapping[tuple[str, int], int]
 
@@ -84,78 +87,137 @@ def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | No
     return None if topics or own_topics else f"group {group!r} has no partitions and no offsets"
 
 
-def _topic_lines(connect: Callable[[], Cluster]) -> Iterator[str]:
+def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
+    """First what only this test used, then what it shares with earlier tests, each most recent first."""
+    ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
+    return sorted(names, key=lambda name: ranks.get(f"{kind} {name}", (2, 0)))
+
+
+def _partition_lines(topic: str, lines: Mapping[str, bool]) -> Iterator[str]:
+    """Yield a topic's lines, or if they are many, those that map to True first."""
+    shown = set(sorted(lines, key=lambda line: not lines[line])[:_PARTITIONS_MAX])
+    yield from (line for line in lines if line in shown)
+    if left := len(lines) - len(shown):
+        yield f"{topic}: {left} more partition(s)"
+
+
+def _topic_lines(connect: Callable[[], Cluster], used: Mapping[str, bool]) -> Iterator[str]:
     with connect() as client:
-        for topic in (topic for topic in client.topics() if not topic.internal):
-            bounds = _bounds(client, topic.name) if all(one.leader >= 0 for one in topic.partitions) else {}
-            for one in topic.partitions:
+        topics = {topic.name: topic.partitions for topic in client.topics() if not topic.internal}
+        for name in _ranked("topic", topics, used):
+            bounds = _bounds(client, name) if all(one.leader >= 0 for one in topics[name]) else {}
+            lines = {}
+            for one in topics[name]:
                 start, end = bounds.get(one.partition, ("?", "?"))
                 replicas = f"leader {one.leader}, ISR {list(one.isr)}"
-                yield f"{one.topic}-{one.partition}: start {start}, end {end}, {replicas}"
+                line = f"{name}-{one.partition}: start {start}, end {end}, {replicas}"
+                lines[line] = start != end or one.leader < 0
+            yield from _partition_lines(name, lines)
 
 
-def _group_lines(connect: Callable[[], Cluster]) -> Iterator[str]:
+def _group_lines(connect: Callable[[], Cluster], used: Mapping[str, bool]) -> Iterator[str]:
     with connect() as client:
-        for listed in groups.list_groups(client):
-            group, offsets, topics = _group(client, listed.group_id)
-            yield f"{group.group_id!r}: {group.state}, {len(group.members)} member(s)"
-            for topic in topics:
+        existing = {topic.name for topic in client.topics()}
+        for name in _ranked("group", (one.group_id for one in groups.list_groups(client)), used):
+            group, offsets, topics = _group(client, name)
+            yield f"{name!r}: {group.state}, {len(group.members)} member(s)"
+            for topic in _ranked("topic", filter(existing.__contains__, topics), used):
+                lines = {}
                 for number, (start, end) in _bounds(client, topic).items():
                     committed = offsets.get((topic, number), "nothing")
                     lag = end - offsets.get((topic, number), start)
-                    yield f"  {topic}-{number}: committed {committed}, lag {lag}"
+                    lines[f"{topic}-{number}: committed {committed}, lag {lag}"] = lag != 0
+                yield from (f"  {line}" for line in _partition_lines(topic, lines))
 
 
-def _fetch_lines(node: Node) -> Iterator[str]:
-    for fetch in reversed(node._ask("faults")["fetches"]):
-        why = _why(fetch, node._ask("explain", fetch=fetch["query"]))
-        position = "offset {offset} of {topic}-{partition}".format_map(fetch["query"])
-        yield f"{fetch['client_id']!r} at {position}: {why}"
+def _fetch_lines(node: Node, fetches: Sequence[Mapping[str, Any]], used: Mapping[str, bool]) -> Iterator[str]:
+    by_topic: dict[str, list[Mapping[str, Any]]] = {}
+    for fetch in reversed(fetches):
+        by_topic.setdefault(fetch["query"]["topic"], []).append(fetch)
+    for topic in _ranked("topic", by_topic, used):
+        for fetch in by_topic[topic][:_PARTITIONS_MAX]:
+            query = fetch["query"] | {"offset": fetch["position"]}
+            if fetch["is_deleted"]:
+                why = "the topic has been deleted since"
+            elif node.is_running:
+                why = _why(fetch, node._ask("explain", fetch=query))
+            else:
+                why = fetch["problem"] or "the broker is not running"
+            position = "offset {offset} of {topic}-{partition}".format_map(query)
+            yield f"{fetch['client_id']!r} at {position}: {why} ({_received(fetch)})"
+        if left := len(by_topic[topic][_PARTITIONS_MAX:]):
+            yield f"{topic}: at least {left} more"
+
+
+def _received(fetch: Mapping[str, Any]) -> str:
+    ranges = [f"{start} to {end - 1}" if end - start > 1 else str(start) for start, end in fetch["received"]]
+    ranges[:0] = ["..."] if fetch["has_earlier_ranges"] else []
+    text = f"received offset(s) {', '.join(ranges)}" if ranges else "received no records"
+    text += ", with aborted transactions that it skips" if fetch["has_aborted"] else ""
+    return text if fetch["is_open"] else f"{text}; connection closed"
 
 
 def _why(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    query, outcome = fetch["query"], explained["answer"]
+    """Only `fetch` says what the client got. `explained` describes the log now, without faults or ACLs."""
+    position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}
-    if outcome["error_code"]:
-        return f"{outcome['error']} {steps.get('range', '')}".strip()
+    error = f"{outcome['error']} {steps.get('range', '')}".strip() if outcome["error_code"] else None
+    if problem := fetch["problem"]:
+        return error if error and problem == outcome["error"] else str(problem)
+    if error:
+        return f"a fetch would now get {error}"
     if outcome["records"]:
         return steps["decision"] if outcome["answer"] == "park" else "records are available"
-    if query["offset"] < outcome["high_watermark"]:
+    if position < outcome["high_watermark"]:
         return f"an open transaction holds it back; {steps['bound']}"
     if outcome["log_start_offset"] == outcome["high_watermark"]:
         return "the partition is empty"
-    if fetch["first_offset"] == query["offset"]:
-        return "it started after the last record; check auto.offset.reset and the committed offset"
-    return "it has fetched every record"
+    if any(start <= outcome["log_start_offset"] and position <= end for start, end in fetch["received"]):
+        return "it has fetched every record"
+    if fetch["received"]:
+        return "it is at the end of the partition"
+    if fetch["first_offset"] != position:
+        return f"it moved to the end from offset {fetch['first_offset']}; check auto.offset.reset"
+    if fetch["continues"]:
+        return "it started at the end, which an earlier connection with this client id had reached"
+    return "it started after the last record; check auto.offset.reset and the committed offset"
 
 
-def _error_lines(node: Node) -> Iterator[str]:
-    yield from re.findall(r"^\S+ \S+ ((?:WARNING|ERROR|CRITICAL) .{,300})", node.log, re.MULTILINE)[-10:]
-    if node.is_running:
-        yield from (f"{line} ({count}x)" for line, count in reversed(node._ask("faults")["errors"].items()))
+def _error_lines(node: Node, errors: dict[str, int]) -> Iterator[str]:
+    log = node._log_path.read_bytes()[node._reported_log_start :].decode(errors="replace")
+    yield from re.findall(r"^\S+ \S+ ((?:WARNING|ERROR|CRITICAL) .{,300})", log, re.MULTILINE)[-10:]
+    yield from (f"{line} ({count}x)" for line, count in reversed(errors.items()))
 
 
 def describe_rule(rule: Mapping[str, Any]) -> str:
     """Return a rule of the `faults` command as one line, without its id and hits."""
-    hidden = {"after": 0, "probability": 1, "seed": 0} | {key: rule[key] for key in ("id", "hits", "action")}
+    hidden = {"after": 0, "probability": 1, "seed": 0, "is_removed": True}
+    hidden |= {key: rule[key] for key in ("id", "hits", "action")}
     return " ".join(
         [rule["action"], *(f"{key}={value}" for key, value in rule.items() if value != hidden.get(key))]
     )
 
 
 def _rule_lines(node: Node) -> Iterator[str]:
-    for rule in node._ask("faults")["rules"]:
+    for rule in node._ask("faults")["rules"] if node.is_running else list(node._rules.values()):
         yield f"{describe_rule(rule)}: {rule['hits']} hit(s)"
+    for rule in reversed(node._ended_rules.copy()):
+        yield f"{describe_rule(rule)}: {rule['hits']} hit(s), ended"
 
 
-def report(nodes: Sequence[Node], connect: Callable[[], Cluster]) -> str:
+def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Used | None = None) -> str:
     """Return the report. A section that cannot be read says so, because the brokers may be in any state."""
-    sections = {"Topics": _topic_lines(connect), "Groups": _group_lines(connect)}
-    for node in nodes:
+    traffic = {node: node._traffic() or {"errors": {}, "fetches": [], "used": {}} for node in nodes}
+    used: dict[str, bool] = {}
+    for names in (*(one["used"] for one in traffic.values()), dict(by_helpers.now) if by_helpers else {}):
+        for key, is_new in names.items():
+            used[key] = used.pop(key, True) and is_new
+    sections = {"Topics": _topic_lines(connect, used), "Groups": _group_lines(connect, used)}
+    for node, recent in traffic.items():
         suffix = f" on broker {node.node_id}" if len(nodes) > 1 else ""
-        sections[f"Recent errors{suffix}"] = _error_lines(node)
-        if node.is_running:
-            sections |= {f"Faults{suffix}": _rule_lines(node), f"Last fetches{suffix}": _fetch_lines(node)}
+        sections[f"Recent errors{suffix}"] = _error_lines(node, recent["errors"])
+        sections[f"Faults{suffix}"] = _rule_lines(node)
+        sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used)
     text = [repr(node).strip("<>") for node in nodes]
     for title, source in sections.items():
         lines: list[str] = []

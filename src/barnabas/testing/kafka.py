@@ -8,7 +8,7 @@ import re
 import shutil
 import threading
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from functools import cached_property, partial
@@ -20,7 +20,7 @@ from barnabas.client import admin, security
 from barnabas.client.address import PORT_MAX, address_text, parse_container_address
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.errors import BrokerError
+from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
 from barnabas.security.acls import AclFilter
 from barnabas.testing import arguments, clearing, inspection
@@ -37,7 +37,7 @@ from barnabas.testing.node_settings import (
     Login,
     Security,
 )
-from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, now_s, wait_while
+from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, in_thread, now_s, sleep, wait_while
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 
 if TYPE_CHECKING:
@@ -57,6 +57,7 @@ class Options(TypedDict, total=False):
         users: name -> password, or name -> a dict with `password` and `acls`.
         seed: a TOML file with topics and users.
         config: broker settings by Kafka's names. `node.id` is the id of the first broker.
+        broker_config: node id -> settings of that broker alone, such as `broker.rack`.
         port: of the first broker; the others count up. By default each gets a free one.
         container_listener: HOST[:PORT] by which containers reach this machine. Adds a listener on all
             interfaces, which is open to the network.
@@ -71,6 +72,7 @@ class Options(TypedDict, total=False):
     users: Users
     seed: str | os.PathLike[str]
     config: Mapping[str, object]
+    broker_config: Mapping[int, Mapping[str, object]]
     port: int
     container_listener: str
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
@@ -78,6 +80,17 @@ class Options(TypedDict, total=False):
     strict: bool
     console: bool
     schema_registry: bool
+
+
+class _OutageError(RuntimeError):
+    """No broker is running."""
+
+
+def _broker_settings(name: str, given: object, reserved: Collection[str]) -> dict[str, Any]:
+    config = arguments.configs(name, given)
+    if refused := config.keys() & reserved:
+        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker")
+    return config
 
 
 class _Kafka:
@@ -89,13 +102,12 @@ class _Kafka:
         if unknown := options.keys() - Options.__annotations__:
             raise TypeError(f"unknown argument {min(unknown)!r}; use {', '.join(Options.__annotations__)}")
         self._seed = load_seed(options.get("seed"), options.get("topics", ()), options.get("users"))
-        self._config = arguments.configs("config", options.get("config"))
-        if reserved := RESERVED.intersection(self._config):
-            raise ValueError(f"{min(reserved)} cannot be set on a test broker")
+        self._config = _broker_settings("config", options.get("config"), RESERVED)
         if arguments.flag("strict", options.get("strict")):
             self._config.setdefault("compatibility.strict", True)
         self._defaults = {} if self._is_set("compatibility.strict", "true") else DEFAULTS
         self._first_id = self._take_node_id()
+        self._own_configs = self._read_own_configs(options.get("broker_config"))
         self._port = arguments.integer("port", options.get("port") or 0, 0, PORT_MAX + 1 - self._size)
         self._container = None
         if (container := options.get("container_listener")) is not None:
@@ -113,6 +125,9 @@ class _Kafka:
         self._cleanup = ExitStack()
         self._lock = threading.Lock()
         self._nodes: list[Node] = []
+        self._owner = 0
+        self._warnings: list[str] = []
+        self._used = inspection.Used()
         self.faults = Faults(lambda: self.brokers)
 
     def _is_set(self, key: str, text: str) -> bool:
@@ -121,6 +136,19 @@ class _Kafka:
     def _take_node_id(self) -> int:
         given = str(self._config.pop("node.id", self._config.pop("broker.id", 1)))
         return arguments.integer("node.id", int(given) if given.isdecimal() else given)
+
+    def _read_own_configs(self, given: object) -> dict[int, dict[str, Any]]:
+        """Ids may be text, because the keys of JSON and TOML are."""
+        if not isinstance(given, Mapping | None):
+            arguments.wrong_type("broker_config", "a dict of node ids and settings", given)
+        ids = {str(one): one for one in range(self._first_id, self._first_id + self._size)}
+        found = {}
+        for key, config in (given or {}).items():
+            if str(key) not in ids:
+                raise ValueError(f"broker_config has the unknown node id {key!r}; use {', '.join(ids)}")
+            reserved = RESERVED | {"node.id", "broker.id"}
+            found[ids[str(key)]] = _broker_settings(f"broker_config[{key}]", config, reserved)
+        return found
 
     def _configure_access(self) -> None:
         if self._seed.passwords and not self._security.mechanism:
@@ -145,11 +173,14 @@ class _Kafka:
             root = Path(FORK_SERVER.make_directory())
             cleanup.callback(shutil.rmtree, root, ignore_errors=True)
             cleanup.callback(self._nodes.clear)
-            for key, reason in self._start_nodes(root, cleanup).items():
-                if key in self._config:
-                    warnings.warn(f"{key} has no effect: {reason}", stacklevel=3)
+            self._owner, self._used = os.getpid(), inspection.Used()
+            given = set(self._config).union(*self._own_configs.values())
+            ignored = self._start_nodes(root, cleanup)
+            self._warnings = [f"{key} has no effect: {why}" for key, why in ignored.items() if key in given]
             if self._container:
-                warnings.warn("the container listener is open to the network", stacklevel=2)
+                self._warnings.append("the container listener is open to the network")
+            for text in self._warnings:
+                warnings.warn(text, stacklevel=3)
             self._apply_seed()
             self._cleanup = cleanup.pop_all()
         return self
@@ -187,7 +218,7 @@ class _Kafka:
         Schemas are deleted, and stopped brokers are restarted. Connections stay open, and the clock is not
         set back.
         """
-        self._recover()
+        self.recover()
         if self._has_registry:  # its topic stays, so that no id that a client has cached changes its meaning
             self.schemas._clear()
         with self._client() as client:
@@ -197,7 +228,8 @@ class _Kafka:
         self._wait_until_gone(deleted)
         self._apply_seed()
 
-    def _recover(self) -> None:
+    def recover(self) -> None:
+        """End every outage and fault: resume and restart the brokers, and remove all rules. Data stays."""
         for node in self.brokers:
             node.resume()
         self.faults.clear()
@@ -226,18 +258,21 @@ class _Kafka:
                 host, port = self._container
                 node._container = host, _reserve_port(cleanup, port and port + number, "0.0.0.0")
             internal = f"{INTERNAL_LISTENER}://{HOST}:{node._internal_port}"
-            node._config = shared | {
-                "listeners": f"{self._security.protocol}://{HOST}:{node.port},{internal}"
+            node._config = {
+                **shared,
+                **self._own_configs.get(node.node_id, {}),
+                "listeners": f"{self._security.protocol}://{HOST}:{node.port},{internal}",
             }
             node._console_port = _reserve_port(cleanup) if self._has_console else 0
             node._registry_port = _reserve_port(cleanup) if self._has_registry else 0
             node._launch()
-        return [node._wait_until_started() for node in self._nodes][-1]
+        return {key: why for node in self._nodes for key, why in node._wait_until_started().items()}
 
     def close(self) -> None:
-        """End all processes and delete their data."""
+        """End all processes and delete their data. In a fork of the process that started them, do nothing."""
         with self._lock:
-            self._cleanup.close()
+            if self._owner == os.getpid():
+                self._cleanup.close()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -250,8 +285,8 @@ class _Kafka:
         try:
             return await asyncio.shield(starting)
         except asyncio.CancelledError:  # a thread cannot be cancelled
+            starting.add_done_callback(lambda _: self.close())
             await asyncio.wait([starting])
-            self.close()
             raise
 
     async def __aexit__(self, *_: object) -> None:
@@ -296,7 +331,7 @@ class _Kafka:
         return Schemas(self, min(3, self._size))
 
     def login(self, user: str = USERNAME) -> Login:
-        """Return `confluent_config`, `kafka_python_config` and `aiokafka_config` for one of `users`."""
+        """Return the client settings, such as `confluent_config`, for one of `users`."""
         if arguments.text("user", user) not in self._passwords:
             raise ValueError(f"user must be one of {', '.join(self._passwords)}, not {user!r}")
         return Login(self.bootstrap_servers, self._security, user, self._passwords[user])
@@ -316,18 +351,49 @@ class _Kafka:
         """Keyword arguments for aiokafka."""
         return self.login().aiokafka_config
 
+    @property
+    def java_config(self) -> dict[str, str]:
+        """Address and credentials for Apache Kafka's Java clients."""
+        return self.login().java_config
+
     def _running(self) -> list[Node]:
         running = [node for node in self.brokers if node.is_running]
         if not running:
-            raise RuntimeError("no broker is running; call restart() or resume() first")
+            raise _OutageError("no broker is running; call restart() or resume() first")
         return running
 
-    def _client(self, node: Node | None = None, timeout_s: float = TIMEOUT_S) -> Cluster:
+    def _client(
+        self, node: Node | None = None, timeout_s: float = TIMEOUT_S, *, outlasts_outage: bool = True
+    ) -> Cluster:
+        def give_up_if_pointless(_: ClientError) -> None:
+            if not (outlasts_outage and self._nodes):
+                self._running()
+
         addresses = [(HOST, one._internal_port) for one in ([node] if node else self._running())]
         # Short requests, so that one sent to a paused broker is retried after the failover.
         client = Cluster(addresses, client_id="barnabas-testing", timeout_s=timeout_s / 3)
-        client.retry = Retry(timeout_s, now_s=now_s)
+        client.retry = Retry(timeout_s, sleep=sleep, now_s=now_s, on_retry=give_up_if_pointless)
         return client
+
+    def _wait(self, obstacle: Callable[[Cluster], object], timeout: float) -> None:
+        """Poll through outages, which another thread of the test may begin and end."""
+
+        def attempt() -> object:
+            try:
+                with self._client(outlasts_outage=False) as client:
+                    return obstacle(client)
+            except _OutageError as error:
+                return error
+            except BrokerError as error:  # its leader has not heard of a new topic yet
+                if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    raise
+                return error
+
+        try:
+            wait_while(attempt, arguments.seconds("timeout", timeout))
+        except TimeoutError:
+            self._running()
+            raise
 
     def _wait_on_each(self, obstacle: Callable[[Cluster], object], timeout_s: float = TIMEOUT_S) -> None:
         for node in self._nodes:
@@ -346,6 +412,7 @@ class _Kafka:
         """Create a topic and wait until every running broker knows it. -1 takes the broker's default."""
         given = {"partitions": partitions, "replication_factor": replication_factor, "config": config}
         self._create(arguments.text("name", name), Topic.of(given))
+        self._used.note("topic", name)
 
     def _create(self, name: str, topic: Topic) -> None:
         with self._client() as client:
@@ -390,7 +457,10 @@ class _Kafka:
             {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
         )
         records = [replace(shared, value=arguments.data("each of values", value)) for value in values]
-        self._write(arguments.topic_name("topic", topic), records)
+        self._write(self._use_topic("topic", topic), records)
+
+    def _use_topic(self, argument: str, name: object) -> str:
+        return self._used.note("topic", arguments.topic_name(argument, name))
 
     def _write(self, topic: str, records: list[Record]) -> None:
         now_ms = self._running()[0]._ask("faults")["now_ms"]
@@ -413,7 +483,7 @@ class _Kafka:
         Args:
             missing_ok: a topic that does not exist has no records, instead of raising ClientError.
         """
-        arguments.topic_name("topic", topic)
+        self._use_topic("topic", topic)
         read_committed = arguments.flag("read_committed", read_committed)
         with self._client() as client:
             if arguments.flag("missing_ok", missing_ok) and inspection.missing_topic(topic, client):
@@ -424,17 +494,17 @@ class _Kafka:
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:
         """Return the topic's records once there are at least `count`, or raise TimeoutError."""
-        arguments.topic_name("topic", topic)
+        self._use_topic("topic", topic)
         arguments.integer("count", count)
         found: list[ConsumedRecord] = []
 
-        def missing() -> object:
-            found[:] = self.records(topic)
+        def missing(client: Cluster) -> object:
+            if absent := inspection.missing_topic(topic, client):
+                return absent
+            found[:] = inspection.read(client, topic, {})
             return len(found) < count and f"{topic!r} has {len(found)} of {count} records"
 
-        deadline_s = now_s() + arguments.seconds("timeout", timeout)
-        self._wait_on_each(partial(inspection.missing_topic, topic), timeout)
-        wait_while(missing, max(0, round(deadline_s - now_s(), 1)))
+        self._wait(missing, timeout)
         return found
 
     def wait_until_consumed(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
@@ -443,15 +513,10 @@ class _Kafka:
         Args:
             topics: by default those that the group is assigned or has committed offsets for.
         """
-        arguments.text("group", group)
+        self._used.note("group", arguments.text("group", group))
         for topic in topics:
-            arguments.topic_name("each of topics", topic)
-
-        def unconsumed() -> object:
-            with self._client() as client:
-                return inspection.unconsumed(client, group, topics)
-
-        wait_while(unconsumed, arguments.seconds("timeout", timeout))
+            self._use_topic("each of topics", topic)
+        self._wait(lambda client: inspection.unconsumed(client, group, topics), timeout)
 
     def wait_for_cleanup(self, *, timeout: float = TIMEOUT_S) -> None:
         """Run the retention and compaction that are due, as after `advance_clock`, or raise TimeoutError."""
@@ -466,15 +531,21 @@ class _Kafka:
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:
         """As `wait_for_records`, while the application keeps running on the event loop."""
-        return await asyncio.to_thread(self.wait_for_records, topic, count, timeout=timeout)
+        return await in_thread(partial(self.wait_for_records, topic, count, timeout=timeout))
 
     async def wait_until_consumed_async(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
         """As `wait_until_consumed`, while the application keeps running on the event loop."""
-        await asyncio.to_thread(self.wait_until_consumed, group, *topics, timeout=timeout)
+        await in_thread(partial(self.wait_until_consumed, group, *topics, timeout=timeout))
 
     def report(self) -> str:
         """Describe topics, group lag, fault rules, recent errors and the latest fetches."""
-        return inspection.report(self.brokers, lambda: self._client(timeout_s=6))
+        return inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
+
+    def clear_report(self) -> None:
+        """Begin a new test on a shared broker: `report` drops past events and ranks by new use."""
+        self._used.clear()
+        for node in self.brokers:
+            node._clear_report()
 
 
 class KafkaBroker(_Kafka):
@@ -531,7 +602,8 @@ class KafkaCluster(_Kafka):
         }
         ignored = self._start_brokers(root, cleanup, shared, self._settle)
         self._settle(*self._nodes)
-        return {key: reason for key, reason in ignored.items() if key in not_applied}
+        unused = set(not_applied).union(*self._own_configs.values())
+        return {key: reason for key, reason in ignored.items() if key in unused}
 
     def _settle(self, *changed: Node) -> None:
         """Wait until every running broker knows that these have come or gone."""

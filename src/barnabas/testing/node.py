@@ -5,17 +5,28 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import threading
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.system.features import IS_LINUX
 from barnabas.testing.faults import Faults
 from barnabas.testing.node_settings import HOST, config_texts
 from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, now_s, wait_while
+
+_ENDED_RULES_MAX: Final = 30
+
+
+def _working_directory() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:  # an earlier test deleted it
+        return "/"
 
 
 def _reserve_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
@@ -64,6 +75,10 @@ class Node:
         self._clock_shift_ms = 0
         self._rules: dict[int, dict[str, Any]] = {}
         self._requests: dict[str, int] | None = None
+        self._lock = threading.RLock()  # a test may stage an outage from another thread
+        self._ended_rules: deque[dict[str, Any]] = deque(maxlen=_ENDED_RULES_MAX)
+        self._recent: dict[str, Any] | None = None
+        self._reported_log_start = 0
         cleanup.callback(self._end)
 
     def __repr__(self) -> str:
@@ -73,7 +88,7 @@ class Node:
     @property
     def is_running(self) -> bool:
         """Whether the process exists and is not paused."""
-        return self._process is not None and self._process.is_alive and not self._is_paused
+        return (process := self._process) is not None and process.is_alive and not self._is_paused
 
     @property
     def log(self) -> str:
@@ -96,41 +111,49 @@ class Node:
 
     def kill(self) -> None:
         """Crash it with SIGKILL. In a cluster, its partitions have failed over when this returns."""
-        self._end()
-        self._on_change(self)
+        with self._lock:
+            self._traffic()
+            self._end()
+            self._on_change(self)
 
     def stop(self) -> None:
         """Shut it down cleanly."""
-        self.resume()
-        self.faults.clear()
-        self._end(cleanly=True)
-        self._on_change(self)
+        with self._lock:
+            self.resume()
+            self.faults.clear()
+            self._traffic()
+            self._end(cleanly=True)
+            self._on_change(self)
 
     def restart(self) -> None:
         """Start it again, after a clean shutdown if it is still running."""
-        if self._process is not None:
-            self.stop()
-        self._launch()
-        self._wait_until_started()
-        self._on_change(self)
+        with self._lock:
+            if self._process is not None:
+                self.stop()
+            self._launch()
+            self._wait_until_started()
+            self._on_change(self)
 
     def pause(self) -> AbstractContextManager[object]:
         """Freeze it with SIGSTOP, connections open, until `resume` or the end of a `with` block."""
-        if self._process is None:
-            raise RuntimeError(f"broker {self.node_id} is not running")
-        self._sync_rules()
-        self._process.send_signal(signal.SIGSTOP)
-        self._is_paused = True
+        with self._lock:
+            if self._process is None:
+                raise RuntimeError(f"broker {self.node_id} is not running")
+            self._sync_rules()
+            self._traffic()
+            self._process.send_signal(signal.SIGSTOP)
+            self._is_paused = True
         paused = ExitStack()
         paused.callback(self.resume)
         return paused
 
     def resume(self) -> None:
         """Continue after `pause`."""
-        if self._process is not None and self._is_paused:
-            self._process.send_signal(signal.SIGCONT)
-            self._is_paused = False
-            self._sync_rules()
+        with self._lock:
+            if self._process is not None and self._is_paused:
+                self._process.send_signal(signal.SIGCONT)
+                self._is_paused = False
+                self._sync_rules()
 
     def _launch(self) -> None:
         ports = (self._console_port, self._registry_port)
@@ -148,9 +171,10 @@ class Node:
                 "log": str(self._log_path),
                 "web_ports": ports,
                 "container": self._container,
-                "cwd": os.getcwd(),
+                "cwd": _working_directory(),
                 "environ": dict(os.environ),
                 "clock_shift_ms": self._clock_shift_ms,
+                "recent": self._recent,
             }
         )
 
@@ -162,11 +186,15 @@ class Node:
             raise StartupError(f"{error}\n{self.log[-2000:]}".strip()) from None
 
     def _end(self, *, cleanly: bool = False) -> None:
-        with suppress(NoBrokerError):
-            self._sync_rules()
-        if self._process is not None:
-            self._process.end(cleanly=cleanly)
-        self._process, self._is_paused, self._rules, self._requests = None, False, {}, None
+        with self._lock:
+            with suppress(NoBrokerError):
+                self._sync_rules()
+            if self._process is not None:
+                self._process.end(cleanly=cleanly)
+            self._ended_rules += self._rules.values()
+            for fetch in self._recent["fetches"] if self._recent else ():
+                fetch["is_open"] = False
+            self._process, self._is_paused, self._rules, self._requests = None, False, {}, None
 
     def _ask(self, command: str, **arguments: object) -> Any:
         if not self.is_running:
@@ -189,21 +217,37 @@ class Node:
         return self._requests
 
     def _add_rule(self, fields: Mapping[str, object]) -> dict[str, Any]:
-        state = self._ask("faults", add=fields)["rules"][-1]
-        return self._rules.setdefault(state["id"], state)
+        with self._lock:
+            state = self._ask("faults", add=fields)["rules"][-1]
+            return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
         """Carry out pending removals and copy the counts, which must outlive the process."""
-        if self._requests is not None and self.is_running:
-            self._requests.update(self._ask("faults")["requests"])
-        if not self._rules or not self.is_running:
-            return
-        known = dict(self._rules)
-        removals = [{"remove": self._rules.pop(key)["id"]} for key in known if "is_removed" in known[key]]
-        for arguments in removals or [{}]:
-            with suppress(ValueError):  # `barnabas faults clear` has removed it already
-                for state in self._ask("faults", **arguments)["rules"]:
-                    known.get(state["id"], {}).update(state)
+        with self._lock:
+            if self._requests is not None and self.is_running:
+                self._requests.update(self._ask("faults")["requests"])
+            if not self._rules or not self.is_running:
+                return
+            known = dict(self._rules)
+            removed = [self._rules.pop(key) for key in known if "is_removed" in known[key]]
+            self._ended_rules += removed
+            for arguments in [{"remove": state["id"]} for state in removed] or [{}]:
+                with suppress(ValueError):  # `barnabas faults clear` has removed it already
+                    for state in self._ask("faults", **arguments)["rules"]:
+                        known.get(state["id"], {}).update(state)
+
+    def _traffic(self) -> dict[str, Any] | None:
+        """Return what clients have sent and received. A copy outlives the process, for the report."""
+        with self._lock, suppress(NoBrokerError, RuntimeError):
+            self._recent = self._ask("faults", traffic=True)
+        return self._recent
+
+    def _clear_report(self) -> None:
+        with self._lock:
+            self._recent, self._reported_log_start = None, self._log_path.stat().st_size
+            self._ended_rules.clear()
+            if self.is_running:
+                self._ask("faults", clear_traffic=True)
 
     def _advance_clock(self, seconds: float) -> None:
         if self._process is not None:

@@ -153,13 +153,20 @@ class Login:
         return config
 
     @property
-    def java_properties(self) -> str:
-        """The security settings as a file for --command-config and Java clients."""
-        config = {"security.protocol": self.security.protocol}
+    def java_config(self) -> dict[str, str]:
+        """For Apache Kafka's Java clients."""
+        config = {"bootstrap.servers": self.bootstrap_servers, "security.protocol": self.security.protocol}
         if self.security.ca_file:
             config |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.security.ca_file}
         if mechanism := self.security.mechanism:
             credentials = f"username={_quoted(self.username)} password={_quoted(self.password)}"
             config["sasl.mechanism"] = mechanism
             config["sasl.jaas.config"] = f"{_login_module(mechanism)} {credentials};"
+        return config
+
+    @property
+    def java_properties(self) -> str:
+        """The security settings as a file for --command-config and Java clients."""
+        config = self.java_config
+        del config["bootstrap.servers"]
         return "".join(f"{key}={json.dumps(text)[1:-1]}\n" for key, text in config.items())

@@ -12,11 +12,19 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Final
+from contextvars import ContextVar, copy_context
+from typing import Any, Final, TypeVar
 
 from barnabas.system.child_process import spawn_module
 
+Result = TypeVar("Result")
+
 TIMEOUT_S: Final = 30.0
+
+_NO_SIGPIPE: Final[int] = getattr(socket, "MSG_NOSIGNAL", 0)
+"""The test process may have restored the default action of SIGPIPE, which would kill it."""
+
+_CANCELLED: Final[ContextVar[threading.Event | None]] = ContextVar("cancelled", default=None)
 
 
 class StartupError(RuntimeError):
@@ -28,13 +36,48 @@ def now_s() -> float:
     return os.times().elapsed
 
 
+def sleep(seconds: float) -> None:
+    """Sleep between two attempts, or raise InterruptedError if the caller of `in_thread` was cancelled."""
+    if (cancelled := _CANCELLED.get()) is None:
+        time.sleep(seconds)
+    elif cancelled.wait(seconds):
+        raise InterruptedError("cancelled")
+
+
+async def in_thread(wait: Callable[[], Result]) -> Result:
+    """Await a blocking wait. Cancelling ends it at its next `sleep`.
+
+    It gets a thread of its own: in the loop's executor, waits would starve the application's DNS lookups, and
+    `asyncio.run` would wait for a request to a frozen broker.
+    """
+    import asyncio  # noqa: PLC0415 - slow to import
+    from concurrent.futures import Future  # noqa: PLC0415
+
+    outcome: Future[Result] = Future()
+    cancelled = threading.Event()
+
+    def work() -> None:
+        _CANCELLED.set(cancelled)
+        try:
+            outcome.set_result(wait())
+        except BaseException as error:
+            outcome.set_exception(error)
+
+    outcome.set_running_or_notify_cancel()
+    threading.Thread(target=copy_context().run, args=(work,), name="barnabas-wait", daemon=True).start()
+    try:
+        return await asyncio.wrap_future(outcome)
+    finally:
+        cancelled.set()
+
+
 def wait_while(obstacle: Callable[[], object], timeout_s: float = TIMEOUT_S) -> None:
     """Poll until `obstacle` returns something false, or raise TimeoutError with what it last returned."""
     deadline_s, pause_s = now_s() + timeout_s, 0.0005
     while found := obstacle():
         if now_s() >= deadline_s:
             raise TimeoutError(f"after {timeout_s:g} s: {found}")
-        time.sleep(pause_s)
+        sleep(pause_s)
         pause_s = min(pause_s * 1.3, 0.05)
 
 
@@ -56,7 +99,7 @@ def _receive(channel: socket.socket) -> Any:
 
 def _is_connected(channel: socket.socket) -> bool:
     try:
-        channel.send(b"")
+        channel.send(b"", _NO_SIGPIPE)
     except OSError:
         return False
     return True
@@ -68,8 +111,15 @@ class _ForkServer:
     def __init__(self) -> None:
         self._lock = threading.RLock()
         self._channel: socket.socket | None = None
-        self._owner = self.pid = 0
+        self.pid = 0
         self._root = ""
+        os.register_at_fork(after_in_child=self._disown)
+
+    def _disown(self) -> None:
+        """A fork of the test process gets its own helper, so that its brokers end with it."""
+        if self._channel is not None:
+            self._channel.close()
+        self._lock, self._channel, self._root = threading.RLock(), None, ""
 
     def _connect(self) -> socket.socket:
         if self._channel is None or not self._root or not _is_connected(self._channel):
@@ -79,7 +129,7 @@ class _ForkServer:
                 self.pid = spawn_module(
                     ["barnabas.testing.fork_server"], {0: theirs.fileno(), 1: null.fileno()}
                 )
-            self._channel, self._owner = channel, os.getpid()
+            self._channel = channel
             atexit.register(self.close)
             self._root = _receive(channel)["root"]
         return self._channel
@@ -100,9 +150,8 @@ class _ForkServer:
                 return
             atexit.unregister(self.close)
             with channel, suppress(OSError):
-                if self._owner == os.getpid():  # a forked copy of the test process must not end it
-                    channel.shutdown(socket.SHUT_WR)
-                    os.waitpid(self.pid, 0)
+                channel.shutdown(socket.SHUT_WR)
+                os.waitpid(self.pid, 0)
 
 
 FORK_SERVER: Final = _ForkServer()
@@ -132,7 +181,7 @@ class NodeProcess:
         return _is_connected(self._channel)
 
     def send(self, message: object) -> None:
-        self._channel.sendall(json.dumps(message).encode() + b"\n")
+        self._channel.sendall(json.dumps(message).encode() + b"\n", _NO_SIGPIPE)
 
     def wait_until_started(self) -> dict[str, str]:
         """Return the settings that have no effect, with reasons, or raise StartupError."""

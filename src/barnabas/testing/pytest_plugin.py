@@ -25,6 +25,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="SECONDS",
         help="a rerun fails after this long plus twice the time of the first run (default: 60)",
     )
+    add(
+        "--kafka-fault",
+        metavar="FAULT",
+        help="inject one fault, as --kafka-explore prints it, into each test",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -34,7 +39,17 @@ def pytest_configure(config: pytest.Config) -> None:
         "barnabas(**arguments): the arguments of KafkaBroker or KafkaCluster, for the kafka_broker and "
         "kafka_cluster fixtures",
     )
-    if config.getoption("kafka_explore", False):
+    if fault := config.getoption("kafka_fault", None):
+        from barnabas.testing.exploration import Injector  # noqa: PLC0415
+        from barnabas.testing.fault_plan import Fault  # noqa: PLC0415
+
+        if config.option.kafka_explore:
+            raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
+        try:
+            config.pluginmanager.register(Injector(_used_by, Fault.parse(fault)), "barnabas-fault")
+        except ValueError as error:
+            raise pytest.UsageError(f"--kafka-fault: {error}") from None
+    elif config.getoption("kafka_explore", False):
         from barnabas.testing.exploration import Explorer  # noqa: PLC0415
 
         budget, timeout_s = config.option.kafka_explore_budget, config.option.kafka_explore_timeout
@@ -101,6 +116,12 @@ def _used_by(item: pytest.Item) -> dict[str, Any]:
     return {name: kafka for name, kafka in _in_use(item.config).items() if name in names}
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
+        shared.clear_report()
+
+
 def pytest_runtest_call(item: pytest.Item) -> None:
     if list(_used_by(item)) == ["kafka_session_broker"] and item.get_closest_marker("barnabas"):
         pytest.fail("a marker cannot change kafka_session_broker; override kafka_session_options", False)
@@ -110,7 +131,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
     """The test's own fixtures need a working broker to close their clients, and must not outlive a reset."""
     if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
-        shared._recover()
+        shared.recover()
     yield
     if shared and shared._nodes and vars(item.config)["_barnabas_resets"]:
         shared.reset()

@@ -2,81 +2,275 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, Final, TypeVar
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import asdict, dataclass, field
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
-from barnabas.base.errors import ErrorCode
+from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
+from barnabas.protocol.record_batch import iter_batches
 from barnabas.protocol.structures import Struct
+
+if TYPE_CHECKING:
+    from barnabas.net.contracts import ClientConnection
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
+_TRACKED_MAX: Final = 10_000
+"""Names and readers. Far more than a report shows, because it needs their history."""
+
+_RANGES_MAX: Final = 5
 _ROUTINE: Final = (ErrorCode.NONE, ErrorCode.MEMBER_ID_REQUIRED)
 _ERROR_FIELDS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 _TOPIC_FIELDS: Final = ("topic", "topic_name", "topic_names", "subscribed_topic_names")
 
 
+def _entries(parent: Struct) -> Iterator[Struct]:
+    for name in parent.__slots__:
+        value = getattr(parent, name)
+        if isinstance(value, list) and value and isinstance(value[0], Struct):
+            yield from value
+
+
 def structs(root: Struct) -> Iterator[Any]:
     """Yield a struct and all structs in its arrays."""
     yield root
-    for name in root.__slots__:
-        value = getattr(root, name)
-        if isinstance(value, list) and value and isinstance(value[0], Struct):
-            for entry in value:
-                yield from structs(entry)
+    for entry in _entries(root):
+        yield from structs(entry)
+
+
+def _own_topics(one: Struct, image: MetadataImage) -> Iterator[str]:
+    if topic := image.topics_by_id.get(bytes(getattr(one, "topic_id", b""))):
+        yield topic.name
+    is_topic = "Topic" in type(one).__name__ and "Config" not in type(one).__name__
+    for name in (*_TOPIC_FIELDS, "name") if is_topic else _TOPIC_FIELDS:
+        if value := getattr(one, name, None):
+            yield from value if isinstance(value, list) else [value]
 
 
 def topics_in(root: Struct, image: MetadataImage) -> set[str]:
     """Return the topics that a message, or a part of one, refers to by name or by id."""
-    found = set()
-    for one in structs(root):
-        if topic := image.topics_by_id.get(bytes(getattr(one, "topic_id", b""))):
-            found.add(topic.name)
-        is_topic = "Topic" in type(one).__name__ and "Config" not in type(one).__name__
-        for field in (*_TOPIC_FIELDS, "name") if is_topic else _TOPIC_FIELDS:
-            if value := getattr(one, field, None):
-                found.update(value if isinstance(value, list) else [value])
-    return found
+    return {name for one in structs(root) for name in _own_topics(one, image)}
 
 
-def _keep(recent: dict[Key, Value], key: Key, value: Value) -> None:
+def groups_in(root: Struct) -> set[str]:
+    """Return the groups that a request refers to."""
+    return {one.group_id for one in structs(root) if hasattr(one, "group_id")}
+
+
+def _keep(recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_MAX) -> None:
     recent.pop(key, None)
     recent[key] = value
-    if len(recent) > _KEPT_MAX:
+    if len(recent) > limit:
         del recent[next(iter(recent))]
 
 
+def _errors(one: Any, image: MetadataImage, topic: str = "") -> Iterator[tuple[int, str]]:
+    """Yield each error code with the topic that it belongs to, if any."""
+    topic = next(iter(_own_topics(one, image)), topic)
+    yield from ((code, topic) for name in _ERROR_FIELDS if (code := getattr(one, name, 0)) not in _ROUTINE)
+    for entry in _entries(one):
+        yield from _errors(entry, image, topic)
+
+
+class Used:
+    """The topics and groups that the running test has used, and those that earlier tests have."""
+
+    def __init__(self) -> None:
+        self.now: dict[str, bool] = {}
+        """`KIND NAME` -> whether no earlier test used it; the most recent last."""
+        self._earlier: dict[str, None] = {}
+
+    def note(self, kind: Literal["topic", "group"], name: str) -> str:
+        key = f"{kind} {name}"
+        _keep(self.now, key, key not in self._earlier, _TRACKED_MAX)
+        return name
+
+    def clear(self) -> None:
+        """Begin the next test."""
+        for key in list(self.now):
+            _keep(self._earlier, key, None, _TRACKED_MAX)
+        self.now = {}
+
+
+@dataclass(slots=True, kw_only=True)
+class _Reader:
+    """One connection's fetches of one partition. Client ids are no identity: many consumers share one.
+
+    Attributes:
+        query: its last fetch, for `explain`.
+        continues: it began where another connection with its client id had got to.
+        position: where it will fetch next unless it seeks.
+        received: the latest [start, end) ranges of offsets that it was sent.
+        problem: what it got instead of the last response, such as an error's name.
+    """
+
+    client_id: str
+    first_offset: int
+    continues: bool
+    position: int
+    query: dict[str, Any] = field(default_factory=dict)
+    received: list[list[int]] = field(default_factory=list)
+    has_earlier_ranges: bool = False
+    has_aborted: bool = False
+    problem: str | None = None
+    is_open: bool = True
+    is_deleted: bool = False
+
+    def receive(self, partition: Any) -> bool:
+        """Take its part of a Fetch response, and return whether that had records or an error."""
+        self.problem = ErrorCode(partition.error_code).name if partition.error_code else None
+        start = end = self.query["offset"]
+        try:
+            for _, header in iter_batches(partition.records or b"", allow_partial_tail=True):
+                end = header.next_offset
+        except DecodeError:
+            self.problem = "a corrupt batch"
+        if end > start:
+            self.position = end
+            self.has_aborted |= bool(partition.aborted_transactions)
+            if self.received and self.received[-1][0] <= start <= self.received[-1][1]:
+                self.received[-1][1] = max(end, self.received[-1][1])
+            else:
+                self.has_earlier_ranges |= len(self.received) == _RANGES_MAX
+                self.received = [*self.received, [start, end]][-_RANGES_MAX:]
+        return end > start or self.problem is not None
+
+
 class RecentTraffic:
-    """The latest error responses and fetch positions of each client."""
+    """What clients have used, and the errors and records that they were sent."""
 
     def __init__(self) -> None:
         self.errors: dict[str, int] = {}
-        self.fetches: dict[tuple[str, str, int], dict[str, Any]] = {}
+        self.used = Used()
+        self._readers: dict[tuple[object, str, int], _Reader] = {}
+        """By connection, topic and partition; the last to change is last."""
+        self._topic_ids: dict[str, bytes] = {}
+        self._positions: dict[tuple[str, str, int], int] = {}
+        """By client id, topic and partition: the end of the latest records sent."""
 
-    def note_fetch(self, client_id: str, request: messages.FetchRequest, image: MetadataImage) -> None:
+    @property
+    def fetches(self) -> dict[tuple[object, str, int], dict[str, Any]]:
+        """The readers that changed last."""
+        return {key: asdict(self._readers[key]) for key in list(self._readers)[-_KEPT_MAX:]}
+
+    def state(self, image: MetadataImage) -> dict[str, Any]:
+        """Return everything that a report needs, as JSON."""
+        for name in list(self._topic_ids):
+            self._check_topic(name, image)
+        return {"errors": self.errors, "fetches": list(self.fetches.values()), "used": self.used.now}
+
+    def restore(self, state: Mapping[str, Any]) -> None:
+        """Continue from the `state` of the process before a restart."""
+        self.errors, self.used.now = state["errors"], state["used"]
+        for number, fields in enumerate(state["fetches"]):
+            reader = _Reader(**fields)
+            partition = reader.query["topic"], reader.query["partition"]
+            self._readers[number, *partition] = reader
+            if reader.received:
+                self._positions[reader.client_id, *partition] = reader.received[-1][1]
+
+    def clear(self) -> None:
+        """Begin the next test. Open connections keep their history."""
+        self.errors, self._positions = {}, {}
+        self.used.clear()
+        self._forget_closed()
+
+    def _forget_closed(self) -> None:
+        self._readers = {key: one for key, one in self._readers.items() if one.is_open and not one.is_deleted}
+        self._topic_ids = {
+            name: self._topic_ids[name] for _, name, _ in self._readers if name in self._topic_ids
+        }
+
+    def _check_topic(self, name: str, image: MetadataImage) -> None:
+        """Set aside the readers of a deleted topic, so that they are not explained by its successor."""
+        topic, known = image.topics.get(name), self._topic_ids.pop(name, None)
+        if topic is not None:
+            self._topic_ids[name] = topic.topic_id
+        if known not in (None, self._topic_ids.get(name)):
+            self._positions = {key: end for key, end in self._positions.items() if key[1] != name}
+            for key, reader in self._readers.items():
+                reader.is_deleted |= key[1] == name
+
+    def note_request(self, request: Struct, image: MetadataImage) -> None:
+        """Remember the topics and groups that a client uses."""
+        for name in topics_in(request, image):
+            self.used.note("topic", name)
+        for name in groups_in(request):
+            self.used.note("group", name)
+
+    def note_fetch(
+        self,
+        client_id: str,
+        request: messages.FetchRequest,
+        image: MetadataImage,
+        connection: ClientConnection | None = None,
+    ) -> None:
         """Remember a fetch as a query for `explain`, and the offset at which the client began."""
+        if len(self._readers) >= _TRACKED_MAX:
+            self._forget_closed()
         for topic in request.topics:
             for name in topics_in(topic, image):
+                self._check_topic(name, image)
                 for one in topic.partitions:
-                    key = (client_id, name, one.partition)
-                    query = {
+                    key, offset = (connection, name, one.partition), one.fetch_offset
+                    reader = self._readers.get(key)
+                    if reader is None or reader.is_deleted:
+                        if len(self._readers) >= _TRACKED_MAX:
+                            continue
+                        continues = self._positions.get((client_id, name, one.partition)) == offset
+                        reader = _Reader(
+                            client_id=client_id, first_offset=offset, continues=continues, position=offset
+                        )
+                    if reader.query.get("offset") != offset:
+                        _keep(self._readers, key, reader, _TRACKED_MAX)
+                        reader.problem = None
+                    reader.position = offset
+                    reader.query = {
                         "topic": name,
                         "partition": one.partition,
-                        "offset": one.fetch_offset,
+                        "offset": offset,
                         "read_committed": bool(request.isolation_level),
                         "min_bytes": request.min_bytes,
                         "max_wait_ms": request.max_wait_ms,
                     }
-                    first = self.fetches.get(key, {"client_id": client_id, "first_offset": one.fetch_offset})
-                    _keep(self.fetches, key, first | {"query": query})
 
-    def note_response(self, client_id: str, api: str, response: Struct, image: MetadataImage) -> None:
-        """Count the errors in a response."""
-        codes = {getattr(one, name, 0) for one in structs(response) for name in _ERROR_FIELDS}
-        for code in codes.difference(_ROUTINE):
-            topics = ", ".join(sorted(topics_in(response, image))[:5])
-            line = f"{api} {topics}".strip() + f" from {client_id!r}: {ErrorCode(code).name}"
-            _keep(self.errors, line, self.errors.get(line, 0) + 1)
+    def note_response(
+        self,
+        client_id: str,
+        api: str,
+        response: Struct,
+        image: MetadataImage,
+        connection: ClientConnection | None = None,
+    ) -> None:
+        """Count the errors in a response that is being sent, and the offsets if it is to a fetch."""
+        topics_by_code: dict[int, set[str]] = {}
+        for code, topic in _errors(response, image):
+            topics_by_code.setdefault(code, set()).add(topic)
+        for code, topics in topics_by_code.items():
+            self.note_error(client_id, api, ErrorCode(code).name, topics)
+        for entry in response.responses if isinstance(response, messages.FetchResponse) else ():
+            for name in set(_own_topics(entry, image)):
+                for one in entry.partitions:
+                    key = (connection, name, one.partition_index)
+                    if (reader := self._readers.get(key)) and reader.receive(one):
+                        _keep(self._readers, key, reader, _TRACKED_MAX)
+                        if reader.received:
+                            end = reader.received[-1][1]
+                            _keep(self._positions, (client_id, *key[1:]), end, _TRACKED_MAX)
+
+    def note_error(self, client_id: str, api: str, what: str, topics: Collection[str] = ()) -> None:
+        """Count an error, or what a client got instead of a response."""
+        names = sorted(filter(None, topics))
+        more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+        line = f"{api} {', '.join(names[:5])}{more}".strip() + f" from {client_id!r}: {what}"
+        _keep(self.errors, line, self.errors.get(line, 0) + 1)
+
+    def note_close(self, connection: ClientConnection) -> None:
+        """Mark the readers of a connection that has closed."""
+        for key, reader in self._readers.items():
+            if key[0] is connection:
+                reader.is_open = False

@@ -1,0 +1,46 @@
+"""`barnabas test-server`: test brokers for other languages, controlled over standard input and output."""
+
+import os
+import warnings
+
+import click
+
+from barnabas.testing.control import Control, error_type
+from barnabas.testing.json_rpc import JsonRpcServer
+from barnabas.testing.processes import shutdown
+from barnabas.testing.shared_trial import SharedTrial
+
+
+@click.command("test-server")
+def command() -> None:
+    """Start and control test brokers with JSON-RPC 2.0 on standard input and output, one message per line.
+
+    The libraries for Java, Go and Node.js run this command. When its input closes, it removes all its brokers
+    and their files, and exits.
+
+    \b
+    Example request:
+      {"jsonrpc": "2.0", "id": 1, "method": "start", "params": {"topics": ["orders"]}}
+    """
+    try:
+        for fd in (0, 1):
+            os.set_blocking(fd, True)
+    except OSError:
+        raise click.UsageError("standard input and output must be open") from None
+    warnings.simplefilter("ignore", UserWarning)  # `start` returns them
+    control = Control(SharedTrial.join())
+    try:
+        with open(0, "rb", closefd=False) as requests:
+            JsonRpcServer(control.call, _write, error_type).serve(requests)
+    except ConnectionError:  # a caller that is killed resets a socket that has unread responses
+        pass
+    finally:
+        control.finish()
+        shutdown()
+
+
+def _write(line: bytes) -> None:
+    """Unbuffered, because a thread that holds the buffer's lock would abort the interpreter's exit."""
+    rest = memoryview(line)
+    while rest:
+        rest = rest[os.write(1, rest) :]

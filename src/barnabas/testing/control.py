@@ -1,0 +1,191 @@
+"""The methods of `barnabas test-server`: finds each by name in the Python API, and converts its values.
+
+docs/reference/test-server.md describes the protocol.
+"""
+
+from __future__ import annotations
+
+import base64
+import inspect
+import math
+import os
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, suppress
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from itertools import count
+from typing import Any, Final
+
+from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.errors import ClientError
+from barnabas.testing import arguments
+from barnabas.testing.faults import Faults, Rule
+from barnabas.testing.json_rpc import UnknownMethodError
+from barnabas.testing.kafka import KafkaBroker, KafkaCluster
+from barnabas.testing.node import Node
+from barnabas.testing.node_settings import Login
+from barnabas.testing.shared_trial import SharedTrial
+
+_BYTES_KEY: Final = "$base64"
+_CLIENT_SETTINGS: Final = ("bootstrap_servers", "confluent_config", "java_config", "kafka_python_config")
+_OPTIONAL_ADDRESSES: Final = ("container_bootstrap_servers", "console_url", "schema_registry_url")
+_NODE_FIELDS: Final = ("node_id", "port", "data_dir")
+_PYTHON_ONLY: Final = ("aiokafka_config", "schemas", "wait_for_records_async", "wait_until_consumed_async")
+
+
+def _public(kind: type, prefix: str = "") -> set[str]:
+    return {prefix + name for name in dir(kind) if not name.startswith("_") and name not in _PYTHON_ONLY}
+
+
+def _methods(name: str) -> set[str]:
+    """Return the known methods; those of the registry only on demand, because it is slow to import."""
+    known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
+    known |= _public(Faults, "faults.") | _public(Rule, "rule.")
+    if name not in known:
+        from barnabas.testing.schemas import Schemas  # noqa: PLC0415
+
+        known |= _public(Schemas, "schemas.")
+    return known
+
+
+def error_type(error: Exception) -> str:
+    """Return the name under which the Python API documents an exception."""
+    if isinstance(error, TypeError | ValueError):
+        return "TypeError" if isinstance(error, TypeError) else "ValueError"
+    if isinstance(error, ClientError):
+        return "ClientError"
+    return next(kind.__name__ for kind in type(error).__mro__ if not kind.__name__.startswith("_"))
+
+
+def _from_json(name: str, value: object) -> Any:
+    if isinstance(value, list):
+        return [_from_json(name, one) for one in value]
+    if not isinstance(value, dict):
+        return value
+    if value.keys() != {_BYTES_KEY}:
+        return {key: _from_json(name, one) for key, one in value.items()}
+    try:
+        return base64.b64decode(value[_BYTES_KEY], validate=True)
+    except (TypeError, ValueError):
+        raise ValueError(f"{name} has a {_BYTES_KEY} that is not valid base64") from None
+
+
+def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
+    """Read a property or call a method. JSON has `*values` and `*topics` as arrays."""
+    method = member if callable(member) else lambda: member
+    signature, positional = inspect.signature(method), []
+    parameters = list(signature.parameters.values())
+    if all(one.kind is not one.VAR_KEYWORD for one in parameters):
+        known = [*signature.parameters, "broker"]
+        arguments.fields(name, params, known)
+    for one in parameters:
+        if one.kind is one.VAR_POSITIONAL:
+            positional += arguments.items(one.name, params.pop(one.name, []))
+        elif one.kind is one.POSITIONAL_OR_KEYWORD:
+            if one.name not in params and one.default is one.empty:
+                raise TypeError(f"{name} needs the argument {one.name!r}")
+            positional.append(params.pop(one.name, one.default))
+    return method(*positional, **params)
+
+
+@dataclass(frozen=True, slots=True)
+class _Started:
+    kafka: KafkaBroker | KafkaCluster
+    rules: dict[int, Rule] = field(default_factory=dict)
+
+    def owner(self, method: str, params: dict[str, Any]) -> object:
+        """Return the object that has a method, and take the parameters that select it."""
+        part, _, name = method.rpartition(".")
+        if part == "rule":
+            return _take("rule", params, self.rules)
+        nodes = {node.node_id: node for node in self.kafka.brokers}
+        of_node = part == "faults" or (not part and (name in _NODE_FIELDS or hasattr(Node, name)))
+        if "node_id" in params and not of_node:
+            raise TypeError(f"{method} takes no node_id")
+        target: object = self.kafka
+        if "node_id" in params or (of_node and not part and not hasattr(type(target), name)):
+            if len(nodes) == 1:
+                params.setdefault("node_id", *nodes)
+            target = _take("node_id", params, nodes)
+        elif not part and not hasattr(type(target), name):
+            raise ValueError(f"{method} needs a cluster; pass brokers to start")
+        return getattr(target, part) if part else target
+
+
+def _take(name: str, params: dict[str, Any], known: Mapping[int, Any]) -> Any:
+    if name not in params:
+        raise TypeError(f"the argument {name!r} is missing")
+    number = arguments.integer(name, params.pop(name))
+    if (found := known.get(number)) is None:
+        raise ValueError(f"{name} {number} is unknown or closed")
+    return found
+
+
+class Control:
+    """The brokers and clusters of one test server. `call` may run on many threads."""
+
+    def __init__(self, trial: SharedTrial | None = None) -> None:
+        self._trial = trial
+        self._handles = count(1)
+        self._started: dict[int, _Started] = {}
+
+    def call(self, method: str, params: dict[str, Any]) -> object:
+        """Return the method's result as JSON values."""
+        if method not in (known := _methods(method)):
+            hints = (f"; did you mean {near}?" for near in get_close_matches(method[:100], known, 1))
+            raise UnknownMethodError(f"unknown method {method!r}{''.join(hints)}")
+        params = {name: _from_json(name, value) for name, value in params.items()}
+        if method == "start":
+            return self._start(params)
+        handle = params.get("broker", 0)
+        started: _Started = _take("broker", params, self._started)
+        if method == "close" and not params:
+            self._started.pop(handle, None)
+            self._finish(started)
+        member = getattr(started.owner(method, params), method.rpartition(".")[2])
+        return self._to_json(_invoke(method, member, params), started)
+
+    def _start(self, options: dict[str, Any]) -> object:
+        kafka = KafkaCluster(**options) if "brokers" in options else KafkaBroker(**options)
+        started, handle = _Started(kafka.start()), next(self._handles)
+        self._started[handle] = started
+        if self._trial:
+            self._trial.add(kafka)
+        result = {"broker": handle, "warnings": kafka._warnings}
+        for name in ("brokers", *_CLIENT_SETTINGS, *_OPTIONAL_ADDRESSES):
+            with suppress(RuntimeError):  # it was not asked for
+                result[name] = getattr(kafka, name)
+        return self._to_json(result, started)
+
+    def _finish(self, started: _Started) -> None:
+        if self._trial:
+            self._trial.finish(started.kafka)
+
+    def finish(self) -> None:
+        """Call before the process exits, which ends the brokers that are still open."""
+        for started in list(self._started.values()):
+            self._finish(started)
+
+    def _to_json(self, value: object, started: _Started) -> object:
+        match value:
+            case bytes():
+                return {_BYTES_KEY: base64.b64encode(value).decode()}
+            case Rule():
+                started.rules[handle := next(self._handles)] = value
+                return {"rule": handle}
+            case ConsumedRecord():
+                return self._to_json(value._asdict(), started)
+            case Node() | Login():
+                names = _NODE_FIELDS if isinstance(value, Node) else _CLIENT_SETTINGS
+                return self._to_json({name: getattr(value, name) for name in names}, started)
+            case dict():
+                return {key: self._to_json(one, started) for key, one in value.items()}
+            case list() | tuple():
+                return [self._to_json(one, started) for one in value]
+            case os.PathLike():
+                return os.fspath(value)
+            case float() if not math.isfinite(value):
+                return str(value)
+            case AbstractContextManager():  # of `pause`
+                return None
+        return value

@@ -1,0 +1,122 @@
+"""Finds the faults that break a test, for `pytest --kafka-explore` and `barnabas run --explore`."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from barnabas.testing.fault_plan import Fault
+
+if TYPE_CHECKING:
+    from barnabas.testing.faults import Rule
+    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.node import Node
+
+_SHOWN_LINES_MAX: Final = 40
+_LINE_CHARS_MAX: Final = 300
+
+Seen = dict[tuple[str, int | None], dict[str, int]]
+"""(fixture, position in a cluster's brokers) -> API -> the number of requests."""
+
+
+class Trial:
+    """Counts the requests that one broker or cluster gets from now on, and injects a fault, if any."""
+
+    def __init__(self, fixture: str, kafka: _Kafka, fault: Fault | None) -> None:
+        nodes = list(kafka._nodes)
+        self._nodes: list[Node] = [node for node in nodes if node.is_running]
+        self.seen: Seen = {
+            (fixture, nodes.index(node) if len(nodes) > 1 else None): node._count_requests()
+            for node in self._nodes
+        }
+        self._rule: Rule | None = None
+        if fault and fault.fixture in ("", fixture) and (fault.broker or 0) < len(nodes):
+            self._rule = fault.install(kafka)
+
+    def finish(self) -> bool:
+        """Complete `seen`, and return whether the fault has hit."""
+        for node in self._nodes:
+            node._sync_rules()
+        return self._rule is not None and self._rule.hits > 0
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """Of one run.
+
+    Attributes:
+        failure: one line, or None if it passed.
+        details: its traceback or output.
+    """
+
+    is_hit: bool
+    failure: str | None = None
+    details: str = ""
+
+
+@dataclass(slots=True)
+class Findings:
+    """The result of a search.
+
+    Attributes:
+        tried: how many faults hit a request.
+        broken: the faults that broke the test twice, each with its second failure.
+        unconfirmed: those after which it failed only once, or without being hit.
+        left: how many faults exceeded the budget.
+        is_repeatable: False if the search stopped because the test failed without a fault.
+    """
+
+    tried: int = 0
+    broken: dict[Fault, Outcome] = field(default_factory=dict)
+    unconfirmed: list[Fault] = field(default_factory=list)
+    left: int = 0
+    is_repeatable: bool = True
+
+
+def excerpt(text: str) -> str:
+    """Return a failure's text, indented, and without its middle if it is long."""
+    lines = [line[:_LINE_CHARS_MAX] for line in text.strip("\n").splitlines()]
+    if (extra := len(lines) - _SHOWN_LINES_MAX) > 0:
+        start = _SHOWN_LINES_MAX // 4
+        lines[start : start + extra] = [f"... {extra} line(s) left out ..."]
+    return textwrap.indent("\n".join(lines), "    ")
+
+
+def search(
+    faults: Sequence[Fault],
+    budget: int,
+    *,
+    run: Callable[[Fault | None], Outcome],
+    name: Callable[[Fault], str],
+    replay: Callable[[Fault], str],
+    show: Callable[[str], None],
+) -> Findings:
+    """Run a test with each fault. A fault is to blame if the test fails twice with it, then passes without.
+
+    Args:
+        name, replay: return what to call a fault, and the command that replays it.
+        show: takes each fault's result as soon as it is known.
+    """
+    chosen = faults[:budget]
+    findings = Findings(left=len(faults) - len(chosen))
+    for number, fault in enumerate(chosen, 1):
+        first = last = run(fault)
+        if first.failure is not None:
+            last = run(fault) if first.is_hit else first
+            if last.failure is not None and (control := run(None)).failure is not None:
+                show(f"fails without a fault too, so the exploration stops\n{excerpt(control.details)}")
+                findings.is_repeatable = False
+                break
+        findings.tried += first.is_hit
+        if first.failure is None:
+            verdict = "survived" if first.is_hit else "not reached"
+        elif last.failure is not None and last.is_hit:
+            findings.broken[fault] = last
+            verdict = f"BROKE IT\n{excerpt(last.details)}\n  Replay: {replay(fault)}"
+        else:
+            findings.unconfirmed.append(fault)
+            verdict = f"failed, but not repeatably because of the fault: {first.failure}"
+        show(f"[{number}/{len(chosen)}] {name(fault)}: {verdict}")
+    return findings

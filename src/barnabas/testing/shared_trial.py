@@ -1,0 +1,80 @@
+"""Extends a run of `barnabas run --explore` or `--fault` to the brokers that its command starts itself.
+
+The run names a directory in an environment variable. Each `barnabas test-server` below it reads the fault
+there, and appends what its brokers saw. It holds a shared lock until it exits, which is after its caller has.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from barnabas.testing.fault_plan import Fault
+from barnabas.testing.fault_search import Seen, Trial
+from barnabas.testing.processes import wait_while
+
+if TYPE_CHECKING:
+    from barnabas.testing.kafka import _Kafka
+
+VARIABLE: Final = "BARNABAS_TRIAL_DIR"
+
+_EXIT_WAIT_S: Final = 5
+
+
+class SharedTrial:
+    """One process's access to the directory."""
+
+    def __init__(self, directory: Path) -> None:
+        self._fault_path, self._results_path = directory / "fault", directory / "results"
+        self._results = os.open(self._results_path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+        self._trials: dict[_Kafka, Trial] = {}
+
+    @classmethod
+    def create(cls, directory: Path, fault: Fault | None) -> SharedTrial:
+        """Begin a run. Its command needs `directory` in VARIABLE."""
+        (directory / "fault").write_text(fault.option if fault else "")
+        return cls(directory)
+
+    @classmethod
+    def join(cls) -> SharedTrial | None:
+        """Return the run that this process belongs to, if there is one and it has not ended."""
+        if not (directory := os.environ.get(VARIABLE)) or not os.path.isdir(directory):
+            return None
+        shared = cls(Path(directory))
+        fcntl.flock(shared._results, fcntl.LOCK_SH)
+        return shared
+
+    def add(self, kafka: _Kafka) -> None:
+        """Count the requests to a started broker or cluster, and inject the run's fault."""
+        text = self._fault_path.read_text()
+        self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None)
+
+    def finish(self, kafka: _Kafka) -> None:
+        """Record its result, before it is closed."""
+        if trial := self._trials.pop(kafka, None):
+            is_hit = trial.finish()
+            seen = [(broker, counts) for (_, broker), counts in trial.seen.items()]
+            os.write(self._results, json.dumps([is_hit, seen]).encode() + b"\n")
+
+    def collect(self) -> tuple[bool, Seen]:
+        """End the run. Return whether the fault hit, and for each API the most requests that a broker got."""
+
+        def is_in_use() -> bool:
+            with suppress(BlockingIOError):
+                fcntl.flock(self._results, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return False
+            return True
+
+        with suppress(TimeoutError):  # a build daemon keeps its test server
+            wait_while(is_in_use, _EXIT_WAIT_S)
+        os.close(self._results)
+        results = [json.loads(line) for line in self._results_path.read_text().splitlines()]
+        seen: Seen = {}
+        for broker, counts in (one for _, brokers in results for one in brokers):
+            seen["", broker] = Counter(seen.get(("", broker))) | Counter(counts)
+        return any(is_hit for is_hit, _ in results), seen

@@ -1,0 +1,53 @@
+"""A time limit for a test that runs in this process, because a fault can leave it waiting for ever.
+
+A signal handler fails the test. Python runs no handler while C code blocks, and a test can swallow the
+failure, so a watchdog thread then ends the process. If C code holds the GIL, faulthandler's thread does.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Final, NoReturn
+
+_GRACE_S: Final = 30.0
+_WATCHDOG_LEAD_S: Final = 5.0
+
+
+@contextmanager
+def time_limit(seconds: float, fail: Callable[[], NoReturn], last_words: str) -> Iterator[None]:
+    """Call `fail` in the main thread after `seconds`. If that does not end the block, exit with status 1.
+
+    Args:
+        last_words: written to standard error, after the stacks of all threads, before such an exit.
+    """
+    grace_s = min(seconds, _GRACE_S)
+    with ExitStack() as cleanup:
+        terminal = os.dup(2)  # pytest redirects the original while a test runs
+        cleanup.callback(os.close, terminal)
+
+        def give_up() -> None:
+            try:
+                os.write(terminal, b"\n")
+                faulthandler.dump_traceback(terminal)
+                os.write(terminal, f"\n{last_words}\n".encode(errors="backslashreplace"))
+            finally:
+                os._exit(1)
+
+        watchdog = threading.Timer(seconds + grace_s, give_up)
+        watchdog.daemon = True
+        watchdog.start()
+        cleanup.callback(watchdog.join)
+        cleanup.callback(watchdog.cancel)
+        faulthandler.dump_traceback_later(seconds + grace_s + _WATCHDOG_LEAD_S, file=terminal, exit=True)
+        cleanup.callback(faulthandler.cancel_dump_traceback_later)
+        if threading.current_thread() is threading.main_thread():
+            previous = signal.signal(signal.SIGALRM, lambda *_: fail())
+            cleanup.callback(signal.signal, signal.SIGALRM, previous or signal.SIG_DFL)
+            signal.setitimer(signal.ITIMER_REAL, seconds, grace_s / 2)  # again, in case its cleanup hangs too
+            cleanup.callback(signal.setitimer, signal.ITIMER_REAL, 0)
+        yield

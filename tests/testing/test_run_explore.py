@@ -1,0 +1,91 @@
+"""`barnabas run --explore` and `--fault`. tests/clients explores programs in Java, Go and Node.js."""
+
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from barnabas.testing.processes import wait_while
+from tests.support.user_commands import run
+
+PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+
+SEND = """
+import os, sys, confluent_kafka as ck
+
+def send(servers):
+    offsets = []
+    producer = ck.Producer({"bootstrap.servers": servers, "enable.idempotence": sys.argv[1] == "fixed"})
+    producer.produce("orders", "x", on_delivery=lambda error, record: offsets.append(record.offset()))
+    producer.flush()
+    print("first line")
+    sys.exit(f"stored at offset {offsets[0]}" if offsets[0] > 0 else 0)
+"""
+
+USES_THE_VARIABLE = SEND + "send(os.environ['KAFKA_BOOTSTRAP_SERVERS'])"
+
+STARTS_ITS_OWN = f"""{SEND}
+import json, subprocess
+server = subprocess.Popen(["barnabas", "test-server"], stdin=-1, stdout=-1, text=True)
+print('{{"jsonrpc": "2.0", "id": 1, "method": "start"}}', file=server.stdin, flush=True)
+send(json.loads(server.stdout.readline())["result"]["bootstrap_servers"])
+"""
+
+
+def shell(directory, command):
+    return run("sh", "-c", command, cwd=directory, PATH=PATH)
+
+
+@pytest.mark.parametrize(
+    "program",
+    [USES_THE_VARIABLE, pytest.param(STARTS_ITS_OWN, marks=pytest.mark.slow)],
+    ids=["variable", "test server"],
+)
+def test_a_finding_is_shown_with_a_command_that_replays_it(tmp_path, program):
+    (tmp_path / "my app.py").write_text(program)
+    options = "--topic orders:1 --override log.retention.ms=-1 --report"
+    done = shell(tmp_path, f"barnabas run {options} --explore --explore-budget 2 python 'my app.py' bug")
+    replay = f"barnabas run {options} --fault drop_response:Produce -- python 'my app.py' bug"
+    for text in (
+        "[1/2] drop_request:Produce: survived\nexplore: [2/2] drop_response:Produce: BROKE IT\n",
+        "    first line\n",
+        "    stored at offset 1\n",
+        f"  Replay: {replay}\n",
+        "2 fault(s) injected; 1 broke the command",
+        "2 more fault(s) exceed",
+    ):
+        assert (done.returncode, text in done.stdout) == (1, True), done.stdout
+    for line, code in ((replay, 1), (replay.replace("bug", "fixed"), 0)):
+        replayed = shell(tmp_path, line)
+        assert (replayed.returncode, "no request met" in replayed.stdout) == (code, False), replayed.stdout
+
+
+def test_a_rerun_that_hangs_is_killed_with_its_children(tmp_path):
+    (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
+    script = "if test -e ran; then sleep 1000 & echo $! >>pids; wait; fi; touch ran; python app.py bug"
+    done = shell(tmp_path, f"barnabas run --explore --explore-timeout 0.1 sh -c '{script}'")
+    assert (done.returncode, bool(re.search("without a fault too.*\n.*did not finish", done.stdout))) == (
+        1,
+        True,
+    )
+    for pid in (tmp_path / "pids").read_text().split():
+        wait_while(lambda pid=pid: run("ps", "-o", "stat=", "-p", pid).stdout.strip("Zs \n"))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "text"),
+    [
+        ("--explore true", 1, "sent no request"),
+        ("--explore sh -c 'exit 7'", 7, ""),
+        ("--fault restart:Produce true", 0, "no request met the fault"),
+        ("--fault restart:Prodce true", 2, "did you mean PRODUCE"),
+        ("--explore-budget 1 true", 2, "need --explore"),
+        ("--broker-override broker.rack=a true", 2, "ID:KEY=VALUE"),
+        ("--broker-override 1:num.partitions=2 --topic a --report false", 1, "a-1: start 0"),
+    ],
+)
+def test_exit_codes(tmp_path, arguments, code, text):
+    done = shell(tmp_path, f"barnabas run {arguments}")
+    assert (done.returncode, text in done.stdout) == (code, True), done.stdout
