@@ -105,6 +105,7 @@ TOOLCHAINS = (
         ("npm", "g++", "make", "pkg-config", "zlib.h", "zstd.h", "openssl/ssl.h"),
         lambda: toolchain.installed_node(INTEROP / "node", "confluent"),
     ),
+    Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("kcat", ("interop",), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip

@@ -52,6 +52,12 @@ PROGRAMS = {
         " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
         " 1,000 small tests run, each on a new broker, to show whether the test process or the helper grows.",
     ),
+    "test-libraries": Program(
+        title="Test libraries",
+        module="benchmarks.testing_libraries",
+        method="A Python, a Java, a Go and a Node.js process take turns to start a broker, each until the"
+        " call returns. The first also starts the test server and its helper. Later is the median of 40.",
+    ),
     "registry": Program(
         title="Schema registry",
         module="benchmarks.schema_registry",

@@ -1,0 +1,191 @@
+package barnabastest
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+)
+
+func equal(t *testing.T, got, want any) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %#v, want %#v", got, want)
+	}
+}
+
+func contains(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is missing in:\n%s", part, text)
+		}
+	}
+}
+
+// fakeTest records what a test would print.
+type fakeTest struct {
+	testing.TB
+	output   string
+	failed   bool
+	cleanups []func()
+}
+
+func (f *fakeTest) Helper()                      {}
+func (f *fakeTest) Failed() bool                 { return f.failed }
+func (f *fakeTest) Cleanup(cleanup func())       { f.cleanups = append(f.cleanups, cleanup) }
+func (f *fakeTest) Logf(format string, a ...any) { f.output += fmt.Sprintf(format, a...) }
+func (f *fakeTest) Fatal(a ...any) {
+	f.output, f.failed = f.output+fmt.Sprint(a...), true
+	runtime.Goexit()
+}
+
+func outputOf(test func(testing.TB)) string {
+	fake, done := &fakeTest{}, make(chan struct{})
+	go func() {
+		defer close(done)
+		test(fake)
+	}()
+	<-done
+	for _, cleanup := range fake.cleanups {
+		cleanup()
+	}
+	return fake.output
+}
+
+func TestRecordsKeepEveryField(t *testing.T) {
+	t.Parallel()
+	kafka := Start(t, WithTopic("a", 2), WithTopicConfig("a", "retention.ms", -1))
+	headers := []Header{{"h", []byte{0xff}}, {"h", nil}}
+	record := Record{Key: []byte{}, Headers: headers, Timestamp: time.UnixMilli(5), Partition: 1}
+	kafka.ProduceToPartition(t, "a", 1, record)
+	equal(t, kafka.Records(t, "a"), Records{record})
+	kafka.Produce(t, "b", "é", "", "\xff")
+	kafka.ProduceRecord(t, "b", Record{Value: []byte(strings.Repeat("x", 500_000))})
+	records := kafka.WaitForRecords(t, "b", 4)
+	equal(t, records.Values()[:3], []string{"é", "", "\xff"})
+	equal(t, []any{records[1].Key, records[1].Value, len(records[3].Value)}, []any{[]byte(nil), []byte{}, 500_000})
+	kafka.Reset(t)
+	equal(t, kafka.Records(t, "a"), Records{})
+}
+
+func TestParallelTestsGetTheirOwnBrokersFromOneServer(t *testing.T) {
+	t.Parallel()
+	first := Start(t)
+	for i := range 6 {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
+			kafka := Start(t)
+			kafka.Produce(t, "a", t.Name())
+			if i%2 == 0 {
+				kafka.Kill(t)
+			} else {
+				kafka.Stop(t)
+			}
+			kafka.Restart(t)
+			equal(t, kafka.Records(t, "a").Values(), []string{t.Name()})
+			equal(t, kafka.server == first.server, true)
+		})
+	}
+}
+
+func TestAFailingTestGetsTheReportAndLeavesNoBroker(t *testing.T) {
+	t.Parallel()
+	var address string
+	output := outputOf(func(t testing.TB) {
+		kafka := Start(t, WithTopic("a", 1), WithWaitTimeout(0), WithConfig("num.io.threads", 1))
+		address = kafka.Addrs()[0]
+		kafka.WaitUntilConsumed(t, "g")
+	})
+	contains(t, output, "num.io.threads has no effect", "wait_until_consumed: after 0 s", "a-0: start 0")
+	if _, err := net.Dial("tcp", address); err == nil {
+		t.Error("the broker still listens")
+	}
+	equal(t, outputOf(func(t testing.TB) { _ = Start(t).Close() }), "")
+}
+
+func TestASharedBrokerRecoversAfterEachTest(t *testing.T) {
+	t.Parallel()
+	kafka := Start(t)
+	contains(t, outputOf(func(t testing.TB) {
+		kafka.Use(t)
+		kafka.CreateTopic(t, "a", 1)
+		kafka.Pause(t)
+		t.Fatal("failed")
+	}), "paused")
+	kafka.DeleteTopic(t, "a")
+}
+
+func TestCallReturnsErrorsAndHonoursItsContext(t *testing.T) {
+	t.Parallel()
+	kafka := Start(t)
+	var refused *Error
+	equal(t, errors.As(kafka.Call(context.Background(), "records", Params{"topic": 1}, nil), &refused), true)
+	equal(t, *refused, Error{"records", "TypeError", "topic must be a string, not int 1"})
+	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
+	defer cancel()
+	equal(t, kafka.Call(ctx, "wait_for_records", Params{"topic": "a"}, nil), context.DeadlineExceeded)
+}
+
+func TestFaultsAndOutagesOfOneNode(t *testing.T) {
+	t.Parallel()
+	kafka := Start(t, WithBrokers(2), WithTopic("a", 1), WithBrokerConfig(2, "broker.rack", "east"))
+	leader := kafka.Leader(t, "a", 0)
+	faults := leader.Faults()
+	rule := faults.DropRequest(t, "OffsetCommit", Times(1), After(2), ForTopic("a"), ForGroup("g"))
+	faults.DropResponse(t, "Produce", ForClientID("c"), Probability(0.5, 7))
+	faults.Restart(t, "EndTxn")
+	faults.Error(t, "Produce", "NOT_ENOUGH_REPLICAS")
+	faults.Delay(t, "Fetch", 1500*time.Millisecond)
+	faults.Throttle(t, "Fetch", time.Second)
+	faults.DiskFull(t)
+	faults.Rebalance(t, "g")
+	rule.Remove(t)
+	equal(t, rule.Hits(t), 0)
+	report := kafka.Report(t)
+	equal(t, strings.Count(report, "hit(s)"), 8)
+	contains(t, report, "topic=a group=g times=1 after=2: 0 hit(s), ended", "client_id=c probability=0.5 seed=7", "=1.5")
+	faults.Clear(t)
+	kafka.Faults().AdvanceClock(t, time.Millisecond)
+	kafka.WaitForCleanup(t)
+	leader.Pause(t)
+	leader.Resume(t)
+	leader.Kill(t)
+	equal(t, kafka.Leader(t, "a", 0).ID, 3-leader.ID)
+	leader.Restart(t)
+	kafka.WaitUntilInSync(t)
+	contains(t, leader.Log(t), "INFO")
+}
+
+func TestSecuritySettings(t *testing.T) {
+	t.Parallel()
+	seed := filepath.Join(t.TempDir(), "seed.toml")
+	equal(t, os.WriteFile(seed, []byte("topics.a.records = ['x']"), 0o600), nil)
+	kafka := Start(t, WithSecurity("SASL_SSL"), WithUser("ann", "secret"), WithSeed(seed), WithSchemaRegistry())
+	connection, err := tls.Dial("tcp", kafka.Addrs()[0], kafka.TLSConfig(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	connection.Close()
+	mechanism, username, password := kafka.SASL()
+	equal(t, []string{mechanism, username, password}, []string{"PLAIN", "test", "test-secret"})
+	equal(t, kafka.LibrdkafkaConfig()["security.protocol"], "SASL_SSL")
+	equal(t, kafka.Records(t, "a").Values(), []string{"x"})
+	contains(t, kafka.SchemaRegistryURL(), "http://127.0.0.1:")
+	equal(t, Start(t, WithStrict()).TLSConfig(t) == nil, true)
+}
+
+func TestAMissingOrBrokenProgramIsExplained(t *testing.T) {
+	_, err := startServer("no-such-barnabas")
+	contains(t, err.Error(), "no-such-barnabas", "pipx install", "BARNABAS_BIN")
+	broken, _ := startServer("sh")
+	contains(t, broken.call(context.Background(), "start", nil, nil).Error(), "has exited", "sh:")
+}

@@ -1,0 +1,3 @@
+module barnabas/barnabastest
+
+go 1.22

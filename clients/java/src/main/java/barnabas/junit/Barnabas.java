@@ -1,0 +1,59 @@
+package barnabas.junit;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Inherited;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/**
+ * Injects a {@link TestBroker}, and attaches its report to a failed test.
+ *
+ * <pre>
+ * &#64;Barnabas(topics = "orders:3")
+ * class OrdersTest {
+ *   &#64;Test
+ *   void placesAnOrder(TestBroker kafka) { ... }
+ * }
+ * </pre>
+ *
+ * <p>A parameter or an instance field gets a fresh broker for each test, which its {@code
+ * BeforeEach} and {@code AfterEach} methods share. A static field gets one broker for the class, or
+ * keeps the one that it has; outages and faults end with each test, and data stays. An annotation
+ * on a method replaces that of its class.
+ */
+@Documented
+@Inherited
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.TYPE, ElementType.METHOD})
+@ExtendWith(BarnabasExtension.class)
+public @interface Barnabas {
+  /** Topics to create, each as NAME or NAME:PARTITIONS. */
+  String[] topics() default {};
+
+  /** Broker settings, each as KEY=VALUE. */
+  String[] config() default {};
+
+  /** The size of a cluster. By default the broker is standalone. */
+  int brokers() default 0;
+
+  /** Settings of single nodes, each as ID:KEY=VALUE. Ids count from 1. */
+  String[] brokerConfig() default {};
+
+  /** PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. */
+  String security() default "";
+
+  /** The path of a TOML file with topics, records, users and ACLs. */
+  String seed() default "";
+
+  /** Whether to use Kafka's defaults, waits and errors where test brokers are more lenient. */
+  boolean strict() default false;
+
+  /** Whether to serve a schema registry. */
+  boolean schemaRegistry() default false;
+
+  /** How long the wait methods wait. */
+  int waitTimeoutSeconds() default 30;
+}

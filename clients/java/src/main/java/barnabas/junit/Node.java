@@ -1,0 +1,76 @@
+package barnabas.junit;
+
+import com.google.gson.JsonElement;
+import java.util.HashMap;
+import java.util.Map;
+
+/** One broker process: a node of a cluster, or a standalone {@link TestBroker}. */
+public class Node {
+  final TestServer server;
+  final int handle;
+  private final Integer id;
+
+  Node(TestServer server, int handle, Integer id) {
+    this.server = server;
+    this.handle = handle;
+    this.id = id;
+  }
+
+  /** Returns the node id. */
+  public int id() {
+    return id != null ? id : send("node_id", Map.of()).getAsInt();
+  }
+
+  /** Crashes it with SIGKILL. In a cluster, this returns after the failover. */
+  public void kill() {
+    send("kill", Map.of());
+  }
+
+  /** Shuts it down cleanly. */
+  public void stop() {
+    send("stop", Map.of());
+  }
+
+  /** Starts it again with the same port and data, after a clean shutdown if it is running. */
+  public void restart() {
+    send("restart", Map.of());
+  }
+
+  /** Freezes it with its connections open. */
+  public void pause() {
+    send("pause", Map.of());
+  }
+
+  /** Continues after {@link #pause}. */
+  public void resume() {
+    send("resume", Map.of());
+  }
+
+  /** Returns what it has logged, across restarts. */
+  public String log() {
+    return send("log", Map.of()).getAsString();
+  }
+
+  /** Returns its faults. Those of a {@link TestBroker} apply to all its running nodes. */
+  public Faults faults() {
+    return new Faults(this, Map.of());
+  }
+
+  /**
+   * Calls any method of the test server.
+   *
+   * @return its JSON result as a Map, List, String, Long, Double, Boolean or null
+   */
+  public Object call(String method, Map<String, ?> params) {
+    return TestServer.JSON.fromJson(send(method, params), Object.class);
+  }
+
+  final JsonElement send(String method, Map<String, ?> params) {
+    Map<String, Object> all = new HashMap<>(params);
+    all.put("broker", handle);
+    if (id != null) {
+      all.put("node_id", id);
+    }
+    return server.call(method, all);
+  }
+}

@@ -1,0 +1,209 @@
+/// <reference types="node" />
+
+/**
+ * Starts a broker for a test of node:test or Vitest. When the test ends, the broker is removed, and a failed
+ * test gets its report.
+ */
+export function startBroker(test: TestContext, options?: BrokerOptions): Promise<Broker>;
+/** Starts a broker that lasts until `close()`, the end of its `await using` block, or the end of the process. */
+export function startBroker(options?: BrokerOptions): Promise<Broker>;
+
+/** Runs `body` with a fresh broker, and adds the broker's report to an error that it throws. For Jest. */
+export function withBroker<Result>(
+  options: BrokerOptions,
+  body: (broker: Broker) => Result | Promise<Result>,
+): Promise<Result>;
+
+/** The argument of a test function in node:test or Vitest. */
+export type TestContext = { after: Function; diagnostic: Function } | { onTestFinished: Function };
+
+/** Every promise of this package rejects with it when the call fails. */
+export class BarnabasError extends Error {
+  /** Such as TimeoutError, ClientError, StartupError or ValueError; ServerError if `barnabas` is not running. */
+  readonly type: string;
+}
+
+/** A key, value or header value. Text is encoded as UTF-8. */
+export type Data = string | Uint8Array | null;
+
+/** Settings by Kafka's names. */
+export type Config = Record<string, string | number | boolean | string[]>;
+
+export interface BrokerOptions {
+  /** Created at startup: names, or each name with its number of partitions or its options. */
+  topics?: string[] | Record<string, number | TopicOptions>;
+  config?: Config;
+  /** Starts a cluster of this size. Node ids count from 1. */
+  brokers?: number;
+  /** The settings of single nodes by id, such as `broker.rack`. */
+  brokerConfig?: Record<number, Config>;
+  /** Each name with its password, or with ACLs as in a seed file. */
+  users?: Record<string, string | { password: string; acls?: Record<string, unknown>[] }>;
+  /** The path of a TOML file with topics, records, users and ACLs. */
+  seed?: string;
+  security?: "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL";
+  saslMechanism?: "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512";
+  /** Of the first node. By default each gets a free one. */
+  port?: number;
+  /** HOST[:PORT] by which containers reach this machine. This listener is open to the network. */
+  containerListener?: string;
+  /** Uses Kafka's defaults, waits and errors where test brokers are more lenient. */
+  strict?: boolean;
+  console?: boolean;
+  schemaRegistry?: boolean;
+}
+
+export interface TopicOptions {
+  partitions?: number;
+  replicationFactor?: number;
+  config?: Config;
+  records?: (Data | (ProduceOptions & { value?: Data }))[];
+}
+
+export interface ProduceOptions {
+  key?: Data;
+  headers?: Record<string, Data> | [string, Data][];
+  /** By default chosen from the key as the Java client does, and 0 without a key. */
+  partition?: number;
+  timestampMs?: number;
+}
+
+export interface KafkaRecord {
+  topic: string;
+  partition: number;
+  offset: number;
+  timestampMs: number;
+  key: Buffer | null;
+  value: Buffer | null;
+  headers: [string, Buffer | null][];
+}
+
+export interface WaitOptions {
+  /** 30,000 by default. */
+  timeoutMs?: number;
+}
+
+type Sasl<Mechanism> = Mechanism extends string
+  ? { mechanism: Mechanism; username: string; password: string }
+  : never;
+
+export interface ClientSettings {
+  /** For `new Kafka(...)` of KafkaJS. */
+  readonly kafkajsConfig: {
+    brokers: string[];
+    ssl?: { ca: string[] };
+    sasl?: Sasl<"plain" | "scram-sha-256" | "scram-sha-512">;
+  };
+  /** For Confluent's client and node-rdkafka. */
+  readonly librdkafkaConfig: Record<string, string>;
+}
+
+/** What a standalone broker and a node of a cluster can do. */
+export interface Controls {
+  /** Crashes it with SIGKILL. In a cluster, this resolves after the failover. */
+  kill(): Promise<void>;
+  /** Shuts it down cleanly. */
+  stop(): Promise<void>;
+  /** Starts it again with the same port and data, after a clean shutdown if it is running. */
+  restart(): Promise<void>;
+  /** Freezes it with its connections open. */
+  pause(): Promise<void>;
+  resume(): Promise<void>;
+  /** What it has logged, across restarts. */
+  log(): Promise<string>;
+  /** Those of a cluster apply to all its running nodes. */
+  readonly faults: Faults;
+  /** Calls any method of the test server, with the server's names and JSON values. */
+  call<Result = unknown>(method: string, params?: Record<string, unknown>): Promise<Result>;
+}
+
+export interface BrokerNode extends Controls {
+  readonly nodeId: number;
+  readonly port: number;
+  readonly dataDir: string;
+}
+
+/** A standalone broker or a cluster. For outages in a cluster, use `nodes` or `leader`. */
+export interface Broker extends Controls, ClientSettings, AsyncDisposable {
+  /** HOST:PORT of each node, separated by commas. Restarts do not change them. */
+  readonly bootstrapServers: string;
+  readonly containerBootstrapServers?: string;
+  readonly consoleUrl?: string;
+  readonly schemaRegistryUrl?: string;
+  readonly nodes: BrokerNode[];
+  /** The client settings for one of `users`. */
+  login(user: string): Promise<ClientSettings>;
+  createTopic(name: string, options?: Omit<TopicOptions, "records">): Promise<void>;
+  deleteTopic(name: string): Promise<void>;
+  /** Writes one record for each value. */
+  produce(topic: string, values: Data | Data[], options?: ProduceOptions): Promise<void>;
+  /** The records by partition and offset; by default the committed ones of a topic that must exist. */
+  records(topic: string, options?: { readCommitted?: boolean; missingOk?: boolean }): Promise<KafkaRecord[]>;
+  /** The committed records, once there are at least `count`, by default 1. */
+  waitForRecords(topic: string, count?: number, options?: WaitOptions): Promise<KafkaRecord[]>;
+  /** Waits until a group has committed past every record of the topics, by default its own. */
+  waitUntilConsumed(group: string, options?: WaitOptions & { topics?: string[] }): Promise<void>;
+  /** Runs the retention and compaction that are due, as after `faults.advanceClock`. */
+  waitForCleanup(options?: WaitOptions): Promise<void>;
+  /** Waits until all running replicas of a cluster are in sync. */
+  waitUntilInSync(options?: WaitOptions): Promise<void>;
+  /** The leader of a partition in a cluster, by default of partition 0. */
+  leader(topic: string, partition?: number): Promise<BrokerNode>;
+  /** Returns to the topics, records and users of the startup, with no groups or faults. */
+  reset(): Promise<void>;
+  /** Resumes and restarts all nodes, and removes all faults. Data stays. */
+  recover(): Promise<void>;
+  /** Describes topics, group lag, faults, recent errors and the latest fetches. */
+  report(): Promise<string>;
+  /** Begins a test on a shared broker. At its end, a failed test gets the report, and the broker recovers. */
+  use(test: TestContext): Promise<void>;
+  /** The same around a function, for Jest. */
+  use<Result>(body: (broker: Broker) => Result | Promise<Result>): Promise<Result>;
+  /** Removes the broker and its data. */
+  close(): Promise<void>;
+}
+
+/** Which requests a rule applies to. Counts are per node. */
+export interface Filter {
+  topic?: string;
+  clientId?: string;
+  group?: string;
+  /** Lets this many matching requests pass first. */
+  after?: number;
+  /** Stops after this many hits. The default is unlimited. */
+  times?: number;
+  /** Hits this share of the requests. The same `seed` makes the same choices. */
+  probability?: number;
+  seed?: number;
+}
+
+/** An installed fault. It lasts until it is removed or its broker stops. */
+export interface Rule {
+  /** How many requests it has affected. */
+  hits(): Promise<number>;
+  remove(): Promise<void>;
+}
+
+/** APIs and errors have Kafka's names, such as "Produce" and "NOT_ENOUGH_REPLICAS". */
+export interface Faults {
+  /** Closes the connection without handling the request. */
+  dropRequest(api: string, filter?: Filter): Promise<Rule>;
+  /** Handles the request, then closes the connection instead of responding. */
+  dropResponse(api: string, filter?: Filter): Promise<Rule>;
+  /** Handles the request, then restarts the broker instead of responding. */
+  restart(api: string, filter?: Filter): Promise<Rule>;
+  /** Returns an error without handling the request. */
+  error(api: string, error: string | number, filter?: Filter): Promise<Rule>;
+  /** Handles the request, but responds late. */
+  delay(api: string, ms: number, filter?: Filter): Promise<Rule>;
+  /** Responds with a throttle time, and holds the connection's next request that long. */
+  throttle(api: string, ms: number, filter?: Filter): Promise<Rule>;
+  /** Fails produce requests and offset commits with the errors of a failed write. */
+  diskFull(filter?: Filter): Promise<Rule>;
+  /** Rebalances a group, by default any, at its next heartbeat. */
+  rebalance(group?: string, options?: { times?: number }): Promise<Rule>;
+  /** Moves the broker's time forward, so that sessions, transactions and records expire. */
+  advanceClock(ms: number): Promise<void>;
+  /** Removes all rules. */
+  clear(): Promise<void>;
+}

@@ -1,0 +1,117 @@
+"use strict";
+
+const assert = require("node:assert/strict");
+const { spawnSync } = require("node:child_process");
+const { existsSync } = require("node:fs");
+const { test } = require("node:test");
+const { BarnabasError, startBroker, withBroker } = require("barnabas-testing");
+
+function runScript(script, variables = {}) {
+  const env = { ...process.env, NODE_TEST_CONTEXT: undefined, ...variables };
+  const prelude = 'const { startBroker } = require("barnabas-testing"), { test } = require("node:test");';
+  const { stdout, stderr } = spawnSync(process.execPath, ["-e", prelude + script], { env, encoding: "utf8" });
+  return stdout + stderr;
+}
+
+test("records keep every field", async (t) => {
+  const binary = Buffer.from([0xff, 0]);
+  const kafka = await startBroker(t, {
+    topics: { a: { records: [binary, { value: "é", timestampMs: 1 }] } },
+  });
+  await kafka.createTopic("b", { partitions: 2, config: { "retention.ms": -1 } });
+  await kafka.produce("b", null, { key: binary, headers: { camelCase: "" }, partition: 1, timestampMs: 5 });
+  const headers = [["camelCase", Buffer.from("")]];
+  assert.deepEqual(await kafka.records("b"), [
+    { topic: "b", partition: 1, offset: 0, timestampMs: 5, key: binary, value: null, headers },
+  ]);
+  await kafka.deleteTopic("b");
+  assert.deepEqual(await kafka.records("b", { missingOk: true }), []);
+  await kafka.produce("a", ["x".repeat(500_000), binary]);
+  assert.equal((await kafka.waitForRecords("a", 4))[2].value.length, 500_000);
+  await kafka.reset();
+  const values = (await kafka.records("a")).map((record) => record.value);
+  assert.deepEqual(values, [binary, Buffer.from("é")]);
+});
+
+test("a wait blocks no other call, and outlasts an outage", async (t) => {
+  const kafka = await startBroker(t);
+  const waiting = kafka.waitForRecords("a", 1, { timeoutMs: 600_000 });
+  await kafka.stop();
+  await kafka.restart();
+  await kafka.produce("a", "x");
+  assert.equal((await waiting).length, 1);
+});
+
+test("errors have a type, and withBroker adds the report", async () => {
+  let dataDir;
+  const failing = withBroker({ topics: ["a"] }, (kafka) => {
+    dataDir = kafka.nodes[0].dataDir;
+    return kafka.waitUntilConsumed("g", { topics: ["a"], timeoutMs: 10 });
+  });
+  await assert.rejects(failing, {
+    type: "TimeoutError",
+    message: /after 0.01 s[^]*a-0: start 0/,
+    stack: /a-0/,
+  });
+  assert.equal(existsSync(dataDir), false);
+  await assert.rejects(startBroker({ topic: "a" }), BarnabasError);
+});
+
+test("a shared broker recovers after each test", async (t) => {
+  const kafka = await startBroker(t);
+  await t.test("with a context", async (t) => {
+    await kafka.use(t);
+    await kafka.kill();
+  });
+  assert.equal(await kafka.use(() => kafka.pause().then(() => 7)), 7);
+  assert.equal(await kafka.call("is_running"), true);
+});
+
+test("faults and outages of one node", async (t) => {
+  const kafka = await startBroker(t, {
+    brokers: 2,
+    topics: ["a"],
+    brokerConfig: { 2: { "broker.rack": "b" } },
+  });
+  const leader = await kafka.leader("a");
+  const { faults } = leader;
+  const rule = await faults.dropRequest("Produce", { clientId: "c", times: 1 });
+  await faults.dropResponse("Produce");
+  await faults.restart("EndTxn");
+  await faults.error("Produce", "NOT_ENOUGH_REPLICAS");
+  await faults.delay("Fetch", 1500);
+  await faults.throttle("Fetch", 2500);
+  await faults.diskFull();
+  await faults.rebalance();
+  await rule.remove();
+  assert.equal(await rule.hits(), 0);
+  const report = await kafka.report();
+  assert.equal(report.match(/hit\(s\)/g).length, 8);
+  assert.match(report, /seconds=1.5[^]*seconds=2.5[^]*client_id=c times=1: 0 hit\(s\), ended/);
+  await faults.clear();
+  await kafka.faults.advanceClock(1);
+  await kafka.waitForCleanup();
+  await leader.pause();
+  await leader.resume();
+  await leader.kill();
+  assert.equal((await kafka.leader("a", 0)).nodeId, 3 - leader.nodeId);
+  await kafka.recover();
+  await kafka.waitUntilInSync();
+  assert.match(await leader.log(), /INFO/);
+});
+
+test("a failed test gets the report, its hooks still have the broker, and an open broker delays no exit", () => {
+  const output = runScript(`test("fails", async (t) => {
+    await startBroker();
+    const kafka = await startBroker(t, { topics: ["a"] });
+    t.after(async () => console.log("running:", await kafka.call("is_running")));
+    t.after(() => process.on("exit", () => console.log("left:", fs.existsSync(kafka.nodes[0].dataDir))));
+    throw new Error("failed");
+  })`);
+  for (const text of [/a-0: start 0/, /running: true/, /left: false/]) assert.match(output, text);
+});
+
+test("a missing or broken program is explained", () => {
+  assert.match(runScript("startBroker()", { BARNABAS_BIN: "no-such" }), /cannot run no-such.*pipx install/);
+  assert.match(runScript("startBroker()", { BARNABAS_BIN: "sh" }), /has exited \(\d+\): sh:/);
+});

@@ -1,0 +1,47 @@
+package example;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import barnabas.junit.Barnabas;
+import barnabas.junit.Faults;
+import barnabas.junit.TestBroker;
+import java.util.List;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.Producer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.Test;
+
+@Barnabas(topics = "orders")
+class OrdersTest {
+  static Producer<String, String> producer(TestBroker kafka) {
+    return new KafkaProducer<>(kafka.clientConfig(), new StringSerializer(), new StringSerializer());
+  }
+
+  @Test
+  void aLostResponseDoesNotDuplicateTheOrder(TestBroker kafka) throws Exception {
+    Faults.Rule lost = kafka.faults().times(1).dropResponse("Produce");
+
+    try (var producer = producer(kafka)) {
+      producer.send(new ProducerRecord<>("orders", "one")).get();
+    }
+
+    assertEquals(List.of("one"), kafka.values("orders"));
+    assertEquals(1, lost.hits());
+  }
+
+  @Test
+  @Barnabas(topics = "orders", security = "SASL_SSL")
+  void anOrderOutlastsAnOutage(TestBroker kafka) throws Exception {
+    try (var producer = producer(kafka)) {
+      producer.send(new ProducerRecord<>("orders", "before")).get();
+
+      kafka.kill();
+      var delivery = producer.send(new ProducerRecord<>("orders", "during"));
+      kafka.restart();
+      delivery.get();
+    }
+
+    assertEquals(List.of("before", "during"), kafka.values("orders"));
+  }
+}

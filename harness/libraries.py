@@ -1,0 +1,57 @@
+"""Copies of `clients/` and `examples/` outside the checkout, installed as the manual tells users to."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import toolchain
+
+ROOT = toolchain.HARNESS.parent
+PROGRAMS = {"java": "mvn", "go": "go", "node": "npm"}
+
+
+def environment() -> dict[str, str]:
+    """Return the variables of a user who has this `barnabas` on the PATH."""
+    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"], "/usr/local/go/bin"])
+    quiet = {"npm_config_audit": "false", "npm_config_fund": "false", "NO_COLOR": "1"}
+    short_lived = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -DargLine=-XX:TieredStopAtLevel=1"
+    return os.environ | quiet | {"PATH": path, "MAVEN_OPTS": short_lived}
+
+
+@dataclass(frozen=True, slots=True)
+class Clone:
+    """A folder with the two copies."""
+
+    path: Path
+
+    @classmethod
+    def at(cls, path: Path) -> "Clone":
+        for name in ("clients", "examples"):
+            built = shutil.ignore_patterns("node_modules", "target", "__pycache__")
+            shutil.copytree(ROOT / name, path / name, ignore=built)
+        return cls(path)
+
+    def shell(self, command: str, folder: Path | str, *, code: int = 0) -> str:
+        """Run a command in a folder, absolute or of the clone. Check its exit code and return its output."""
+        done = subprocess.run(
+            ["sh", "-ec", command],
+            cwd=self.path / folder,
+            env=environment() | {"CLONE": str(self.path)},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == code, f"{command}: exit code {done.returncode}\n{done.stdout[-10_000:]}"
+        return done.stdout
+
+    def install(self, language: str, project: Path) -> None:
+        """Add a library to a project with the command of its guide, or raise ToolchainMissingError."""
+        if shutil.which(PROGRAMS[language], path=environment()["PATH"]) is None:
+            raise toolchain.ToolchainMissingError(f"there is no {PROGRAMS[language]}")
+        guide = (ROOT / f"docs/guides/testing-{language}.md").read_text()
+        self.shell(re.findall(r"```sh\npipx install .*\n(.*)\n```", guide)[0], project)

@@ -1,0 +1,131 @@
+"""The libraries in `clients/`: lint, their own tests, the examples, and exploration of programs.
+
+They take minutes, so all are slow. `.ci/run` runs those named `test_ci_*`.
+"""
+
+import json
+import os
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+from harness import toolchain
+from harness.libraries import Clone
+
+PROGRAMS = Path(__file__).with_name("programs")
+
+pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
+
+
+@pytest.fixture(scope="module")
+def clone(tmp_path_factory):
+    return Clone.at(tmp_path_factory.mktemp("a clone"))
+
+
+def project(clone, tmp_path_factory, language):
+    """Return a copy of an example that knows the library only through the guide's command."""
+    folder = tmp_path_factory.mktemp(language) / "project"
+    shutil.copytree(clone.path / "examples" / language, folder)
+    if language == "go":
+        (folder / "go.mod").write_text(re.sub(r".*barnabas.*\n", "", (folder / "go.mod").read_text()))
+    elif language == "node":  # Jest and Vitest are 300 packages
+        version = json.loads((folder / "package.json").read_text())["devDependencies"]["kafkajs"]
+        (folder / "package.json").write_text(json.dumps({"dependencies": {"kafkajs": version}}))
+    clone.install(language, folder)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def java(clone, tmp_path_factory):
+    return project(clone, tmp_path_factory, "java")
+
+
+@pytest.fixture(scope="module")
+def go(clone, tmp_path_factory):
+    return project(clone, tmp_path_factory, "go")
+
+
+@pytest.fixture(scope="module")
+def node(clone, tmp_path_factory):
+    return project(clone, tmp_path_factory, "node")
+
+
+def test_ci_java(clone, java):
+    strict = "rm -r target/classes target/test-classes; mvn -B test -Dmaven.compiler.failOnWarning"
+    assert "Tests run: 8, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
+    assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in clone.shell("mvn -B test", java)
+
+
+def test_ci_go(clone, go):
+    assert clone.shell("gofmt -l clients examples", "") == ""
+    assert "ok " in clone.shell("go vet ./...; go test -count=1 ./...", "clients/go")
+    assert clone.shell("go test -count=1 -v ./...", go).count("--- PASS") == 2
+
+
+def test_ci_node(clone, node):
+    assert " pass 8\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
+    assert " pass 2\n" in clone.shell("node --test node.test.mjs", node)
+
+
+def test_go_has_no_data_race(clone, go):
+    assert "ok " in clone.shell("go test -race -count=2 ./...", "clients/go")
+    assert "ok " in clone.shell("go test -race ./...", "examples/go")
+
+
+def test_spring_boot(clone, java):
+    assert "Tests run: 1, Failures: 0, Errors: 0" in clone.shell("mvn -B test", "examples/spring-boot")
+
+
+def test_jest_and_vitest_show_the_report_and_jest_files_share_a_server(clone, node, tmp_path):
+    node = clone.path / "examples/node"
+    assert re.search(r"(?s)Tests: +1 passed.*Tests +1 passed", clone.shell("npm install; npm test", node))
+    wrapper = tmp_path / "barnabas"
+    wrapper.write_text(f'#!/bin/sh\necho started | tee -a {tmp_path}/starts\nexec barnabas "$@"\n')
+    wrapper.chmod(0o755)
+    for name in ("one", "two"):
+        (node / f"failing-{name}.test.js").write_text(
+            'const { withBroker } = require("barnabas-testing");\n'
+            f'test("x", () => withBroker({{ topics: ["{name}"] }}, () => expect(1).toBe(2)), 60_000);'
+        )
+    output = clone.shell(f"BARNABAS_BIN={wrapper} npx jest --runInBand failing", node, code=1)
+    assert ("one-0: start 0" in output, "two-0: start 0" in output) == (True, True), output
+    assert (tmp_path / "starts").read_text() == "started\n"
+    (node / "wrong.test.ts").write_text(
+        'import { startBroker } from "barnabas-testing"; import { expect, test } from "vitest";\n'
+        'test("x", async (t) => { await startBroker(t, { topics: ["a"] }); expect(1).toBe(2); }, 60_000);'
+    )
+    assert "a-0: start 0" in clone.shell("npx vitest run wrong", node, code=1)
+
+
+@pytest.fixture
+def command(request, clone, tmp_path):
+    """A command that sends one order and fails if it is stored twice, and the folder to run it in."""
+    if request.param == "java":
+        classpath = os.pathsep.join([str(toolchain.compiled_java(PROGRAMS)), toolchain.kafka_classpath()])
+        (tmp_path / "arguments").write_text(f'-cp "{classpath}"')
+        return shlex.join(
+            [toolchain.java_command(), *toolchain.JVM_FLAGS, "@arguments", "SendOrder"]
+        ), tmp_path
+    language = request.param.split()[0]
+    folder = request.getfixturevalue(language)
+    shutil.copytree(PROGRAMS, folder / "send", dirs_exist_ok=True)
+    return {
+        "go": "go test ./send -run Variable",
+        "go library": "go test ./send -run Library",
+        "node": "node send/send-order.js",
+    }[request.param], folder
+
+
+@pytest.mark.parametrize("command", ["java", "go", "go library", "node"], indirect=True)
+def test_exploration_finds_the_duplicate_and_passes_the_corrected_program(clone, command):
+    text, folder = command
+    explore = f"barnabas run --topic orders --explore -- {text}"
+    output = clone.shell(f"IDEMPOTENT=false {explore}", folder, code=1)
+    assert re.findall(r"(\S+): BROKE IT", output) == ["drop_response:Produce", "restart:Produce"], output
+    replay = re.findall(r"Replay: (.*)", output)[0]
+    assert "stored 2 times" in clone.shell(f"IDEMPOTENT=false {replay}", folder, code=1)
+    output = clone.shell(f"IDEMPOTENT=true {explore}", folder)
+    assert "drop_response:Produce: survived" in output, output
