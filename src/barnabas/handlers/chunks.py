@@ -33,6 +33,7 @@ class Chunking:
         key: identifies an outermost entry, where the handler has to see duplicates together.
         first_version: older versions have another layout.
         response_bytes_max: where it is lower than RESPONSE_BYTES_MAX.
+        is_quick: whether the handler is quick for a request although it has more entries.
     """
 
     size: int
@@ -41,9 +42,12 @@ class Chunking:
     key: Callable[[Any], Hashable] | None = None
     first_version: int = 0
     response_bytes_max: int | None = None
+    is_quick: Callable[[Any], bool] | None = None
 
     def divides(self, request: Message) -> bool:
         """Return whether the request is more than one chunk."""
+        if self.is_quick is not None and self.is_quick(request):
+            return False
         path = self.request_path
         entries = getattr(request, path[0]) or []
         if len(entries) == 1 and len(path) == 2:  # most Produce requests

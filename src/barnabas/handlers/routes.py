@@ -8,7 +8,12 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError
-from barnabas.base.limits import FETCH_PARTITIONS_MAX, REQUEST_BYTES_MAX, REQUEST_ENTRIES_MAX
+from barnabas.base.limits import (
+    FETCH_PARTITIONS_MAX,
+    INLINE_ENTRIES_MAX,
+    REQUEST_BYTES_MAX,
+    REQUEST_ENTRIES_MAX,
+)
 from barnabas.handlers.chunks import Chunking
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
@@ -45,6 +50,14 @@ def _chunking(size: int, request: str, response: str = "", **options: Any) -> Ch
 def _chunked(size: int, request: str, response: str = "", **options: Any) -> Bound:
     entries_max = REQUEST_ENTRIES_MAX if "." in request else _NAMES_MAX
     return Bound(entries_max, REQUEST_BYTES_MAX, (_chunking(size, request, response, **options),))
+
+
+def _lists_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
+    """Each takes a microsecond or two, unlike a search by time."""
+    entries = sum(1 + len(topic.partitions) for topic in request.topics)
+    return entries <= INLINE_ENTRIES_MAX and {
+        one.timestamp for topic in request.topics for one in topic.partitions
+    } == {-1}
 
 
 _NAMES_MAX = 100_000
@@ -156,7 +169,7 @@ _TABLE = (
     # librdkafka before 2.9 gives up compression when versions below 3 are missing (P5).
     _route(ApiKey.PRODUCE, _PRODUCE, advertised_from=0),
     _route(ApiKey.FETCH, Bound(FETCH_PARTITIONS_MAX, REQUEST_BYTES_MAX)),
-    _route(ApiKey.LIST_OFFSETS, _chunked(256, "topics.partitions")),
+    _route(ApiKey.LIST_OFFSETS, _chunked(256, "topics.partitions", is_quick=_lists_latest_offsets)),
     _route(ApiKey.METADATA, _LARGE),
     _route(ApiKey.OFFSET_COMMIT, _chunked(5000, "topics.partitions")),
     _route(ApiKey.OFFSET_FETCH, _OFFSET_FETCH),

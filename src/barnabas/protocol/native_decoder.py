@@ -14,7 +14,7 @@ from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.schema import FieldSpec, StructSpec
 from barnabas.protocol.structures import UNSET
 
-MESSAGES = ("FetchRequest", "FetchResponse", "OffsetCommitRequest", "ProduceRequest")
+MESSAGES = ("FetchRequest", "FetchResponse", "ListOffsetsRequest", "OffsetCommitRequest", "ProduceRequest")
 
 _KINDS = {"int8": 1, "int16": 2, "int32": 4, "int64": 8, "uuid": 16, "string": ord("s"), "records": ord("r")}
 _ARRAY, _NULLABLE_ARRAY, _STRUCT, _CONSTANT, _CALL, _NO_TAGS, _ONE_TAG = b"[?{=(tT"

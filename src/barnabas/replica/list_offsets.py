@@ -46,6 +46,7 @@ SCAN_BYTES_MAX = 16 * 1024 * 1024
 
 _EARLIEST = frozenset((EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP))
 _NOT_AVAILABLE_SINCE_VERSION = 5
+_NO_ERROR = ErrorCode.NONE
 
 
 class OffsetsByTime:
@@ -195,20 +196,10 @@ def list_offset(
         ColdReadError: the search needs pages that are not in memory.
         ApiError: offline, fenced, not the leader, or OFFSET_NOT_AVAILABLE.
     """
-    error = partition.access_error(
-        request.current_leader_epoch, only_leader=params.replica_id != DEBUGGING_REPLICA_ID
-    )
-    if error is not ErrorCode.NONE:
-        raise ApiError(error)
-    fetchable = _last_fetchable_offset(partition, params)
     if request.timestamp == LATEST_TIMESTAMP:
-        _check_high_watermark_is_settled(partition, params)
-        # Only tools can ask a follower. `cluster describe` learns from the error that it is stuck.
-        code = (
-            ErrorCode.REPLICA_NOT_AVAILABLE if partition.is_stuck and partition.is_stuck() else ErrorCode.NONE
-        )
-        epoch = partition.leader_epoch if partition.is_leader else partition.log.leader_epochs.latest_epoch
-        return ListOffsetsResult(error_code=code, offset=fetchable, leader_epoch=epoch)
+        code, offset, epoch = latest_offset(partition, params, request.current_leader_epoch)
+        return ListOffsetsResult(error_code=code, offset=offset, leader_epoch=epoch)
+    fetchable = _last_fetchable_offset(partition, params, request.current_leader_epoch)
     found = partition.log.offset_for_timestamp(request.timestamp, scan_bytes, progress)
     if found is None:
         return ListOffsetsResult()
@@ -216,6 +207,20 @@ def list_offset(
         _check_high_watermark_is_settled(partition, params)
         return ListOffsetsResult()
     return ListOffsetsResult(timestamp=found.timestamp, offset=found.offset, leader_epoch=found.leader_epoch)
+
+
+def latest_offset(
+    partition: Partition, params: ListOffsetsParams, current_leader_epoch: int
+) -> tuple[ErrorCode, int, int]:
+    """Return the error code, offset and leader epoch for timestamp -1. Raises ApiError as `list_offset`."""
+    offset = _last_fetchable_offset(partition, params, current_leader_epoch)
+    if offset < partition.leader_epoch_start_offset:
+        _check_high_watermark_is_settled(partition, params)
+    # Only tools can ask a follower. `cluster describe` learns from the error that it is stuck.
+    code = ErrorCode.REPLICA_NOT_AVAILABLE if partition.is_stuck and partition.is_stuck() else _NO_ERROR
+    if partition.leader_id == partition.local_id:
+        return code, offset, partition.leader_epoch
+    return code, offset, partition.log.leader_epochs.latest_epoch
 
 
 def end_offset_for_leader_epoch(
@@ -230,7 +235,9 @@ def end_offset_for_leader_epoch(
     return EpochEndOffset(leader_epoch=epoch, end_offset=end_offset)
 
 
-def _last_fetchable_offset(partition: Partition, params: ListOffsetsParams) -> int:
+def _last_fetchable_offset(partition: Partition, params: ListOffsetsParams, current_leader_epoch: int) -> int:
+    if error := partition.access_error(current_leader_epoch, params.replica_id != DEBUGGING_REPLICA_ID):
+        raise ApiError(error)
     if params.replica_id != CONSUMER_REPLICA_ID:
         return partition.log.log_end_offset
     if params.read_committed:

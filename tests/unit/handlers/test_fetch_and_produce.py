@@ -317,7 +317,7 @@ def _list(*partitions):
 @pytest.mark.parametrize("version", range(1, 12))
 def test_list_offsets_every_version(peer, replicas, version):
     replicas.list_offsets_results = [ListOffsetsResult(timestamp=-1, offset=8, leader_epoch=3)]
-    (answer,) = peer.send(_list((0, -1)), version).topics[0].partitions
+    (answer,) = peer.send(_list((0, -2)), version).topics[0].partitions
     assert (answer.error_code, answer.offset) == (0, 8)
 
 

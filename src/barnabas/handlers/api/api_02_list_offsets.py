@@ -14,10 +14,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
+from barnabas.protocol.varint import encode_uvarint
+from barnabas.replica.hosted_partitions import HostedPartitions
+from barnabas.replica.list_offsets import latest_offset
 from barnabas.replica.offset_requests import ListOffsetsParams, ListOffsetsPartition, ListOffsetsResult
 from barnabas.storage.offset_lookup import (
     EARLIEST_LOCAL_TIMESTAMP,
@@ -38,7 +42,9 @@ _FIRST_VERSION = {
 }
 _READ_COMMITTED = 1
 _ISOLATION_LEVELS = (0, _READ_COMMITTED)
+_FIRST_WITH_THROTTLE_TIME = 2
 _FIRST_WITH_LEADER_EPOCH = 4
+_FIRST_FLEXIBLE = 6
 
 
 def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> None:
@@ -49,6 +55,19 @@ def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> Non
     if request.isolation_level not in _ISOLATION_LEVELS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
     version = context.api_version
+    params = ListOffsetsParams(
+        replica_id=request.replica_id,
+        read_committed=request.isolation_level == _READ_COMMITTED,
+        version=version,
+        timeout_ms=max(request.timeout_ms, 0),
+    )
+    if _wants_latest_offsets(request):
+        body = _encode_latest(context.services.replicas.partitions, params, request)
+        if context.is_whole and context.log_entry is None:
+            context.respond_parts((context.served.pack_header(context.correlation_id) + body,))
+        else:
+            context.respond(messages.ListOffsetsResponse.decode(body, version))
+        return
     named = Counter(
         (topic.name, part.partition_index) for topic in request.topics for part in topic.partitions
     )
@@ -63,12 +82,6 @@ def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> Non
         for part in topic.partitions
     ]
     errors = [_request_error(asked, named, version) for asked in wanted]
-    params = ListOffsetsParams(
-        replica_id=request.replica_id,
-        read_committed=request.isolation_level == _READ_COMMITTED,
-        version=version,
-        timeout_ms=max(request.timeout_ms, 0),
-    )
 
     def respond(found: list[ListOffsetsResult]) -> None:
         following = iter(found)
@@ -83,6 +96,44 @@ def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> Non
         respond,
         context.connection,
     )
+
+
+def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
+    """Return whether it asks only for latest offsets, each once. That needs no search and never waits."""
+    return len({topic.name for topic in request.topics}) == len(request.topics) and all(
+        len({one.partition_index for one in topic.partitions if one.timestamp == LATEST_TIMESTAMP})
+        == len(topic.partitions)
+        for topic in request.topics
+    )
+
+
+def _encode_latest(
+    hosted: HostedPartitions, params: ListOffsetsParams, request: messages.ListOffsetsRequest
+) -> bytes:
+    """Return the response's body. Lag exporters ask for every partition, and objects would double the"
+    " cost."""
+    is_flexible, has_epochs = params.version >= _FIRST_FLEXIBLE, params.version >= _FIRST_WITH_LEADER_EPOCH
+    no_tags = b"\0" * is_flexible
+    pack, kept = Struct(">ihqqi" + "x" * is_flexible).pack, slice(None if has_epochs else -4)
+
+    def length(count: int, size_bytes: int) -> bytes:
+        return encode_uvarint(count + 1) if is_flexible else count.to_bytes(size_bytes, "big")
+
+    parts = [bytes(4 if params.version >= _FIRST_WITH_THROTTLE_TIME else 0), length(len(request.topics), 4)]
+    for topic in request.topics:
+        name, encoded = topic.name, topic.name.encode()
+        parts += length(len(encoded), 2), encoded, length(len(topic.partitions), 4)
+        for asked in topic.partitions:
+            index = asked.partition_index
+            try:
+                code, offset, epoch = latest_offset(
+                    hosted.get(name, index), params, asked.current_leader_epoch
+                )
+            except ApiError as error:
+                code, offset, epoch = error.code, -1, -1
+            parts.append(pack(index, code, -1, offset, epoch)[kept])
+        parts.append(no_tags)
+    return b"".join(parts) + no_tags
 
 
 def error_response(
