@@ -18,6 +18,7 @@ from pathlib import Path
 from barnabas.protocol import messages as m
 from benchmarks.compare.brokers import ISOLATED, JVM_FLAGS, SETTINGS, install
 from benchmarks.compare.generators import run_program
+from benchmarks.tables import ratio, summary, table, verdict
 from benchmarks.traffic import BenchmarkError, Produce, checked, error_codes, records
 from harness.cluster import BARNABAS, KAFKA, Cluster, Node, eventually
 from harness.process_counters import read_counters
@@ -48,8 +49,8 @@ class Measurements:
         self.records = directory / "records"
         self.records.write_bytes(b"".join(b"\t".join(record) + b"\n" for record in records(20_000)))
 
-    def median(self, measure: Callable[..., float], *arguments: object) -> float:
-        return statistics.median([measure(*arguments) for _ in range(self.warm_ups + 3)][-3:])
+    def rounds(self, measure: Callable[..., float], *arguments: object) -> list[float]:
+        return [measure(*arguments) for _ in range(self.warm_ups + 3)][-3:]
 
     def end_offsets(self, topic: str) -> list[int] | None:
         """Return the high watermarks, or None until a live leader serves each partition."""
@@ -111,7 +112,7 @@ class Measurements:
             arguments = [self.cluster.bootstrap, name, 12, self.records, SECONDS, rate, *setting]
             return run_program("rdkafka", arguments, SECONDS)[figure]
 
-    def catch_up(self) -> float:
+    def catch_up(self) -> list[float]:
         leader, request = self.cluster.live[0], LOADS["batches of 500"].request
 
         def reassign(*replicas: int) -> float:
@@ -127,7 +128,7 @@ class Measurements:
         with self.topic([[1]]) as (name, topic_id):
             batches = self.send(leader, request(topic_id), 2, 60, "-n", CATCH_UP_BATCHES)
             size_mb = batches * len(request(topic_id).topic_data[0].partition_data[0].records) / 1e6
-            return size_mb / statistics.median([reassign(1, follower) for follower in (2, 3, 2, 3, 2)][-3:])
+            return [size_mb / reassign(1, follower) for follower in (2, 3, 2, 3, 2)][-3:]
 
     def memory_mb(self) -> float:
         pages = (int(Path(f"/proc/{node.pid}/statm").read_text().split()[1]) for node in self.cluster.live)
@@ -152,18 +153,18 @@ class Measurements:
         self.cluster.wait_in_sync()
         self.cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
 
-    def all(self, sizes: list[int]) -> Iterator[tuple[str, float]]:
-        def latency(rate: int) -> float:
-            return self.median(self.librdkafka, "p99_us", rate, "linger.ms", "0")
+    def all(self, sizes: list[int]) -> Iterator[tuple[str, list[float]]]:
+        def latency(rate: int) -> list[float]:
+            return self.rounds(self.librdkafka, "p99_us", rate, "linger.ms", "0")
 
         for _ in range(2 * self.warm_ups):
             self.throughput(LOADS["one record"])
         for name, load in LOADS.items():
-            yield f"Produce, {name} (records/s)", self.median(self.throughput, load)
-        yield "librdkafka, producer and group (records/s)", self.median(self.librdkafka, "records_per_s", 0)
+            yield f"Produce, {name} (records/s)", self.rounds(self.throughput, load)
+        yield "librdkafka, producer and group (records/s)", self.rounds(self.librdkafka, "records_per_s", 0)
         yield "End-to-end p99 at 1,000 records/s (µs)", latency(1000)
         yield "Follower catch-up (MB/s)", self.catch_up()
-        yield "Memory per broker (MB)", self.memory_mb()
+        yield "Memory per broker (MB)", [self.memory_mb()]
         topics: list[tuple[str, bytes]] = []
         for size in sizes:
             if topics:
@@ -171,20 +172,20 @@ class Measurements:
             topics += [self.create(spread(1000)) for _ in range(size // 1000 - len(topics))]
             # On two cores Apache Kafka falls far behind 1,000 records/s with this many partitions.
             yield f"{size:,} partitions: p99 at 100 records/s (µs)", latency(100)
-            yield f"{size:,} partitions: idle CPU per broker (%)", self.idle_cpu()
-            yield f"{size:,} partitions: memory per broker (MB)", self.memory_mb()
-            yield f"{size:,} partitions: failover (s)", self.failover(topics)
+            yield f"{size:,} partitions: idle CPU per broker (%)", [self.idle_cpu()]
+            yield f"{size:,} partitions: memory per broker (MB)", [self.memory_mb()]
+            yield f"{size:,} partitions: failover (s)", [self.failover(topics)]
 
 
-def verdict(name: str, ratio: float) -> str:
+def row(name: str, ours: list[float], theirs: list[float]) -> list[str]:
+    cells, found = [name, summary(ours), summary(theirs)], ratio(ours, theirs)
+    if "p99" in name or found is None:
+        return [*cells, "", ""]
     if name.endswith("/s)"):
-        target, is_met = f"≥ {RATE_TARGET}", ratio >= RATE_TARGET
-    elif "CPU" in name:
-        return ""
+        target = verdict(found, RATE_TARGET, at_least=True)
     else:
-        bound = MEMORY_TARGET if name.endswith("(MB)") else 1.0
-        target, is_met = f"≤ {bound}", ratio <= bound
-    return f"{target}: {'met' if is_met else '**missed**'}"
+        target = "" if "CPU" in name else verdict(found, MEMORY_TARGET if name.endswith("(MB)") else 1.0)
+    return [*cells, f"{found:.2f}", target]
 
 
 def main() -> None:
@@ -194,7 +195,7 @@ def main() -> None:
         "--partitions", type=int, nargs="*", default=[1000, 10_000], help="multiples of 1,000"
     )
     options = parser.parse_args()
-    figures: dict[str, list[float]] = {}
+    figures: dict[str, list[list[float]]] = {}
     for kind, warm_ups in ((BARNABAS, 0), (KAFKA, 6)):
         with tempfile.TemporaryDirectory() as scratch:
             directory = Path(scratch)
@@ -204,14 +205,11 @@ def main() -> None:
             for node in cluster.brokers.values():
                 node.program, node.jvm_flags = [*ISOLATED, f"{directory}/venv/bin/barnabas"], [*JVM_FLAGS]
             with cluster:
-                for name, value in Measurements(cluster, directory, warm_ups).all(options.partitions):
-                    print(f"{kind}: {name}: {value:,.1f}", file=sys.stderr, flush=True)
-                    figures.setdefault(name, []).append(value)
-    print("| Measurement | Barnabas | Apache Kafka | Ratio | Target |\n|---|---:|---:|---:|---|")
-    for name, (ours, theirs) in figures.items():
-        digits = 1 if theirs < 100 else 0
-        cells = f"{ours:,.{digits}f} | {theirs:,.{digits}f} | {ours / theirs:.2f}"
-        print(f"| {name} | {cells} | {verdict(name, ours / theirs)} |")
+                for name, values in Measurements(cluster, directory, warm_ups).all(options.partitions):
+                    print(f"{kind}: {name}: {summary(values)}", file=sys.stderr, flush=True)
+                    figures.setdefault(name, []).append(values)
+    rows = [row(name, *sides) for name, sides in figures.items()]
+    print(table([["Measurement", "Barnabas", "Apache Kafka", "Ratio", "Target"], *rows]))
 
 
 if __name__ == "__main__":

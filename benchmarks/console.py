@@ -2,7 +2,6 @@
 
 import argparse
 import resource
-import statistics
 import tempfile
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
@@ -13,6 +12,7 @@ from barnabas.protocol import messages as m
 from benchmarks.compare.generators import load
 from benchmarks.compare.topics import create_topic, filled_topic, wait_until
 from benchmarks.compare.workloads.raw import frame
+from benchmarks.tables import ratio, summary, table, verdict
 from benchmarks.traffic import BenchmarkError, Fetch
 from harness.console import Visitor, console_broker, open_browser
 from harness.process_counters import read_counters
@@ -64,14 +64,16 @@ def main() -> None:
         before = read_counters(broker.pid)
         for command in ("fetches", "activity") * 200:
             ask(admin_socket, command)
-        print(f"Broker CPU per refresh: {read_counters(broker.pid).since(before).cpu_s / 200 * 1000:.2f} ms")
+        refresh_ms = read_counters(broker.pid).since(before).cpu_s / 200 * 1000
         rounds = [{case: measure(case) for case in CASES} for _ in range(options.rounds)]
-    print(f"p99 of {RATE:,} small fetches a second, {options.parked:,} parked; the target is 1.1x")
-    closed_us = statistics.median(one["closed"] for one in rounds)
+    closed_us = [one["closed"] for one in rounds]
+    rows = [["Fetches page", "p99 µs", "Ratio to closed", "Target"]]
     for case, title in CASES.items():
         times = [one[case] for one in rounds]
-        median = statistics.median(times)
-        print(f"{title:<36}{median / closed_us:5.2f}x {median:7.0f} us ({min(times)} to {max(times)})")
+        found = ratio(times, closed_us)
+        target = verdict(found, 1.1) if title.startswith("Open") else ""
+        rows.append([title, summary(times), "" if found is None else f"{found:.2f}", target])
+    print(f"{table(rows)}\n\nA refresh costs the broker {refresh_ms:.2f} ms of CPU.")
 
 
 if __name__ == "__main__":

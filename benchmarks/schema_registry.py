@@ -19,6 +19,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.registry.model import Schema, Version
 from barnabas.registry.store import Store
 from barnabas.testing import KafkaBroker
+from benchmarks import tables
 from benchmarks.testing_kit import startup_ms
 from harness.broker import BarnabasBroker
 
@@ -115,6 +116,10 @@ def fill(kafka, count):
         )
 
 
+def row(name, milliseconds, ratio=None, target=""):
+    return [name, tables.number(milliseconds), "" if ratio is None else f"{ratio:.2f}", target]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=15)
@@ -127,10 +132,13 @@ def main():
             serve.append(startup_ms(BarnabasBroker(Path(directory))))
         tested.append(registry_startup_ms())
     ratio = median(tested) / median(serve)
-    print(f"barnabas serve               {median(serve):7.1f} ms")
-    print(f"test broker with a registry  {median(tested):7.1f} ms  {ratio:.2f} x serve (target: under 2)")
+    rows = [
+        ["Measurement", "Milliseconds", "Ratio", "Target"],
+        row("Start `barnabas serve`", median(serve), 1),
+        row("Start a test broker with a registry", median(tested), ratio, tables.verdict(ratio, 2)),
+    ]
     with KafkaBroker(schema_registry=True) as large, KafkaBroker(schema_registry=True) as small:
-        print(f"register a schema            {fill(large, options.schemas):7.2f} ms")
+        rows.append(row("Register a schema", fill(large, options.schemas)))
         fill(small, FEW)
         generator, times = random.Random(1), {FEW: [], options.schemas: []}
         with connect(small) as few, connect(large) as many:
@@ -139,16 +147,21 @@ def main():
                     times[count].append(request_ms(connection, f"/schemas/ids/{generator.randint(1, count)}"))
     for count, measured in times.items():
         ratio = median(measured) / median(times[FEW])
-        print(f"lookup by id among {count:<9,} {median(measured):7.2f} ms  {ratio:.2f} x")
+        rows.append(row(f"Lookup by id among {count:,}", median(measured), ratio))
     with KafkaBroker(schema_registry=True) as kafka:
         new_version_ms(kafka, 1)  # imports the Avro library
         short, long = (new_version_ms(kafka, history) for history in HISTORIES)
         for history, (first, *later) in zip(HISTORIES, (short, long), strict=True):
             usual, ratio = median(later), median(later) / median(short[1:])
-            print(f"new version after {history:<10} {usual:7.1f} ms  {ratio:.2f} x; the first {first:.0f} ms")
+            rows.append(row(f"First new version after {history}", first))
+            rows.append(row(f"Later new versions after {history}", usual, ratio))
         busy = busy_lookups_ms(kafka)
-        tail = f"p99 {busy[len(busy) * 99 // 100]:.0f} ms, longest {busy[-1]:.0f} ms (target: under 100)"
-        print(f"lookup beside 4 registrations {median(busy):6.1f} ms  {tail}")
+    rows += [
+        row("Lookup beside 4 registrations, median", median(busy)),
+        row("The same, p99", busy[len(busy) * 99 // 100]),
+        row("The same, longest", busy[-1], target=tables.verdict(busy[-1], 100, unit=" ms")),
+    ]
+    print(tables.table(rows))
 
 
 if __name__ == "__main__":

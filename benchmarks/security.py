@@ -4,7 +4,7 @@ import argparse
 import statistics
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
@@ -15,6 +15,7 @@ from benchmarks.compare.brokers import SETTINGS
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import filled_topic
 from benchmarks.compare.workloads.raw import fetch, fetch_in_session
+from benchmarks.tables import SPREAD_MAX, spread, table, verdict
 from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
 from harness.broker import BarnabasBroker
 from harness.security import AUTHORIZER, add_acls, set_quota
@@ -29,16 +30,20 @@ FETCHES = {
 }
 
 
-def compare(title: str, measures: Sequence[Callable[..., Figures]], figure: str, *arguments: object) -> None:
-    """Print the second broker's figure as a ratio to the first's, from rounds in alternating order."""
+def compare(
+    measures: Sequence[Callable[..., Figures]], figure: str, bound: float, *arguments: object
+) -> list[str]:
+    """Return the second broker's figure as a ratio to the first's, from rounds in alternating order."""
     ratios = []
     for number in range(ROUNDS):
         found = {one: measures[one](*arguments)[figure] for one in (number % 2, 1 - number % 2)}
         ratios.append(found[1] / found[0])
-    print(f"{title}: {statistics.median(ratios):.2f}x ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
+    median = statistics.median(ratios) if spread(ratios) <= SPREAD_MAX else None
+    shown = "" if median is None else f"{median:.2f}"
+    return [shown, f"{min(ratios):.2f} to {max(ratios):.2f}", verdict(median, bound)]
 
 
-def acl_cost(brokers: Sequence[BarnabasBroker], seconds: float) -> None:
+def acl_cost(brokers: Sequence[BarnabasBroker], seconds: float) -> Iterator[list[str]]:
     with Wire(brokers[1].port) as wire:
         users = ("ANONYMOUS", "*", *map(str, range(97)))
         rules = [
@@ -47,9 +52,8 @@ def acl_cost(brokers: Sequence[BarnabasBroker], seconds: float) -> None:
         add_acls(wire, "ANONYMOUS allow all topic *", *rules)
     for name, workload in FETCHES.items():
         with workload(brokers[0]) as plain, workload(brokers[1]) as secured:
-            compare(
-                f"CPU per {name}, 10,000 ACLs / no authorizer", [plain, secured], "request_cpu_us", seconds
-            )
+            cells = compare([plain, secured], "request_cpu_us", 1.1, seconds)
+            yield [f"CPU per {name}, 10,000 ACLs / no authorizer", *cells]
 
 
 def greedy_rate(port: int, request: Message, seconds: float) -> float:
@@ -62,7 +66,7 @@ def greedy_rate(port: int, request: Message, seconds: float) -> float:
         return total / (time.monotonic() - began)
 
 
-def quota_accuracy(brokers: Sequence[BarnabasBroker], seconds: float) -> None:
+def quota_accuracy(brokers: Sequence[BarnabasBroker], seconds: float) -> Iterator[list[str]]:
     limited, backlog = brokers[1], Fetch(1, records=100, batches=100)
     with ExitStack() as stack:
         probes = [stack.enter_context(fetch(Fetch(1), broker)) for broker in brokers]
@@ -76,16 +80,12 @@ def quota_accuracy(brokers: Sequence[BarnabasBroker], seconds: float) -> None:
         rates = {
             key: pool.submit(greedy_rate, limited.port, request, seconds) for key, request in requests.items()
         }
-        compare(
-            "p99 of another client, beside throttled ones / alone",
-            probes,
-            "p99_us",
-            seconds / ROUNDS / 2,
-            "-r",
-            1000,
-        )
+        cells = compare(probes, "p99_us", 1.2, seconds / ROUNDS / 2, "-r", 1000)
+        yield ["p99 of another client, beside throttled ones / alone", *cells]
         for key, rate in rates.items():
-            print(f"{key} over {seconds:g} s, measured / quota: {rate.result() / QUOTA_BYTES_PER_S:.3f}x")
+            share = rate.result() / QUOTA_BYTES_PER_S
+            target = f"0.9 to 1.1: {'met' if 0.9 <= share <= 1.1 else '**missed**'}"
+            yield [f"`{key}` over {seconds:g} s, measured / quota", f"{share:.3f}", "", target]
 
 
 def main() -> None:
@@ -93,6 +93,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=60, help="duration of each of the two parts")
     seconds = parser.parse_args().seconds
     secured = AUTHORIZER | {"super.users": "", "allow.everyone.if.no.acl.found": "true"}
+    rows = [["Measurement", "Ratio", "Range", "Target"]]
     for part, settings, duration in (
         (acl_cost, secured, seconds / len(FETCHES) / ROUNDS / 2),
         (quota_accuracy, {}, seconds),
@@ -102,7 +103,8 @@ def main() -> None:
             BarnabasBroker(Path(scratch, "reference"), overrides=SETTINGS) as reference,
             BarnabasBroker(Path(scratch, "subject"), overrides=SETTINGS | settings) as subject,
         ):
-            part([reference, subject], duration)
+            rows += part([reference, subject], duration)
+    print(table(rows))
 
 
 if __name__ == "__main__":

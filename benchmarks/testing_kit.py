@@ -15,6 +15,7 @@ from statistics import median
 from barnabas.protocol import messages
 from barnabas.testing import KafkaBroker, KafkaCluster, shutdown
 from barnabas.testing.processes import FORK_SERVER
+from benchmarks.tables import number, table, verdict
 from harness.broker import BarnabasBroker
 from harness.wire import Wire
 
@@ -64,16 +65,17 @@ def main():
         times["test broker"].append(startup_ms(KafkaBroker()))
         times["three-broker cluster"].append(startup_ms(KafkaCluster()))
         times["start, produce, read, close"].append(small_test_ms())
+    rows = [["Measurement", "Milliseconds", "Ratio to `barnabas serve`", "Target"]]
     for name, measured in times.items():
         ratio = median(measured) / median(times["barnabas serve"])
-        target = f" (target: at most {TARGETS[name]})" if name in TARGETS else ""
-        print(f"{name:28} {median(measured):6.1f} ms  {ratio:.2f} x serve{target}")
+        target = verdict(ratio, TARGETS[name]) if name in TARGETS else ""
+        rows.append([name, number(median(measured)), f"{ratio:.2f}", target])
+    print(table(rows), end="\n\n")
     before = usage()
     for _ in range(options.brokers):
         small_test_ms()
-    print(f"after {options.brokers} brokers in a row:")
-    for name, after in usage().items():
-        print(f"{name:28} {before[name]} -> {after}  {after / before[name]:.3f} x")
+    rows = [[name, f"{before[name]:,}", f"{after:,}"] for name, after in usage().items()]
+    print(table([["Resource", "Before", f"After {options.brokers:,} brokers"], *rows]))
 
 
 if __name__ == "__main__":

@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from statistics import median
 
 from benchmarks.compare.generators import load
+from benchmarks.tables import ratio, summary, table
 from harness import s3
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
@@ -75,16 +75,24 @@ def peak_rss_mb(broker: BarnabasBroker) -> float:
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid}/status").read_text())[1]) * 1024 / 1e6
 
 
-def compare(rounds: int, unit: str, measures: dict[str, Callable[[], float]]) -> None:
-    """Measure in alternation, and print the first median as a ratio to each of the others."""
+def compare(rows: list[list[str]], rounds: int, unit: str, measures: dict[str, Callable[[], float]]) -> None:
+    """Measure in alternation, and add a row with the ratio of the first to each of the others."""
     samples = defaultdict(list)
     for _ in range(rounds):
         for name, measure in measures.items():
             samples[name].append(measure())
-    (title, ours), *others = ((name, median(values)) for name, values in samples.items())
-    print(f"{title}: {ours:.0f} {unit}")
+    (title, ours), *others = samples.items()
     for name, theirs in others:
-        print(f"  {ours / theirs:5.2f}x {name} ({theirs:.0f} {unit})", flush=True)
+        found = ratio(ours, theirs)
+        rows.append(
+            [
+                f"{title}, {unit}",
+                summary(ours),
+                name,
+                summary(theirs),
+                "" if found is None else f"{found:.2f}",
+            ]
+        )
 
 
 def main() -> None:
@@ -94,7 +102,8 @@ def main() -> None:
     parser.add_argument("--override", action="append", default=[], metavar="KEY=VALUE", help="for the scans")
     options = parser.parse_args()
     overrides = dict(pair.split("=", 1) for pair in options.override)
-    size, report = options.mib * MIB, partial(compare, options.rounds)
+    rows = [["Measurement", "Value", "Compared with", "Value", "Ratio"]]
+    size, report = options.mib * MIB, partial(compare, rows, options.rounds)
     with (
         tempfile.TemporaryDirectory() as name,
         s3.running(Path(name) / "s3") as server,
@@ -133,7 +142,8 @@ def main() -> None:
                     "beside a download": to_file,
                     "idle": partial(time.sleep, 0.1),
                 }
-                report("us", {key: partial(p99_us, broker, run) for key, run in loads.items()})
+                report("µs", {key: partial(p99_us, broker, run) for key, run in loads.items()})
+    print(table(rows))
 
 
 if __name__ == "__main__":

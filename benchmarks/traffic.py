@@ -12,7 +12,23 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import BatchBuilder
 
-VERSIONS = {ApiKey.PRODUCE: 13, ApiKey.FETCH: 17, ApiKey.OFFSET_COMMIT: 9}
+VERSIONS = {
+    ApiKey.PRODUCE: 13,
+    ApiKey.FETCH: 17,
+    ApiKey.LIST_OFFSETS: 7,
+    ApiKey.OFFSET_COMMIT: 9,
+    ApiKey.OFFSET_FETCH: 7,
+    ApiKey.FIND_COORDINATOR: 3,
+    ApiKey.JOIN_GROUP: 9,
+    ApiKey.SYNC_GROUP: 4,
+    ApiKey.DESCRIBE_GROUPS: 5,
+    ApiKey.LIST_GROUPS: 4,
+    ApiKey.INIT_PRODUCER_ID: 5,
+    ApiKey.END_TXN: 5,
+    ApiKey.TXN_OFFSET_COMMIT: 5,
+    ApiKey.INCREMENTAL_ALTER_CONFIGS: 1,
+    ApiKey.CONSUMER_GROUP_HEARTBEAT: 1,
+}
 WORDS = ("order", "paid", "shipped", "cart", "item", "user", "view", "click", "refund", "price", "basket")
 
 
@@ -48,7 +64,7 @@ class Produce:
     connections: int = 16
     codec: Codec = Codec.NONE
 
-    def request(self, topic_id: bytes, **producer: int) -> m.ProduceRequest:
+    def request(self, topic_id: bytes, **producer: Any) -> m.ProduceRequest:
         data = [
             m.ProduceRequestPartitionProduceData(
                 index=index, records=batch(self.records, index, codec=self.codec, **producer)
@@ -99,8 +115,8 @@ HEADLINE: dict[str, Produce | Fetch] = {
 def error_codes(response: Any) -> set[int]:
     """Return the error codes at all levels of a response."""
     codes = {getattr(response, "error_code", 0)}
-    for field in ("responses", "topics", "partitions", "partition_responses"):
-        for child in getattr(response, field, ()):
+    for field in ("responses", "topics", "partitions", "partition_responses", "groups"):
+        for child in getattr(response, field, None) or ():
             codes |= error_codes(child)
     return codes - {0}
 

@@ -73,11 +73,11 @@ def tls_settings(broker: "Broker") -> dict[str, str]:
 class Barnabas(BarnabasBroker):
     name = "Barnabas"
 
-    def __init__(self, environment: Path, directory: Path, *, tls: bool) -> None:
+    def __init__(self, environment: Path, directory: Path, settings: dict[str, str], *, tls: bool) -> None:
         super().__init__(directory, program=[*ISOLATED, str(environment / "bin" / "barnabas")])
         self.port, self.tls_port = free_ports(2)
         plaintext = {"listeners": f"PLAINTEXT://{self.bootstrap}"}
-        self._overrides = SETTINGS | (tls_settings(self) if tls else plaintext)
+        self._overrides = SETTINGS | settings | (tls_settings(self) if tls else plaintext)
 
     def command(self) -> list[str]:
         return [word for word in super().command() if word not in ("--listen", self.bootstrap)]
@@ -86,8 +86,8 @@ class Barnabas(BarnabasBroker):
 class Kafka(KafkaBroker):
     name = "Apache Kafka"
 
-    def __init__(self, directory: Path, *, tls: bool) -> None:
-        super().__init__(directory, overrides=SETTINGS | KAFKA_DEFAULTS)
+    def __init__(self, directory: Path, settings: dict[str, str], *, tls: bool) -> None:
+        super().__init__(directory, overrides=SETTINGS | KAFKA_DEFAULTS | settings)
         self.port, self.controller_port, self.tls_port = free_ports(3)
         if tls:
             self._overrides |= tls_settings(self)

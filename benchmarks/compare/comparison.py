@@ -3,7 +3,7 @@
 import contextlib
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from benchmarks.compare import host
 from benchmarks.compare.brokers import Broker
@@ -24,6 +24,8 @@ class Workload:
         metrics: heading by figure. Warm-up watches the first.
         warm_up_s: Apache Kafka's warm-up budget for all cases together.
         starts_brokers: its cases get new brokers that are not running, and no warm-up.
+        rounds: replaces `--rounds`.
+        settings: for both brokers, which then serve no workload without them.
     """
 
     title: str
@@ -32,6 +34,8 @@ class Workload:
     cases: dict[str, Case]
     warm_up_s: float = 0
     starts_brokers: bool = False
+    rounds: int | None = None
+    settings: dict[str, str] = field(default_factory=dict)
 
 
 def is_flat(values: list[float], jit_share: float) -> bool:
@@ -58,7 +62,7 @@ class Comparison:
             with contextlib.ExitStack() as stack:
                 for run in runs:
                     stack.enter_context(contextlib.closing(run))
-                for _ in range(self.rounds + 2):
+                for _ in range((workload.rounds or self.rounds) + 2):
                     for run in runs:
                         next(run, None)
                     runs.reverse()
@@ -79,7 +83,7 @@ class Comparison:
                 elif broker.name == PEER and not workload.starts_brokers:
                     self.results.add(**where, flat=False)
                 yield
-                for _ in range(self.rounds):
+                for _ in range(workload.rounds or self.rounds):
                     began = time.monotonic()
                     figures = measure(self.seconds)
                     self.results.add(**where, figures=figures, took_s=time.monotonic() - began)

@@ -32,6 +32,18 @@ class Program:
 
 
 PROGRAMS = {
+    "scale": Program(
+        title="Scale",
+        module="benchmarks.scale",
+        installs=True,
+        method="Each dimension of a broker goes from a usual size to 10 and 100 times that, with a new broker"
+        " for each size. Growth is the CPU per unit, including that of child processes, relative to the usual"
+        " size; fixed costs weigh most there. The longest pause is the longest round trip of a second client"
+        " that asks every 10 ms. Memory is the broker's resident size afterwards. Each figure is one"
+        " measurement, of at least a second where the load can be repeated. The backlogs are hard links to"
+        " one segment of 16 KB batches in the page cache. The producers come from a snapshot, and have one"
+        " batch each.",
+    ),
     "cluster": Program(
         title="Clusters",
         module="benchmarks.cluster",
@@ -43,7 +55,7 @@ PROGRAMS = {
         " The 1,000 and 10,000 partitions are idle, beside 12 busy ones. Failover is one `kill -9`, timed"
         " until every partition has a leader; the controller's 9-second session timeout is most of it. All"
         " processes share the CPUs, which favors the single-threaded broker: Kafka's p99 mostly shows a"
-        " shortage of CPU and varies tenfold between runs.",
+        " shortage of CPU and varies tenfold between runs, so those rows have no ratio.",
     ),
     "test-brokers": Program(
         title="Test brokers",
@@ -77,14 +89,15 @@ PROGRAMS = {
         title="ACLs and quotas",
         module="benchmarks.security",
         method="Two brokers run side by side; ratios are medians of nine alternating rounds, with their"
-        " range. Half of the ACLs are prefixes, and decisions are cached, so the first lines measure cache"
-        " hits (target: 1.1x). A producer and a consumer that ignore throttle times have quotas of 1 MiB/s"
-        " (target: 0.9x to 1.1x), while another client sends 1,000 small fetches a second (target: 1.2x).",
+        " range. Half of the ACLs are prefixes, and decisions are cached, so the first rows measure cache"
+        " hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
+        " while another client sends 1,000 small fetches a second.",
     ),
     "console": Program(
         title="Web console",
         module="benchmarks.console",
-        method="Figures are medians of five alternating 4-second rounds. The Fetches page is measured as"
+        method="One client sends 2,000 small fetches a second while 10,000 others are parked."
+        " Figures are medians of five alternating 4-second rounds. The Fetches page is measured as"
         " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
     ),
 }

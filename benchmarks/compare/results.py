@@ -6,6 +6,8 @@ import statistics
 from pathlib import Path
 from typing import Any
 
+from benchmarks.tables import ratio
+
 Figures = dict[str, float]
 OURS, PEER = "Barnabas", "Apache Kafka"
 
@@ -39,8 +41,7 @@ class Results:
         return statistics.median(values) if values else None
 
     def ratio(self, metric: str, **where: str) -> float | None:
-        """Return Barnabas's median over Apache Kafka's; none if Apache Kafka's warm-up was skipped."""
+        """Return Barnabas's `ratio` to Apache Kafka; none if Apache Kafka's warm-up was skipped."""
         if self.select("flat", **where) and not self.select("warm_up", **where):
             return None
-        ours, peer = (self.median(metric, server=server, **where) for server in (OURS, PEER))
-        return ours / peer if ours is not None and peer else None
+        return ratio(*(self.rounds(metric, server=server, **where) for server in (OURS, PEER)))

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
@@ -17,6 +18,7 @@ from pathlib import Path
 from benchmarks.compare import brokers, host
 from benchmarks.compare.comparison import Comparison
 from benchmarks.compare.programs import PROGRAMS
+from benchmarks.compare.publishing import merged
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS
@@ -72,7 +74,7 @@ def main() -> int:
     warning = ". **The machine was busy, so the figures are unreliable.**"
     results.add(
         about={
-            "Run": f"{time.strftime('%Y-%m-%d')}, {(time.monotonic() - began) / 60:.1f} minutes",
+            "Date": f"{time.strftime('%Y-%m-%d')}, {(time.monotonic() - began) / 60:.1f} minutes",
             "Rounds": f"{options.rounds} of {options.seconds:g} s",
             "Other CPU use": f"{busy:.0%} before, {busy_after:.0%} after"
             + (warning if max(busy, busy_after) > host.BUSY_SHARE_MAX else ""),
@@ -90,7 +92,7 @@ def compare(options: argparse.Namespace, scratch: Path, results: Results) -> Non
         except subprocess.CalledProcessError:
             sys.exit(f"cannot install Barnabas with {options.python}")
         launchers.append(partial(brokers.Barnabas, scratch / "venv"))
-    if "kafka" in options.brokers:
+    if "kafka" in options.brokers and not WORKLOADS.keys().isdisjoint(options.workloads):
         try:
             results.add(about={PEER: brokers.describe_kafka()})
             launchers.append(brokers.Kafka)
@@ -98,14 +100,14 @@ def compare(options: argparse.Namespace, scratch: Path, results: Results) -> Non
             print(f"skipping Apache Kafka: {missing}", file=sys.stderr)
     os.sync()
     comparison = Comparison(results, options.rounds, options.seconds, options.warm_up)
-    for starts_brokers in (False, True):
-        chosen = filter(WORKLOADS.__contains__, options.workloads)
-        names = [name for name in chosen if WORKLOADS[name].starts_brokers == starts_brokers]
-        if not names:
-            continue
+    sharing_brokers = defaultdict(list)
+    for name in filter(WORKLOADS.__contains__, options.workloads):
+        sharing_brokers[WORKLOADS[name].starts_brokers, *WORKLOADS[name].settings.items()].append(name)
+    for (starts_brokers, *settings), names in sharing_brokers.items():
         with contextlib.ExitStack() as stack:
             made = [
-                launch(Path(tempfile.mkdtemp(dir=scratch)), tls=not starts_brokers) for launch in launchers
+                launch(Path(tempfile.mkdtemp(dir=scratch)), dict(settings), tls=not starts_brokers)
+                for launch in launchers
             ]
             for broker in made:
                 stack.callback(broker.kill)
@@ -123,7 +125,10 @@ def write_report(results: Results, publish: bool) -> None:
     path = results.path.with_name("results.md")
     path.write_text(text)
     if publish:
-        (host.ROOT / "docs" / "benchmarks.md").write_text(text)
+        page = host.ROOT / "docs" / "benchmarks.md"
+        page.write_text(
+            merged(page.read_text(), text, [one.title for one in (WORKLOADS | PROGRAMS).values()])
+        )
     print(path)
 
 
@@ -157,7 +162,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add("--busy-ok", action="store_true", help="run even if other programs use the CPUs")
     add("--directory", type=Path, help="directory for the brokers' files (default: the output directory)")
     add("--output", type=Path, help="directory for the results (default: a new one in .bench)")
-    add("--publish", action="store_true", help="also write docs/benchmarks.md")
+    add("--publish", action="store_true", help="also replace these workloads in docs/benchmarks.md")
     add("--report", type=Path, help="only write the report for a results.jsonl")
     add("--list", action="store_true", help="list the workloads and brokers")
     options = parser.parse_args(arguments)

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from benchmarks.compare.results import OURS, Results
-from benchmarks.compare.workloads import lifecycle, share
+from benchmarks.compare.workloads import coordinators, lifecycle, raw, share
+from benchmarks.tables import verdict
 from benchmarks.traffic import HEADLINE
 
 
@@ -17,13 +18,7 @@ class Target:
 
     def verdict(self, results: Results, metric: str, **where: str) -> str:
         value = results.median(metric, server=OURS, **where) if self.unit else results.ratio(metric, **where)
-        if value is None:
-            outcome = "not measured"
-        else:
-            outcome = (
-                "met" if (value >= self.bound if self.at_least else value <= self.bound) else "**missed**"
-            )
-        return f"{'≥' if self.at_least else '≤'} {self.bound}{self.unit}: {outcome}"
+        return verdict(value, self.bound, at_least=self.at_least, unit=self.unit)
 
 
 TARGETS = {
@@ -42,6 +37,12 @@ TARGETS = {
         )
         for metric, is_rate in (("requests_per_s", True), ("request_cpu_us", False))
     },
+    **{
+        ("features", case, "request_cpu_us"): Target(0.7 if case.startswith("Produce") else 1.0)
+        for case in raw.FEATURES.cases
+    },
+    ("features", raw.SMALL_BATCHES_CASE, "requests_per_s"): Target(1.0, at_least=True),
+    **{("coordinators", case, "unit_cpu_ms"): Target(1.0) for case in coordinators.WORKLOAD.cases},
     **{("share", case, "records_per_s"): Target(1.0, at_least=True) for case in share.THROUGHPUT.cases},
     **{
         ("share-delay", case, metric): Target(1.0)

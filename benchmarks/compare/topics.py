@@ -4,7 +4,7 @@ import contextlib
 import os
 import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -40,19 +40,34 @@ def wait_for_success(wire: Wire, request: m.Message) -> None:
     wait_until(lambda: not error_codes(wire.ask(request, VERSIONS[request.api_key])), type(request).__name__)
 
 
-def create_topic(wire: Wire, partitions: int) -> Topic:
+def create_topic(wire: Wire, partitions: int, configs: Mapping[str, str] | None = None) -> Topic:
     name = uuid.uuid4().hex[:12]
     wanted = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=partitions, replication_factor=1)
+    wanted.configs = [
+        m.CreateTopicsRequestCreatableTopicConfig(name=key, value=value)
+        for key, value in (configs or {}).items()
+    ]
     topic_id = bytes(checked(wire.ask(m.CreateTopicsRequest(topics=[wanted]), 7)).topics[0].topic_id)
     wait_for_success(wire, Fetch(partitions).request(topic_id))
     return Topic(name, topic_id, wire)
 
 
+def set_config(topic: Topic, name: str, value: str, group: str | None = None) -> None:
+    """Change a config of the topic, or of a group."""
+    config = m.IncrementalAlterConfigsRequestAlterableConfig(name=name, value=value)
+    resource = m.IncrementalAlterConfigsRequestAlterConfigsResource(
+        resource_type=32 if group else 2, resource_name=group or topic.name, configs=[config]
+    )
+    topic.send(m.IncrementalAlterConfigsRequest(resources=[resource]))
+
+
 @contextlib.contextmanager
-def temporary_topic(broker: Broker, partitions: int) -> Iterator[Topic]:
+def temporary_topic(
+    broker: Broker, partitions: int, configs: Mapping[str, str] | None = None
+) -> Iterator[Topic]:
     """Deleting the files discards their dirty pages, so no later run pays for their writeback."""
     with Wire(broker.port, TIMEOUT_S) as wire:
-        topic = create_topic(wire, partitions)
+        topic = create_topic(wire, partitions, configs)
         try:
             yield topic
         finally:

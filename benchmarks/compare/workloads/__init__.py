@@ -1,10 +1,20 @@
 """All workloads, in the order in which they run and are reported."""
 
-from benchmarks.compare.workloads import clients, cold_reads, lifecycle, raw, share, waiting
+from benchmarks.compare.workloads import (
+    clients,
+    cold_reads,
+    coordinators,
+    lifecycle,
+    raw,
+    share,
+    sustained,
+    waiting,
+)
 
 WORKLOADS = {
     "headline": raw.APPLICATION_TRAFFIC,
     "requests": raw.VARIATIONS,
+    "features": raw.FEATURES,
     "librdkafka": clients.LIBRDKAFKA,
     "java": clients.JAVA,
     "latency": clients.LATENCY,
@@ -13,5 +23,7 @@ WORKLOADS = {
     "fetch-path": raw.FETCH_PATH,
     "waiting": waiting.WORKLOAD,
     "cold-reads": cold_reads.WORKLOAD,
+    "coordinators": coordinators.WORKLOAD,
+    "sustained": sustained.WORKLOAD,
     "lifecycle": lifecycle.WORKLOAD,
 }

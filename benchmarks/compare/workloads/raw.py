@@ -1,6 +1,6 @@
 """Requests repeated by the raw generator, which leaves most of the CPU to the broker."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any
@@ -11,6 +11,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.frames import decode_response_header
 from barnabas.protocol.record_batch import iter_batches
+from benchmarks import operations
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.generators import load
@@ -45,6 +46,19 @@ def new_producer(topic: Topic) -> dict[str, int]:
     return {"producer_id": checked(init()).producer_id, "producer_epoch": 0, "base_sequence": 0}
 
 
+def idempotent(shape: Produce, topic: Topic) -> m.ProduceRequest:
+    return shape.request(topic.id, **new_producer(topic))
+
+
+def transactional(shape: Produce, topic: Topic) -> m.ProduceRequest:
+    """Open a transaction, and return its second request."""
+    name, producer = operations.new_transactional_producer(topic)
+    first, second = (shape.request(topic.id, **producer | {"base_sequence": at}) for at in (0, shape.records))
+    first.transactional_id = second.transactional_id = name
+    operations.when_ready(topic.wire, first)
+    return second
+
+
 def sequence_counters(request: m.ProduceRequest, step: int) -> Iterator[str]:
     """Yield the generator's options that advance each batch's sequence number and keep its CRC right."""
     for partition in request.topic_data[0].partition_data:
@@ -55,19 +69,26 @@ def sequence_counters(request: m.ProduceRequest, step: int) -> Iterator[str]:
 
 
 @contextmanager
-def produce(shape: Produce, broker: Broker, *, idempotent: bool = False) -> Iterator[Measure]:
+def produce(
+    shape: Produce,
+    broker: Broker,
+    *,
+    of_producer: Callable[[Produce, Topic], m.ProduceRequest] | None = None,
+    configs: dict[str, str] | None = None,
+) -> Iterator[Measure]:
     def measure(seconds: float) -> Figures:
-        with temporary_topic(broker, shape.partitions) as topic:
+        with temporary_topic(broker, shape.partitions, configs) as topic:
             topic.send(shape.request(topic.id))  # a partition's first append syncs its metadata
-            if idempotent:
-                requests = [shape.request(topic.id, **new_producer(topic)) for _ in range(shape.connections)]
+            if of_producer:
+                requests = [of_producer(shape, topic) for _ in range(shape.connections)]
             else:
                 requests = [shape.request(topic.id)] * shape.connections
-            counters = sequence_counters(requests[0], shape.records) if idempotent else ()
+            counters = sequence_counters(requests[0], shape.records) if of_producer else ()
+            start = topic.wire.end_offset(topic.name)
             frames = list(map(frame, requests))
             found = load(broker, frames, seconds, "-n", RUN_BYTES_MAX // len(frames[0]), *counters)
             ends = {topic.wire.end_offset(topic.name, index) for index in range(shape.partitions)}
-            if ends != {(1 + found["responses"]) * shape.records}:
+            if ends != {start + found["responses"] * shape.records}:
                 raise BenchmarkError(f"end offsets are {ends} after {found['responses']} responses")
             return found
 
@@ -119,6 +140,13 @@ def commit(partitions: int, broker: Broker) -> Iterator[Measure]:
         yield partial(load, broker, list(map(frame, requests)), expected=sample(topic, requests[0])[1])
 
 
+@contextmanager
+def list_offsets(partitions: int, broker: Broker) -> Iterator[Measure]:
+    with temporary_topic(broker, partitions) as topic:
+        request = operations.latest_offsets(topic, partitions)
+        yield partial(load, broker, [frame(request)] * 4, expected=sample(topic, request)[1])
+
+
 APPLICATION_TRAFFIC = Workload(
     title="Application traffic",
     method="A generator written in C keeps one request in flight on each of 16 connections, or 4 for batches"
@@ -147,11 +175,31 @@ VARIATIONS = Workload(
             for codec in (Codec.GZIP, Codec.SNAPPY, Codec.LZ4)
         },
         "Produce, 12 partitions of 10 records, idempotent": partial(
-            produce, Produce(12, 10), idempotent=True
+            produce, Produce(12, 10), of_producer=idempotent
         ),
         "OffsetCommit, 12 partitions": partial(commit, 12),
     },
     warm_up_s=75,
+)
+SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
+FEATURES = Workload(
+    title="Transactional producers, topic configs and offset lookups",
+    method="The same generator and checks. Produce requests have 12 partitions of 10 records. In the first"
+    " case each connection continues a transaction of its own. The 2 KB batches were appended one request at"
+    " a time.",
+    metrics=METRICS,
+    cases={
+        "Produce inside a transaction": partial(produce, Produce(12, 10), of_producer=transactional),
+        "Produce, lz4 with compression.type=lz4": partial(
+            produce, Produce(12, 10, codec=Codec.LZ4), configs={"compression.type": "lz4"}
+        ),
+        "Produce with LogAppendTime": partial(
+            produce, Produce(12, 10), configs={"message.timestamp.type": "LogAppendTime"}
+        ),
+        "ListOffsets, latest, 1,000 partitions": partial(list_offsets, 1000),
+        SMALL_BATCHES_CASE: partial(fetch, Fetch(12, 10, connections=4, batches=86)),
+    },
+    warm_up_s=70,
 )
 IDLE = Fetch(500, records=1, connections=1, offset=1)
 FETCH_PATH = Workload(

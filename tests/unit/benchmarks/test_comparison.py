@@ -1,12 +1,16 @@
 """The benchmark's schedule, warm-up rule, report and command line."""
 
 import os
+import re
 from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
 
 from benchmarks.compare.comparison import Comparison, Workload, is_flat
+from benchmarks.compare.host import ROOT
+from benchmarks.compare.programs import PROGRAMS
+from benchmarks.compare.publishing import merged
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.run import parse
@@ -51,6 +55,7 @@ def test_brokers_alternate(tmp_path):
     [
         ([1500, 1200, 1800], "1,500 ±20% | 1,000 ±0% | 1.50 | ≥ 1.5: met"),
         ([1490, 1490, 1490], "1,490 ±0% | 1,000 ±0% | 1.49 | ≥ 1.5: **missed**"),
+        ([2000, 1000, 4000], "2,000 ±75% | 1,000 ±0% | ≥ 1.5: not measured"),
         ([9000], "failed | 1,000 ±0% | ≥ 1.5: not measured"),
     ],
 )
@@ -75,6 +80,20 @@ def test_flatness(rates, jit_share, flat):
 def test_no_target_is_met_against_a_cold_kafka(tmp_path):
     _, report = compare(tmp_path, {OURS: [9, 9, 9], PEER: [1, 1, 1]})
     assert "| Empty fetch † | 9 ±0% | 1 ±0% | ≥ 1.5: not measured |" in report
+
+
+def test_publishing_replaces_only_what_was_measured(tmp_path):
+    titles = [one.title for one in (WORKLOADS | PROGRAMS).values()]
+    published = (ROOT / "docs" / "benchmarks.md").read_text()
+    _, report = compare(tmp_path, {OURS: [9, 9, 9], PEER: [1, 1, 1]})
+    once = merged(published, report, titles)
+    twice = merged(once, report, titles)
+    assert "| Empty fetch † | 9 ±0% |" in twice
+    (run,) = re.findall(r"--workloads headline`. Measured in \[run (\d+)\]\(#run-\1\)", twice)
+    assert f"## Run {run}\n" in twice
+    assert twice.count("## Run ") == once.count("## Run ")
+    for section in published.strip().split("\n\n## ")[1:]:
+        assert section in twice or section.startswith((WORKLOADS["headline"].title, "Run "))
 
 
 def test_every_target_is_measured():
