@@ -117,7 +117,7 @@ class DescriptorTable:
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
-        self._by_directory: dict[str, set[FileEntry]] = {}
+        self._by_path: dict[str, set[FileEntry]] = {}  # a file's entries, and those of a directory's files
         self._suspendable: dict[FileEntry, int] = {}  # to its number, oldest first
         self._pinned: set[FileEntry] = set()  # no path leads to these any more
         self._spares: list[Descriptor] = []
@@ -152,7 +152,7 @@ class DescriptorTable:
         """Rename a file or a directory of files, so that open ones can still be reopened."""
         with self._lock:
             self._pin(target)
-            moved = [*self._at(source), *self._by_directory.get(source, ())]
+            moved = list(self._by_path.get(source, ()))
             if moved:
                 os.replace(source, target)
                 for entry in moved:
@@ -237,17 +237,18 @@ class DescriptorTable:
                 entry.is_lost, entry.path, entry.descriptor = True, os.devnull, None
 
     def _at(self, path: str) -> list[FileEntry]:
-        return [entry for entry in self._by_directory.get(path.rpartition("/")[0], ()) if entry.path == path]
+        return [entry for entry in self._by_path.get(path, ()) if entry.path == path]
 
     def _index(self, entry: FileEntry) -> None:
-        self._by_directory.setdefault(entry.path.rpartition("/")[0], set()).add(entry)
+        for path in (entry.path, entry.path.rpartition("/")[0]):
+            self._by_path.setdefault(path, set()).add(entry)
 
     def _unindex(self, entry: FileEntry) -> None:
-        directory = entry.path.rpartition("/")[0]
-        entries = self._by_directory.get(directory, set())
-        entries.discard(entry)
-        if not entries:
-            self._by_directory.pop(directory, None)
+        for path in (entry.path, entry.path.rpartition("/")[0]):
+            entries = self._by_path.get(path, set())
+            entries.discard(entry)
+            if not entries:
+                self._by_path.pop(path, None)
 
 
 TABLE: Final = DescriptorTable()
