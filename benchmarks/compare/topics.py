@@ -14,6 +14,8 @@ from benchmarks.traffic import VERSIONS, BenchmarkError, Fetch, checked, error_c
 from harness.wire import Wire
 
 TIMEOUT_S = 60
+PARTITIONS_PER_REQUEST = 5000
+"""One request may not create 10,000."""
 
 
 @dataclass(frozen=True)
@@ -42,12 +44,16 @@ def wait_for_success(wire: Wire, request: m.Message) -> None:
 
 def create_topic(wire: Wire, partitions: int, configs: Mapping[str, str] | None = None) -> Topic:
     name = uuid.uuid4().hex[:12]
-    wanted = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=partitions, replication_factor=1)
+    first, *later = [*range(PARTITIONS_PER_REQUEST, partitions, PARTITIONS_PER_REQUEST), partitions]
+    wanted = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=first, replication_factor=1)
     wanted.configs = [
         m.CreateTopicsRequestCreatableTopicConfig(name=key, value=value)
         for key, value in (configs or {}).items()
     ]
     topic_id = bytes(checked(wire.ask(m.CreateTopicsRequest(topics=[wanted]), 7)).topics[0].topic_id)
+    for count in later:
+        grown = m.CreatePartitionsRequestCreatePartitionsTopic(name=name, count=count, assignments=None)
+        wire.ask(m.CreatePartitionsRequest(topics=[grown], timeout_ms=TIMEOUT_S * 1000), 3)
     wait_for_success(wire, Fetch(partitions).request(topic_id))
     return Topic(name, topic_id, wire)
 
