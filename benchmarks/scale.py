@@ -283,7 +283,9 @@ def main() -> None:
                         for one in dimension(broker, size):
                             figures = measure(broker, one, options.seconds)
                             found[one.title].append((f"{size:,} {name}", *figures))
-                            print(one.title, size, *map(number, figures), file=sys.stderr, flush=True)
+                            print(
+                                time.strftime("%X"), one.title, size, *map(number, figures), file=sys.stderr
+                            )
                     finally:
                         broker.wires.close()
                         broker.kill()

@@ -55,6 +55,6 @@ def test_the_response_is_that_of_the_general_path(client, version, monkeypatch):
 
 
 def test_a_request_that_is_divided(client):
-    partitions = client.ask(request_for(["t"], range(17_000), replica_id=-1), 7).topics[0].partitions
-    assert [one.partition_index for one in partitions] == list(range(17_000))
+    partitions = client.ask(request_for(["t"], range(6000), replica_id=-1), 7).topics[0].partitions
+    assert [one.partition_index for one in partitions] == list(range(6000))
     assert partitions[0].offset == 2

@@ -34,6 +34,7 @@ from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState, pack_producers_in_python
 from barnabas.system.region import FileSlice, LeasedFile
 from tests.support.message_values import random_message, random_scalar
 
@@ -149,6 +150,21 @@ def commit_cases(rng):
     yield native.extension.encode_records, encode_records_in_python, (fields * rng.choice((0, 1, 2, 70)),)
 
 
+def producer_cases(rng):
+    states = [ProducerState(random_scalar("int64", rng)) for _ in range(rng.randrange(4))]
+    for state in states:
+        state.epoch, state.coordinator_epoch = random_scalar("int16", rng), random_scalar("int32", rng)
+        state.last_timestamp = random_scalar("int64", rng)
+        state.txn_first_offset = rng.choice((None, rng.getrandbits(63)))
+        sequence = rng.choice((-1, 2**31 - 9))
+        for _ in range(rng.randrange(10)):
+            delta = rng.choice((0, 0, 3, 2**29))
+            sequence = (sequence + delta + (1 if rng.random() < 0.9 else 2)) % 2**31
+            last = sequence if rng.random() < 0.95 else -1  # coordinators use no sequences
+            state.add_batch(BatchMetadata(last, rng.getrandbits(63), delta, random_scalar("int64", rng)))
+    yield native.extension.pack_producers, pack_producers_in_python, (states,)
+
+
 def decode_header(extension, frame):
     with mock.patch.object(frames, "extension", extension):
         return frames.decode_request_header(frame)
@@ -177,7 +193,15 @@ def compare(rounds, seed):
     """Return the share of inputs that both accepted; raise where the two differ."""
     rng, accepted = random.Random(seed), []
     for number in range(rounds):
-        kinds = record_cases, request_cases, response_cases, commit_cases, header_cases, duration_cases
+        kinds = (
+            record_cases,
+            request_cases,
+            response_cases,
+            commit_cases,
+            header_cases,
+            duration_cases,
+            producer_cases,
+        )
         for in_c, reference, arguments in (case for kind in kinds for case in kind(rng)):
             expected = outcome(reference, *arguments)
             assert outcome(in_c, *arguments) == expected, (seed, number, in_c)

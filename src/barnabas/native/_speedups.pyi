@@ -16,6 +16,7 @@ from barnabas.replica.grants import Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.system.disk import Buffer
 from barnabas.system.region import FileSlice
 
@@ -88,12 +89,13 @@ class Extension(Protocol):
     ) -> bytes | None: ...
     def encode_offset_commit(self, key: Any, value: Any, /) -> tuple[bytes, bytes] | None: ...
 
-    # Records
+    # Records and producers
     def walk_records(self, section: Buffer, count: int, /) -> tuple[int, int, int, int]: ...
     def locate_records(
         self, section: bytes, position: int, count: int, wants_keys: bool, /
     ) -> tuple[list[int], list[int], list[bytes | None], list[int]]: ...
     def encode_records(self, pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]: ...
+    def pack_producers(self, states: list[ProducerState], /) -> tuple[bytes, bytes]: ...
 
     # Connections
     def count_request(

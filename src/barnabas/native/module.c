@@ -9,6 +9,7 @@ static PyMethodDef functions[] = {
     {"decode_message", decode_message, METH_VARARGS, "See protocol/native_decoder.py."},
     {"encode_offset_commit", encode_offset_commit, METH_VARARGS, "See coordinator/groups/record_codec.py."},
     {"encode_records", encode_records, METH_O, "See protocol/record_batch_builder.py."},
+    {"pack_producers", pack_producers, METH_O, "See storage/producer_state/entry.py."},
     {"decode_header", (PyCFunction)(void (*)(void))decode_header, METH_FASTCALL, "See protocol/frames.py."},
     {"count_request", (PyCFunction)(void (*)(void))count_request, METH_FASTCALL, "See handlers/request_times.py."},
     {"produce", produce, METH_VARARGS, "See handlers/fast_produce.py."},

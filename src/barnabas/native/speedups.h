@@ -85,6 +85,7 @@ PyObject *encode_produce_response(PyObject *module, PyObject *args);
 PyObject *decode_message(PyObject *module, PyObject *args);
 PyObject *encode_offset_commit(PyObject *module, PyObject *args);
 PyObject *encode_records(PyObject *module, PyObject *pairs);
+PyObject *pack_producers(PyObject *module, PyObject *states);
 PyObject *decode_header(PyObject *module, PyObject *const *args, Py_ssize_t count);
 PyObject *count_request(PyObject *module, PyObject *const *args, Py_ssize_t count);
 PyObject *produce(PyObject *module, PyObject *args);

@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from barnabas.native import accelerated
 from barnabas.protocol.record_batch import TIMESTAMP_TYPE_BIT
 from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.producer_state import snapshots
@@ -154,3 +155,12 @@ class ProducerState:
             self.coordinator_epoch,
             snapshots.NO_OFFSET if self.txn_first_offset is None else self.txn_first_offset,
         )
+
+
+def pack_producers_in_python(states: list[ProducerState], /) -> tuple[bytes, bytes]:
+    """Return the entries of a snapshot and of its recent batches; the reference for `native/producers.c`."""
+    batches = (entry for state in states for entry in state.batch_entries())
+    return snapshots.pack(state.snapshot() for state in states), snapshots.pack(batches)
+
+
+pack_producers = accelerated("pack_producers", pack_producers_in_python)

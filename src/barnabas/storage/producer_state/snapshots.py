@@ -51,9 +51,19 @@ class SnapshotError(ValueError):
 
 def encode(entries: Iterable[SnapshotEntry]) -> bytes:
     """Return a snapshot file's content."""
-    packed = [_ENTRY.pack(*entry) for entry in entries]
-    body = _COUNT.pack(len(packed)) + b"".join(packed)
-    return _HEADER.pack(VERSION, crc32c(body, 0)) + body
+    packed = pack(entries)
+    return header_for(packed) + packed
+
+
+def pack(entries: Iterable[SnapshotEntry]) -> bytes:
+    """Return the bytes of the entries."""
+    return b"".join([_ENTRY.pack(*entry) for entry in entries])
+
+
+def header_for(packed: bytes) -> bytes:
+    """Return what precedes these entries in a file."""
+    count = _COUNT.pack(len(packed) // _ENTRY.size)
+    return _HEADER.pack(VERSION, crc32c(packed, crc32c(count, 0))) + count
 
 
 def decode(content: bytes) -> list[SnapshotEntry]:

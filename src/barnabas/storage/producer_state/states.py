@@ -21,7 +21,13 @@ from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state import snapshots
-from barnabas.storage.producer_state.entry import NO_EPOCH, SEQUENCE_MAX, BatchMetadata, ProducerState
+from barnabas.storage.producer_state.entry import (
+    NO_EPOCH,
+    SEQUENCE_MAX,
+    BatchMetadata,
+    ProducerState,
+    pack_producers,
+)
 from barnabas.storage.producer_state.snapshots import SnapshotEntry
 from barnabas.storage.segment import file_stem
 from barnabas.system.disk import Buffer, Disk, rewrite
@@ -408,16 +414,16 @@ class ProducerStates:
         if self.map_end_offset <= self._last_snapshot_offset:
             return
         # Sorted, so that equal states give equal files.
-        states = [self._producers[producer_id] for producer_id in sorted(self._producers)]
-        if batches := [entry for state in states for entry in state.batch_entries()]:
+        entries, batches = pack_producers(sorted(self._producers.values(), key=attrgetter("producer_id")))
+        if batches:
             self._write(self.batches_path(self.map_end_offset), batches)  # first, in case of a kill
-        self._write(self.path(self.map_end_offset), [state.snapshot() for state in states])
+        self._write(self.path(self.map_end_offset), entries)
         self._snapshots.add(self.map_end_offset)
         self._last_snapshot_offset = self.map_end_offset
 
-    def _write(self, path: str, entries: list[SnapshotEntry]) -> None:
+    def _write(self, path: str, entries: bytes) -> None:
         with closing(self._disk.open(path, create=True)) as file:
-            rewrite(file, snapshots.encode(entries))
+            rewrite(file, snapshots.header_for(entries) + entries)
 
     def earlier(self, first_offset: int, offset: int, now_ms: int) -> "ProducerStates":
         """Return a separate state from the newest snapshot in a range. Both share new snapshots."""

@@ -1,0 +1,59 @@
+/* The entries of a producer snapshot and of its recent batches. A segment roll waits for them, and a partition may
+ * know a million producers. The reference is pack_producers_in_python in storage/producer_state/entry.py. */
+#include "fast_path.h"
+
+enum { BATCHES_REMEMBERED = 5, RUN_MAX = 1 << 30 };
+
+/* A BatchMetadata. Arithmetic on it is unsigned where a snapshot file could have given any value. */
+typedef struct {
+    int64_t last_sequence, last_offset, offset_delta, timestamp;
+} Remembered;
+
+static Remembered batch_at(PyObject *batches, Py_ssize_t index) {
+    PyObject *item = PySequence_GetItem(batches, index);
+    Remembered batch = {field_of(item, 0), field_of(item, 1), field_of(item, 2), field_of(item, 3)};
+    Py_XDECREF(item);
+    return batch;
+}
+
+static void put_entry(Writer *w, PyObject *state, Remembered batch, int64_t coordinator_epoch, int64_t txn_offset) {
+    put_int(w, 8, INT(state, producer_id));
+    put_int(w, 2, INT(state, epoch));
+    put_int(w, 4, batch.last_sequence);
+    put_int(w, 8, batch.last_offset);
+    put_int(w, 4, batch.offset_delta);
+    put_int(w, 8, batch.timestamp);
+    put_int(w, 4, coordinator_epoch);
+    put_int(w, 8, txn_offset);
+}
+
+/* The part of the run before the remembered batches, as if it were one batch. */
+static void put_older_batches(Writer *w, PyObject *state, Remembered oldest, int64_t last_sequence) {
+    int64_t end = last_sequence - ((last_sequence - oldest.last_sequence + oldest.offset_delta) & INT32_MAX);
+    int64_t run_start = INT(state, run_start), count = end - Py_MAX(run_start, last_sequence - RUN_MAX);
+    int64_t last_offset = (int64_t)((uint64_t)oldest.last_offset - oldest.offset_delta - 1);
+    Remembered older = {(end - 1) & INT32_MAX, last_offset, count - 1, INT(state, run_max_timestamp)};
+    if (count > 0) put_entry(w, state, older, -1, -1);
+}
+
+static void put_producer(Writer *snapshot, Writer *recent, PyObject *state) {
+    PyObject *batches = SLOT(state, batches), *txn_offset = SLOT(state, txn_first_offset);
+    Py_ssize_t count = batches ? PySequence_Size(batches) : 0;
+    Remembered last = count > 0 ? batch_at(batches, count - 1) : (Remembered){-1, -1, 0, 0};
+    last.timestamp = INT(state, last_timestamp);
+    put_entry(snapshot, state, last, INT(state, coordinator_epoch), txn_offset == Py_None ? -1 : as_int(txn_offset));
+    if (count < 2 || last.last_sequence < 0) return;
+    if (count >= BATCHES_REMEMBERED) put_older_batches(recent, state, batch_at(batches, 0), last.last_sequence);
+    for (Py_ssize_t i = 0; i < count; i++) put_entry(recent, state, batch_at(batches, i), -1, -1);
+}
+
+PyObject *pack_producers(PyObject *Py_UNUSED(module), PyObject *states) {
+    Writer snapshot = {0}, recent = {0};
+    Py_ssize_t count = PyList_Size(states);
+    for (Py_ssize_t i = 0; i < count && !PyErr_Occurred(); i++)
+        put_producer(&snapshot, &recent, PyList_GetItem(states, i));
+    PyObject *result = PyErr_Occurred() ? NULL : Py_BuildValue("NN", take_bytes(&snapshot), take_bytes(&recent));
+    PyMem_Free(snapshot.bytes);
+    PyMem_Free(recent.bytes);
+    return result;
+}
