@@ -16,6 +16,7 @@ from pathlib import Path
 from statistics import median
 
 from barnabas.testing import KafkaBroker
+from benchmarks.tables import number, table, verdict
 from harness.libraries import Clone, environment
 
 TARGET = 2
@@ -63,10 +64,12 @@ def main() -> None:
             starts[language] = partial(program_ms, cleanup.enter_context(program))
         times = [{language: start() for language, start in starts.items()} for _ in range(rounds + 1)]
     later = {language: median(one[language] for one in times[1:]) for language in starts}
+    rows = [["Language", "First, ms", "Later, ms", "Ratio to Python", "Target"]]
     for language, ms in later.items():
-        target = "" if language == "python" else f" (target: at most {TARGET})"
         first_ms, ratio = times[0][language], ms / later["python"]
-        print(f"{language:7} first {first_ms:6.0f} ms  later {ms:5.1f} ms  {ratio:.2f} x python{target}")
+        target = "" if language == "python" else verdict(ratio, TARGET)
+        rows.append([language, number(first_ms), number(ms), f"{ratio:.2f}", target])
+    print(table(rows))
 
 
 if __name__ == "__main__":
