@@ -248,6 +248,9 @@ class SimulatedCluster(Cluster):
             30, sleep=lambda s: world.run_for(int(s * 1000)), now_s=lambda: world.now_ms / 1000
         )
 
+    def begin_shutdown(self):
+        """No request is in flight, and retries take no real time."""
+
     def _connect(self, _host, port):
         def request(_api_key, message, _extra_wait_s=0):
             if (response := self.world.ask(port, message)) is None:

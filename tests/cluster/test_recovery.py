@@ -9,7 +9,10 @@ from click.testing import CliRunner
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.cli import cluster as cluster_command
+from barnabas.client.errors import ClientError
 from barnabas.client.recovery import Choice, ReplicaLog, rank_choices
+from barnabas.cluster.loss_consent import LossConsent
+from barnabas.controller.config_changes import ConfigOperation
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.recovery_configs import ACCEPTED_LOSS, config_name, stored_decisions
 from barnabas.protocol import messages as m
@@ -210,6 +213,52 @@ def test_r21_consent_does_not_cover_what_the_elected_leader_loses_later(stage):
     assert (stage.state.isr, stage.values(1), stage.values(2)) == ((3,), [b"a", b"b"], [b"a", b"b"])
 
 
+def test_r21_a_reassignment_that_replaces_the_leader_is_no_consent(stage):
+    stage.start(4)
+    stage.ask(1, requests.reassign(TOPIC, 0, [4, 2, 3]))
+    stage.run_until(lambda: stage.state.leader == 4)
+    stage.run_for(200)
+    assert not stage.services(2).replication.controller.observer.unclean_elections.latest
+    stage.replica(4).truncate_to(0)
+    crash(stage, 3, 2, 4)
+    start(stage, 2, 3, 4)
+    assert (stage.state.isr, stage.values(2), stage.values(3)) == ((4,), [b"a"], [b"a"])
+
+
+@pytest.mark.parametrize("is_stored", [True, False])
+def test_r21_spent_consent_does_not_return_when_the_metadata_is_replayed(stage, is_stored, monkeypatch):
+    if not is_stored:
+        monkeypatch.setattr(LossConsent, "_is_responsible", lambda *_: False)
+    elect_uncleanly(stage)
+    start(stage, 2)
+    stage.ask(3, requests.reassign(TOPIC, 0, [3, 2]))
+    stage.run_for(2000)
+    assert not list(stored_decisions(stage.image))
+    crash(stage, 2)
+    stage.replica(3).truncate_to(0)
+    crash(stage, 3)
+    start(stage, 2, 3)
+    assert (stage.state.isr, stage.values(2)) == ((3,), [b"a"])
+
+
+def test_r21_deleting_the_consent_revokes_it(stage):
+    elect_uncleanly(stage)
+    ((name, _),) = stored_decisions(stage.image)
+    deletion = requests.set_config(ConfigResourceType.BROKER, "", name, None)
+    deletion.resources[0].configs[0].config_operation = ConfigOperation.DELETE
+    stage.ask(3, deletion)
+    start(stage, 1, 2)
+    assert (stage.state.isr, stage.values(1)) == ((3,), [b"a", b"b"])
+
+
+def test_r21_a_follower_whose_records_have_expired_needs_no_consent(stage):
+    lose_power(stage)
+    for node_id in (2, 3):
+        stage.replica(node_id).log.advance_log_start(stage.replica(node_id).high_watermark)
+    stage.wait_for_isr(1, 2, 3)
+    assert stage.produce(b"next") == E.NONE
+
+
 @pytest.mark.parametrize("value", ["", "yes", "epoch=-1 offset=0 replicas=2,3", f"epoch={'9' * 5000}"])
 def test_r21_a_malformed_consent_allows_nothing(stage, value):
     lose_power(stage)
@@ -397,11 +446,21 @@ def test_the_command_lists_the_choices_and_needs_execute(stage):
     ]
     (listed,) = json.loads(run_command(stage, "--keep", "2", "--output", "json").stdout)
     assert (listed["keep"], listed["choices"][0]["broker"]) == (2, 3)
-    assert run_command(stage, "--topic", TOPIC, "--partition", "1").stdout == "0 partitions stuck\n"
+    with pytest.raises(ClientError, match="there is no partition 1"):
+        run_command(stage, "--topic", TOPIC, "--partition", "1")
     assert stage.state.isr == (1,)
     done = run_command(stage, "--execute")
     assert (done.exit_code, done.stderr.splitlines()[-1]) == (0, "barnabas: all replicas are in sync")
     assert_continues_with(stage, b"a", b"b", b"c")
+
+
+def test_a_command_that_gives_up_leaves_the_partition_writable(stage):
+    lose_power(stage, second=())
+    stage.wait_for_isr(1, 2)
+    assert run_command(stage, "--execute", "--wait", "0").exit_code == 1
+    stage.wait_for_isr(1, 2)
+    write(stage, b"x")
+    assert (stage.values(3), list(stored_decisions(stage.image))) == ([b"a", b"b", b"c"], [])
 
 
 @pytest.mark.parametrize(
@@ -436,6 +495,9 @@ def test_r24_after_power_failures_and_elections_one_command_ends_with_full_isrs(
                 leader = stage.image.partition(TOPIC, number).leader
                 assert stage.result(leader, requests.produce(stage.topic_id, number, batch)).error_code == 0
                 stage.run_for(chance.randrange(200))
+            stage.ask(1, requests.reassign(TOPIC, 0, chance.sample([1, 2, 3], 2)))
+            stage.ask(1, requests.reassign(TOPIC, 0, chance.sample([1, 2, 3], 3)))
+            stage.run_for(500)
             for node_id in (1, 2, 3, CONTROLLER):
                 stage.kill(node_id, power=True)
             stage.start(CONTROLLER)

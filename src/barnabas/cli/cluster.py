@@ -18,6 +18,7 @@ from barnabas.cli.output import Cell, Column, counted, print_json, print_line, p
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.address import address_text, parse_address
+from barnabas.client.errors import ClientError
 from barnabas.client.recovery import Recovery, StuckPartition
 from barnabas.client.replication import ClusterStatus, describe_cluster
 from barnabas.config.definitions import broker_definition
@@ -29,6 +30,7 @@ from barnabas.metadata.records import MetadataError
 from barnabas.system.disk import OsDisk
 
 _RECOVERY_STEP_S = 0.5
+_WITHDRAWALS_MAX = 20
 
 _PER_NODE = (
     "node.id",
@@ -199,6 +201,8 @@ def describe(
                 f"broker {node} at offset {end} (epoch {epoch})" for node, (epoch, end) in ends
             )
             print_line(f"{one.topic}-{one.partition} ends on {listed}")
+    if any(one.leader < 0 or "stuck" in one.problems.values() for one in shown):
+        print_line("`barnabas cluster recover` compares the logs of the partitions that are stuck")
 
 
 def _print_brokers(status: ClusterStatus) -> None:
@@ -238,7 +242,7 @@ def _print_brokers(status: ClusterStatus) -> None:
     type=click.IntRange(0),
     multiple=True,
     metavar="BROKER",
-    help="Go on although this broker is down. If it returns, it discards what the kept log lacks.",
+    help="Go on although this broker is down. It later discards what a kept log lacks.",
 )
 @click.option(
     "--wait",
@@ -285,7 +289,14 @@ def recover(
         else:
             _print_stuck(stuck, kept)
         if execute:
-            _run_recovery(recovery, lambda: cluster.retry.run(recovery.step, cluster.close), wait_s)
+            try:
+                with termination_as_interrupt():
+                    _run_recovery(recovery, lambda: cluster.retry.run(recovery.step, cluster.close), wait_s)
+            except BaseException:
+                cluster.begin_shutdown()
+                _withdraw(recovery)
+                raise
+            print_notice(f"all replicas are in sync{', apart from those of --without' * bool(without)}")
         elif stuck:
             print_notice("nothing was changed; --execute continues with the logs that are marked as kept")
 
@@ -319,7 +330,6 @@ def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: flo
                 print_notice(notice)
         before = notices
         if not recovery.incomplete:
-            print_notice("all replicas are in sync")
             return
         if time.monotonic() >= deadline_s:
             raise CommandFailed(
@@ -327,6 +337,16 @@ def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: flo
                 "`barnabas cluster describe --under-replicated`, and run this command again"
             )
         time.sleep(_RECOVERY_STEP_S)
+
+
+def _withdraw(recovery: Recovery) -> None:
+    """Give partitions their leaders back. A replica that is just stepping aside takes a moment to show it."""
+    with suppress(ClientError):
+        for attempt in range(_WITHDRAWALS_MAX):
+            if not recovery.withdraw() and attempt > 1:
+                return
+            time.sleep(_RECOVERY_STEP_S)
+    print_notice("some partitions may have no leader now; run this command again")
 
 
 @command.command()

@@ -15,7 +15,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import CONFIG_CHANGES_MAX
 from barnabas.client import configs
 from barnabas.client.cluster import Cluster, PartitionInfo
-from barnabas.client.errors import BrokerError
+from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.replication import PartitionStatus, describe_cluster
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.recovery_configs import ACCEPTED_LOSS, CHOSEN_REPLICA, AcceptedLoss, config_name
@@ -23,7 +23,12 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 
 _BEYOND_ANY_LOG: Final = 2**62
-_UNCLEAN: Final = 1
+_PREFERRED, _UNCLEAN = 0, 1
+_NOT_ELECTED: Final = (
+    ErrorCode.ELECTION_NOT_NEEDED,
+    ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE,
+    ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
+)
 _STEPS_TO_STEP_ASIDE: Final = 20
 """After this many steps, a replica that is still online is taken to be on a broker that cannot step aside."""
 
@@ -161,7 +166,7 @@ class Recovery:
     Args:
         topics, partitions: empty for all.
         keep: the broker whose log is kept; None for the most complete one.
-        without: brokers that are not waited for. They later discard what the kept log lacks.
+        without: brokers that are not waited for. They later discard what a kept log lacks.
 
     Attributes:
         incomplete: after `survey`, the partitions with a replica outside the ISR, apart from `without`.
@@ -183,17 +188,22 @@ class Recovery:
         self._keep = keep
         self._without = set(without)
         self._waited: Counter[tuple[str, int, int]] = Counter()
+        self._handing_over: dict[tuple[str, int], PartitionInfo] = {}
         self._stopping: dict[tuple[str, int], set[int]] = {}
 
     def survey(self) -> list[StuckPartition]:
         """Return the stuck partitions. Changes nothing."""
         for one in self.incomplete:
             self._cluster.forget_topic(one.topic)  # it may have been deleted
-        self.incomplete = [
+        selected = [
             one
             for one in describe_cluster(self._cluster, self._topics).partitions
-            if (one.leader < 0 or set(one.replicas) - set(one.isr) - self._without)
-            and (not self._partitions or one.partition in self._partitions)
+            if not self._partitions or one.partition in self._partitions
+        ]
+        if unknown := set(self._partitions).difference(one.partition for one in selected):
+            raise ClientError(f"there is no partition {min(unknown)}")
+        self.incomplete = [
+            one for one in selected if one.leader < 0 or set(one.replicas) - set(one.isr) - self._without
         ]
         return list(filter(None, map(self._examine, self.incomplete)))
 
@@ -241,14 +251,32 @@ class Recovery:
                 decisions[config_name(ACCEPTED_LOSS, key)] = str(logs.consent())
                 continue
             decisions[config_name(CHOSEN_REPLICA, key)] = str(kept.broker)
+            self._handing_over.setdefault((one.topic, one.partition), info)
             if rivals := set(info.replicas) - {kept.broker, *info.offline}:
                 notices += self._wait_for(rivals, one, kept.broker)
             else:
                 elections.append(info)
         _store(self._cluster, decisions)
         if elections:
-            _elect(self._cluster, elections)
+            _elect(self._cluster, _UNCLEAN, elections)
         return notices if self._stopping else [*notices, *self._obstacles(stuck)]
+
+    def withdraw(self) -> list[str]:
+        """Let the replicas return that have stepped aside. Return the partitions that are still offline."""
+        asked = self._handing_over.values()
+        keys = ((one.topic_id, one.partition) for one in asked)
+        _store(self._cluster, {config_name(CHOSEN_REPLICA, key): None for key in keys})
+        had_leader = {(one.topic, one.partition) for one in asked if one.leader >= 0}
+        topics = self._cluster.topics(sorted({topic for topic, _ in had_leader}))
+        offline = [
+            one
+            for topic in topics
+            for one in topic.partitions
+            if (one.topic, one.partition) in had_leader and one.leader < 0
+        ]
+        if offline:  # the controller does not elect a replica by itself when its directory returns
+            _elect(self._cluster, _PREFERRED, offline)
+        return [f"{one.topic}-{one.partition}" for one in offline]
 
     def _wait_for(self, rivals: set[int], stuck: StuckPartition, kept: int) -> Iterator[str]:
         """Name the brokers that do not step aside, one set at a time: another partition may need them."""
@@ -275,9 +303,11 @@ class Recovery:
                 yield f"{name} cannot be recovered: {kept}"
 
 
-def _store(cluster: Cluster, decisions: Mapping[str, str]) -> None:
+def _store(cluster: Cluster, decisions: Mapping[str, str | None]) -> None:
     changes = [
-        configs.Alteration(operation=configs.Operation.SET, name=name, value=value)
+        configs.Alteration(
+            operation=configs.Operation.SET if value else configs.Operation.DELETE, name=name, value=value
+        )
         for name, value in decisions.items()
     ]
     all_brokers = configs.Resource(kind=ConfigResourceType.BROKER, name="")
@@ -285,16 +315,16 @@ def _store(cluster: Cluster, decisions: Mapping[str, str]) -> None:
         configs.alter(cluster, all_brokers, changes[start : start + CONFIG_CHANGES_MAX])
 
 
-def _elect(cluster: Cluster, partitions: Collection[PartitionInfo]) -> None:
+def _elect(cluster: Cluster, election_type: int, partitions: Collection[PartitionInfo]) -> None:
     def check(response: Any) -> None:
         results = (one for topic in response.replica_election_results for one in topic.partition_result)
         for code in (response.error_code, *(one.error_code for one in results)):
-            if code not in (0, ErrorCode.ELECTION_NOT_NEEDED, ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE):
+            if code and code not in _NOT_ELECTED:
                 raise BrokerError(code, "electing leaders")
 
     topics = [
         m.ElectLeadersRequestTopicPartitions(topic=topic, partitions=[one.partition for one in some])
         for topic, some in groupby(partitions, attrgetter("topic"))
     ]
-    request = m.ElectLeadersRequest(election_type=_UNCLEAN, topic_partitions=topics)
+    request = m.ElectLeadersRequest(election_type=election_type, topic_partitions=topics)
     cluster.request_controller(ApiKey.ELECT_LEADERS, request, check)

@@ -38,8 +38,7 @@ class PartitionStatus:
     Attributes:
         lag: the records each follower lacks; None if it or the leader did not respond.
         problems: for each replica on an active broker that cannot work: offline, or stuck as a follower.
-        log_ends: the leader epoch and log end offset of each replica that responded. The highest pair is
-            the most complete log.
+        log_ends: the leader epoch and log end offset of each replica that responded.
     """
 
     topic: str

@@ -15,6 +15,7 @@ from typing import Any, Final
 from barnabas.base.limits import CONFIG_CHANGES_MAX
 from barnabas.client.errors import error_name
 from barnabas.cluster.remote_controller import RemoteController
+from barnabas.cluster.unclean_elections import has_full_isr
 from barnabas.controller.config_changes import ConfigOperation
 from barnabas.metadata import recovery_configs
 from barnabas.metadata.features import ACCEPTS_DATA_LOSS, STORES_CONSENT
@@ -137,13 +138,13 @@ class LossConsent:
     def _changes(self) -> Iterator[tuple[str, str | None]]:
         for key, loss in list(self._elections.latest.items()):
             state, stored = self._state(key), recovery_configs.accepted_loss(self._image, key)
-            if state is None or _is_complete(state):
+            if state is None or has_full_isr(state):
                 del self._elections.latest[key]
             elif (stored is None or stored.leader_epoch < loss.leader_epoch) and self._is_responsible(state):
                 yield config_name(ACCEPTED_LOSS, key), str(self._with_end_offset(key, loss))
         for name, key in recovery_configs.stored_decisions(self._image):
             state = self._state(key)
-            is_spent = state is None or _is_complete(state)
+            is_spent = state is None or has_full_isr(state)
             if name != config_name(ACCEPTED_LOSS, key):
                 is_spent |= recovery_configs.chosen_replica(self._image, key) is None
             if is_spent and self._is_responsible(state):
@@ -176,7 +177,3 @@ class LossConsent:
 
 def _all_replicas(partition: Partition) -> AcceptedLoss:
     return AcceptedLoss(leader_epoch=partition.leader_epoch, replicas=partition.replica_set.replicas)
-
-
-def _is_complete(state: PartitionImage) -> bool:
-    return set(state.replicas) <= set(state.isr)

@@ -242,8 +242,7 @@ class MetadataObserver:
 
     def _replay(self, entry: LogRecord, image: MetadataImage, delta: MetadataDelta) -> None:
         if entry.record is not None:
-            if entry.record.type_name == "PartitionChangeRecord":
-                self.unclean_elections.note(entry.record.message, entry.timestamp, image)
+            self.unclean_elections.note(entry, image)
             if entry.record.type_name != "NoOpRecord":  # two a second on an idle cluster
                 image.replay(entry.record, delta)
         elif entry.control is ControlType.KRAFT_VERSION:
@@ -280,6 +279,7 @@ class MetadataObserver:
                 self._replay(entry, loaded, ignored)
             self._check_continues(loaded, end_offset)
             self._uncommitted.clear()
+            self.unclean_elections.latest.clear()  # the skipped records may have ended them
             self.end_offset, self._last_epoch = end_offset, epoch
             self.position = MetadataPosition(end_offset - 1)
             self._publish(swap_image(self.image, loaded))

@@ -306,6 +306,7 @@ class ReplicaFetcher:
         partition, leader = one.partition, self._leader_id
         # Compaction can remove a whole epoch from the leader, which moves the cut but loses nothing.
         lost_from = leader_end_offset if partition.log.config.compact else offset
+        lost_from = max(lost_from, partition.log.log_start_offset)
         if lost_from < partition.high_watermark:
             lost = f"the committed offsets {lost_from} to {partition.high_watermark - 1}"
             if not (self._accepts_loss(partition) or (yield from self._is_accepted(one))):

@@ -7,13 +7,20 @@ has the same record, but nobody has agreed to a loss.
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from barnabas.controller.partition_changes import RECOVERING
 from barnabas.metadata.batches import LogRecord
-from barnabas.metadata.image import NO_LEADER, MetadataImage, merge_partition
-from barnabas.metadata.recovery_configs import AcceptedLoss, PartitionId
+from barnabas.metadata.image import (
+    NO_LEADER,
+    ConfigResourceType,
+    MetadataImage,
+    PartitionImage,
+    merge_partition,
+)
+from barnabas.metadata.recovery_configs import AcceptedLoss, PartitionId, partition_of
 
 
 class UncleanElections:
-    """The latest such election of each partition, until its ISR is full again."""
+    """The latest such election of each partition, until its consent is stored or its ISR is full."""
 
     def __init__(self) -> None:
         self.latest: dict[PartitionId, AcceptedLoss] = {}
@@ -29,29 +36,52 @@ class UncleanElections:
         """Look at whole batches before the replay: a registration can follow the election it caused."""
         self._distrusted = set(_registrations(entries))
 
-    def note(self, change: Any, timestamp: int, image: MetadataImage) -> None:
-        """Look at a PartitionChangeRecord before it is applied to the image."""
+    def note(self, entry: LogRecord, image: MetadataImage) -> None:
+        """Look at a record before it is applied to the image."""
+        assert entry.record is not None
+        if entry.record.type_name == "PartitionChangeRecord":
+            self._note_change(entry.record.message, entry.timestamp, image)
+        elif entry.record.type_name == "ConfigRecord":
+            self._note_config(entry.record.message)
+
+    def _note_config(self, config: Any) -> None:
+        if (config.resource_type, config.resource_name) != (ConfigResourceType.BROKER, ""):
+            return
+        key, stored = partition_of(config.name), AcceptedLoss.parse(config.value or "")
+        if key in self.latest and stored and stored.leader_epoch >= self.latest[key].leader_epoch:
+            del self.latest[key]
+
+    def _note_change(self, change: Any, timestamp: int, image: MetadataImage) -> None:
         key = bytes(change.topic_id), change.partition_id
         topic = image.topics_by_id.get(key[0])
         before = topic.partitions.get(key[1]) if topic else None
         if before is None:
             return
         eligible = before.eligible_leader_replicas
-        if change.leader < 0 or change.leader in (*before.isr, *eligible):
-            if key in self.latest and set(before.replicas) <= set(change.isr or ()):
-                del self.latest[key]
+        is_outsider = change.leader >= 0 and change.leader not in (*before.isr, *eligible)
+        if not is_outsider and key not in self.latest:
+            return
+        after = merge_partition(before, change)
+        # A reassignment can also make an outsider the leader, in the record that adds it to the ISR.
+        if not is_outsider or after.leader_recovery_state != RECOVERING:
+            if has_full_isr(after):
+                self.latest.pop(key, None)
             return
         if change.leader in before.last_known_elr and all(
             (timestamp, one) in self._distrusted for one in eligible
         ):
             return
-        after = merge_partition(before, change)
         covered = after.replicas
         if before.leader == NO_LEADER:
             # The election takes the first live replica, which another live one may be ahead of.
             covered = tuple(one for one in covered if one not in image.brokers or image.brokers[one].fenced)
         if covered:
             self.latest[key] = AcceptedLoss(leader_epoch=after.leader_epoch, replicas=covered)
+
+
+def has_full_isr(partition: PartitionImage) -> bool:
+    """Return whether every replica matches the leader, so that none needs consent any more."""
+    return set(partition.replicas) <= set(partition.isr)
 
 
 def _registrations(entries: Sequence[LogRecord]) -> Iterator[tuple[int, int]]:

@@ -41,6 +41,14 @@ class AcceptedLoss:
     end_offset: int = 0
     replicas: tuple[int, ...]
 
+    @classmethod
+    def parse(cls, text: str) -> AcceptedLoss | None:
+        """Return the consent in a config's value. A malformed one allows nothing."""
+        if (found := _LOSS.fullmatch(text)) is None:
+            return None
+        replicas = tuple(map(int, found[3].split(",")))
+        return cls(leader_epoch=int(found[1]), end_offset=int(found[2]), replicas=replicas)
+
     def __str__(self) -> str:
         return (
             f"epoch={self.leader_epoch} offset={self.end_offset} replicas={','.join(map(str, self.replicas))}"
@@ -52,20 +60,22 @@ def config_name(decision: str, partition: PartitionId) -> str:
     return f"{RECOVERY_PREFIX}{decision}.{uuid_text(partition[0])}.{partition[1]}"
 
 
+def partition_of(name: str) -> PartitionId | None:
+    """Return the partition that a key names; None for any other config."""
+    found = _KEY.fullmatch(name)
+    return (uuid_from_text(found[1]), int(found[2])) if found else None
+
+
 def stored_decisions(image: MetadataImage) -> Iterator[tuple[str, PartitionId]]:
     """Yield the key and the partition of each decision."""
     for name in image.config(ConfigResourceType.BROKER, ""):
-        if found := _KEY.fullmatch(name):
-            yield name, (uuid_from_text(found[1]), int(found[2]))
+        if partition := partition_of(name):
+            yield name, partition
 
 
 def accepted_loss(image: MetadataImage, partition: PartitionId) -> AcceptedLoss | None:
-    """Return the stored consent. A malformed one allows nothing."""
-    found = _LOSS.fullmatch(_value(image, ACCEPTED_LOSS, partition))
-    if found is None:
-        return None
-    replicas = tuple(map(int, found[3].split(",")))
-    return AcceptedLoss(leader_epoch=int(found[1]), end_offset=int(found[2]), replicas=replicas)
+    """Return the stored consent."""
+    return AcceptedLoss.parse(_value(image, ACCEPTED_LOSS, partition))
 
 
 def chosen_replica(image: MetadataImage, partition: PartitionId) -> int | None:
