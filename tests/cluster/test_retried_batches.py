@@ -172,7 +172,8 @@ def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, k
             replicas = ASSIGNMENT if in_flight == 5 else [(1, 2, 3)] * PARTITIONS
             cluster.create_topic(topic, replicas, min_insync_replicas="2")
         log_path = tmp_path / "java.log"
-        with JavaClients(cluster.bootstrap, topics, log_path, pause_us=100_000, refresh_ms=1000) as java:
+        pause_us = 100_000 if in_flight == 5 else 300_000  # so that each request has one batch
+        with JavaClients(cluster.bootstrap, topics, log_path, pause_us=pause_us, refresh_ms=1000) as java:
 
             def acknowledged():
                 return sum(value.startswith(b"refreshing") for _, _, value in list(java.acknowledged))
@@ -183,7 +184,7 @@ def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, k
             frozen.pause()
             slow.resume()
             cluster.wait_in_sync()
-            time.sleep(12)  # for a metadata refresh, and more than five batches of each partition
+            time.sleep(15)  # for a metadata refresh, and more than five batches of each partition
             frozen.kill()
             java.stop_producing()
         stored_values = {
