@@ -2,7 +2,8 @@
 
 A test proves the rules that its name opens with: `test_f22_f42_a_reset_in_mid_slice_releases_it`. A rule's
 file can add whole test files or single tests under `tests`. Replication rules have no `says`, since
-docs/internals/replication.md states them.
+docs/internals/replication.md states them. `rows` names the rows of data-safety.md or limits.md that a rule
+covers, by their first cell.
 """
 
 import re
@@ -52,6 +53,7 @@ class Rule:
     says: str
     breaks: tuple[Break, ...]
     tests: tuple[str, ...]
+    rows: tuple[str, ...]
 
 
 def order(name: str) -> tuple[str, int, str]:
@@ -72,6 +74,7 @@ def load_rules() -> list[Rule]:
                 says=told.get("says", ""),
                 breaks=tuple(Break(**entry) for entry in told.get("break", [])),
                 tests=(*proofs_of_rules().get(path.stem, ()), *told.get("tests", ())),
+                rows=tuple(told.get("rows", ())),
             )
         )
     return rules

@@ -333,6 +333,27 @@ def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
     assert_nothing_is_lost(stage)
 
 
+@pytest.mark.parametrize("restarts", [True, False])
+def test_r22_restored_controllers_have_forgotten_a_run_or_a_record(stage, restarts):
+    """A snapshot hides whether they have the broker's last record, and without a restart the epochs agree."""
+    old = stage.backup(CONTROLLER)
+    if restarts:
+        stage.stop(1)
+        stage.start(1)
+    stage.ask(1, topic_request("later", [(1, 2, 3)]))
+    stage.run_for(500)
+    for node_id in (1, 2, 3, CONTROLLER):
+        stage.kill(node_id)
+    stage.disks[CONTROLLER] = old
+    stage.start(CONTROLLER)
+    if restarts:
+        stage.start(4)
+        stage.ask(4, topic_request("filler", [(4,)] * 100))
+        stage.controller.controller.log.write_snapshot(stage.image)
+    with pytest.raises(StartError, match="they have broker epoch" if restarts else "they lack the record"):
+        stage.start(1)
+
+
 def test_r22_with_the_flag_the_logs_that_a_reset_controller_does_not_know_are_kept(stage):
     for node_id in (1, 2, 3, CONTROLLER):
         stage.kill(node_id)

@@ -6,6 +6,7 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
+from barnabas.cluster.replica_fetcher import ReplicaFetcher
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -191,6 +192,25 @@ def test_r12_r17_a_follower_behind_the_log_start_restarts_there_kafka_9491(stage
         stage.step()
         assert follower.log.log_start_offset <= follower.high_watermark <= follower.log.log_end_offset
     assert (follower.log.log_start_offset, follower.high_watermark) == (start, 6)
+
+
+def test_a_follower_within_the_leaders_log_keeps_its_records_despite_out_of_range(stage, monkeypatch):
+    def out_of_range(fetcher, response):
+        for topic in response.responses:
+            topic.partitions[0].error_code = E.OFFSET_OUT_OF_RANGE
+        return process(fetcher, response)
+
+    process = ReplicaFetcher._process
+    monkeypatch.setattr(ReplicaFetcher, "_process", out_of_range)
+    stage.produce(b"b")
+    assert (stage.replica(1).log.log_end_offset, stage.replica(2).log.log_end_offset) == (2, 1)
+
+
+def test_a_followers_log_start_stays_below_its_high_watermark(stage):
+    follower = stage.replica(2)
+    follower.append_as_follower(build_batch([b"x"], base_offset=1, partition_leader_epoch=0))
+    follower.follow_watermarks(1, 2)
+    assert follower.log.log_start_offset == 1
 
 
 def test_r10_a_follower_takes_only_whole_intact_batches_of_its_epoch_kafka_18723(stage):

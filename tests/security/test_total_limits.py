@@ -18,7 +18,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.records import encode_record
 from barnabas.security.sasl.client import Credentials
 from harness.large_requests import array_paths, batch_of, filled
-from harness.security import IdentityProvider, sasl_listener
+from harness.security import IdentityProvider, sasl_listener, set_quota
 from harness.share import RENEW, ShareRequests, reset_request
 from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request, frame_of, produce_request
@@ -37,6 +37,30 @@ def request_of(key, version, *counts, text=lambda _: "a", **values):
 
 def fetch(wire, *counts, **values):
     return wire.ask(request_of(ApiKey.FETCH, 12, *counts, **{"session_epoch": 0} | values), 12)
+
+
+def await_disconnects(secured):
+    connections = secured.running.broker._listeners["SASL_PLAINTEXT"].traffic.connections
+    wait_until(lambda: not connections, "the disconnects")
+    secured.skip(0)
+
+
+@pytest.fixture
+def slow_validation(secured, monkeypatch):
+    """Two events: a compressed batch has reached a worker thread, and it may go on."""
+    started, go_on = threading.Event(), threading.Event()
+    validate = api_00_produce.validate_produced_records
+
+    def blocked(records, *args, quickly=False, **options):
+        if quickly:
+            raise api_00_produce.SlowValidationError
+        started.set()
+        go_on.wait(60)
+        return validate(records, *args, **options)
+
+    monkeypatch.setattr(api_00_produce, "validate_produced_records", blocked)
+    yield started, go_on
+    go_on.set()
 
 
 def test_connections_that_never_log_in_evict_only_each_other(tmp_path, monkeypatch):
@@ -104,6 +128,18 @@ def test_eviction_frees_requests_that_wait_for_a_worker_thread(tmp_path, monkeyp
         wait_until(lambda: memory.held_bytes == 0, "the remaining requests")
         assert 1 <= secured.admin.end_offset("a") <= 7
         assert len(started) <= 2 + 7
+
+
+def test_a_closed_connection_counts_until_its_work_on_a_worker_thread_ends(secured, slow_validation):
+    started, go_on = slow_validation
+    with secured.connect("admin") as wire:
+        wire.send(produce_request("a", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP)), 9)
+        assert started.wait(60)
+    await_disconnects(secured)
+    memory = secured.running.broker._reactor.memory
+    assert memory.held_bytes >= 64 * 1024
+    go_on.set()
+    wait_until(lambda: memory.held_bytes == 0, "the end of the request")
 
 
 def test_a_fetch_session_keeps_few_partitions_that_it_cannot_read(secured):
@@ -221,6 +257,16 @@ def test_groups_are_bounded(tmp_path, add):
         if add is join:
             secured.skip(61_000)
             wait_until(lambda: join(secured.admin, "") == 0, "the unused member ids to expire")
+
+
+def test_the_share_state_of_one_group_is_bounded(tmp_path):
+    def start_partition(wire, number):
+        response = wire.ask(reset_request("g", {"wide": {int(number): 0}}), 0)
+        return response.error_code or response.responses[0].partitions[0].error_code
+
+    with small_coordinators(tmp_path) as secured:
+        secured.admin.make_topic("wide", 120)
+        fill(secured.admin, start_partition)
 
 
 def test_results_of_the_assignor_that_nobody_collects_are_bounded(secured, monkeypatch):
@@ -377,14 +423,6 @@ def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
         wait_until(lambda: slices[0].leased.holders == 1, "the lease")
 
 
-def traced_bytes(secured):
-    """Return the Python heap once the broker has noticed every disconnect."""
-    connections = secured.running.broker._listeners["SASL_PLAINTEXT"].traffic.connections
-    wait_until(lambda: not connections, "the disconnects")
-    secured.skip(0)
-    return tracemalloc.get_traced_memory()[0]
-
-
 @pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "PLAIN", "SCRAM-SHA-256"])
 def test_a_login_keeps_nothing_after_its_connection(tmp_path, mechanism):
     """It waits for a key set, for the delay of a failure, or for the client's second message."""
@@ -411,33 +449,30 @@ def test_a_login_keeps_nothing_after_its_connection(tmp_path, mechanism):
                     assert wire.ask(m.SaslHandshakeRequest(mechanism=mechanism), 1).error_code == 0
                     wire.send(m.SaslAuthenticateRequest(auth_bytes=message.encode()), 1)
                     wait_until(lambda wire=wire: secured.in_flight() or wire.is_readable(0), "the request")
-                held_bytes = traced_bytes(secured)
-            assert held_bytes < 5 * len(padding)
+                await_disconnects(secured)
+            assert tracemalloc.get_traced_memory()[0] < 5 * len(padding)
 
 
-def test_a_produce_that_parks_after_its_connection_closed_is_dropped(tmp_path, monkeypatch):
-    started, go_on = threading.Event(), threading.Event()
-    validate = api_00_produce.validate_produced_records
+def test_a_produce_that_parks_after_its_connection_closed_is_dropped(secured, slow_validation, monkeypatch):
+    started, go_on = slow_validation
+    secured.admin.make_topic("synced", flush_messages="1")
+    monkeypatch.setattr("barnabas.replica.partition.Partition.has_synced", lambda *_: None)
+    with secured.connect("admin") as wire:
+        wire.send(produce_request("synced", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP)), 9)
+        assert started.wait(60)
+    await_disconnects(secured)
+    go_on.set()
+    wait_until(lambda: secured.admin.end_offset("synced") == 1, "the append")
+    assert secured.running.broker.services.replicas._produces.statistics().num_delayed_operations == 0
 
-    def blocked(records, *args, quickly=False, **options):
-        if quickly:
-            raise api_00_produce.SlowValidationError
-        started.set()
-        go_on.wait(60)
-        return validate(records, *args, **options)
 
-    with Secured(tmp_path) as secured:
-        secured.callback(go_on.set)
-        secured.admin.make_topic("a", flush_messages="1")
-        secured.admin.produce_values("a", [b"first"])
-        monkeypatch.setattr(api_00_produce, "validate_produced_records", blocked)
-        monkeypatch.setattr("barnabas.replica.partition.Partition.has_synced", lambda *_: None)
-        request = produce_request("a", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP))
-        request.timeout_ms = 10**9
-        with secured.connect("admin") as wire:
-            wire.send(request, 9)
-            assert started.wait(60)
-        traced_bytes(secured)
-        go_on.set()
-        wait_until(lambda: secured.admin.end_offset("a") == 2, "the append")
-        assert secured.running.broker.services.replicas._produces.statistics().num_delayed_operations == 0
+def test_the_caches_of_acl_decisions_and_quota_clients_are_bounded(secured, monkeypatch):
+    monkeypatch.setattr("barnabas.security.authorizer._CACHED_MAX", 20)
+    monkeypatch.setattr("barnabas.quotas.clients._CLIENTS_MAX", 20)
+    services = secured.running.broker.services
+    set_quota(secured.admin, {"client-id": None}, producer_byte_rate=1000)
+    for number in range(100):
+        services.authorizer.access(f"User:{number}", "127.0.0.1")
+        services.quotas.of("User:alice", str(number))
+    assert 0 < len(services.authorizer._clients) <= 20
+    assert 0 < len(services.quotas._clients) <= 20

@@ -92,3 +92,16 @@ def test_only_logs_that_the_metadata_knows_are_expired(disk):
     with ThreadedBroker(disk / "data", "log.retention.ms=1") as broker, Wire(broker.port) as wire:
         assert wire.produce("t", build_batch([b"v"])).base_offset == 1
     assert [path.stat().st_size > 500_000 for path in disk.glob("data/*-stray/*.log")] == [True, True]
+
+
+def test_a_tiered_log_is_not_expired(disk, tmp_path_factory):
+    """Its local segments may have no remote copy yet, and the manifest must learn of its log start."""
+    store = f"remote.log.storage.url=file://{tmp_path_factory.mktemp('store')}"
+    tiering = "remote.log.storage.system.enable=true", store, "log.initial.task.delay.ms=600000"
+    with ThreadedBroker(disk / "data", FOR_EVER, *tiering) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", remote_storage_enable="true")
+        wire.produce_values("t", [bytes(500_000)])
+    take_the_rest(disk)
+    with pytest.raises(StartError, match="No space left"):
+        ThreadedBroker(disk / "data", "log.retention.ms=1", *tiering)
+    assert (disk / "data" / "t-0" / f"{0:020}.log").stat().st_size > 500_000

@@ -16,6 +16,7 @@ NAMES = [
     *(f"P{number}" for number in range(1, 6)), "E1", "E2", "E3",
     *re.findall(r"(?m)^\| (R\d+) \|", (ROOT / "docs/internals/replication.md").read_text()),
     *(f"{area}{number + 1}" for area, count in (("T", 6), ("S", 5), ("A", 3)) for number in range(count)),
+    *(f"{area}{number + 1}" for area, count in (("D", 13), ("L", 4)) for number in range(count)),
     "N1", "N2",
 ]  # fmt: skip
 
@@ -39,6 +40,15 @@ def test_a_rule_has_tests_and_breaks_that_fit(rule: Rule) -> None:
         text = broken.applied_to((ROOT / broken.file).read_text())
         if broken.file.endswith(".py"):  # C is compiled when the break is tried
             ast.parse(text)  # a break that does not even parse would be noticed by anything
+
+
+def test_each_destructive_operation_and_each_total_has_a_rule() -> None:
+    totals = (
+        (ROOT / "docs/reference/limits.md").read_text().partition("## Totals")[2].partition("### Eviction")[0]
+    )
+    tables = (ROOT / "docs/internals/data-safety.md").read_text() + totals
+    rows = re.findall(r"(?m)^\| (.+?) \|.*\n(?!\|-)", tables)
+    assert sorted(rows) == sorted(row for rule in RULES for row in rule.rows)
 
 
 def test_a_test_belongs_to_a_file_once() -> None:

@@ -87,3 +87,17 @@ def test_leader_epochs_of_the_log_outlive_a_kill_behind_a_snapshot() -> None:
         node.disk.crash(random.Random(number))
     again = [entry.epoch for entry in node.start().log._opened.leader_epochs.entries]
     assert {*epochs, epochs[-1] + 1} <= set(again)
+
+
+def test_retention_keeps_the_newest_snapshot_and_the_log_after_it() -> None:
+    node = Node(config=MetadataLogConfig(max_retention_bytes=1))
+    controller = node.start()
+    log = controller.log
+    log.write_snapshot(controller.image)
+    controller.create_topics([TopicCreation(name="covered")])
+    newest, encode = log._prepare_snapshot(controller.image)
+    batches = encode()
+    controller.create_topics([TopicCreation(name="created-while-it-was-encoded")])
+    log._store_snapshot(newest, batches)
+    assert (log.statistics()["snapshots"], log.latest_snapshot) == (1, newest)
+    assert log.log_start_offset == newest.end_offset < log.end_offset

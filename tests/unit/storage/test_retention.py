@@ -169,6 +169,14 @@ def test_nothing_goes_at_or_beyond_the_high_watermark() -> None:
     assert log.log_start_offset == 4
 
 
+def test_retention_bytes_stops_at_the_high_watermark() -> None:
+    machine = Machine(retention_ms=-1, retention_bytes=0)
+    log = machine.log(batches=8)
+    machine.manager.registry.retention_high_watermark = lambda _: 5
+    machine.search()
+    assert log.log_start_offset == 4
+
+
 def test_a_padded_time_index_deletes_nothing_alive() -> None:
     machine = Machine()
     machine.log(batches=6)

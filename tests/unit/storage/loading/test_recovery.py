@@ -219,6 +219,15 @@ def test_a_missing_index_is_made_anew(clean: bool, suffix: str) -> None:
     assert harness.content(name(4, suffix)) == whole
 
 
+def test_only_indexes_without_a_segment_are_deleted() -> None:
+    harness, log = filled()
+    log.close()
+    before = harness.disk.list_dir(harness.path)
+    harness.disk.open(f"{harness.path}/{name(6, 'index')}", create=True).close()
+    harness.open(clean=True)
+    assert harness.disk.list_dir(harness.path) == before
+
+
 def test_leftovers_of_deletions_and_compactions() -> None:
     harness, log = filled()
     log.close()

@@ -314,13 +314,7 @@ def test_f43_a_target_that_cannot_be_written_goes_offline_and_the_log_goes_on() 
 
 
 def test_a_stop_leaves_no_half_copy_and_the_next_start_goes_on() -> None:
-    machine = Machine()
-    log = machine.log(30)
-    machine.move(log)
-    for _ in range(2):
-        machine.step()
-    before = records(log)
-    assert machine.manager.shutdown()
+    machine, before = interrupted_move()
     (copy,) = [path for path in machine.partition_dirs() if path.startswith("/b")]
     assert machine.disk.list_dir(copy) == ["partition.metadata"]
     again = machine.start().logs[KEY]
@@ -329,6 +323,33 @@ def test_a_stop_leaves_no_half_copy_and_the_next_start_goes_on() -> None:
     assert again.directory.path == "/b"
     assert machine.partition_dirs() == ["/b/t-0"]
     assert records(again) == before
+
+
+def interrupted_move() -> tuple[Machine, list]:
+    """Return a stopped machine with an empty copy in /b, and the records of its log."""
+    machine = Machine()
+    log = machine.log(30)
+    machine.move(log)
+    for _ in range(2):
+        machine.step()
+    before = records(log)
+    assert machine.manager.shutdown()
+    return machine, before
+
+
+def test_a_shorter_copy_does_not_replace_its_log_although_the_metadata_names_it() -> None:
+    machine, before = interrupted_move()
+    machine.assigned[KEY] = "/b"
+    again = machine.start().logs[KEY]
+    assert (again.directory.path, records(again)) == ("/a", before)
+
+
+def test_a_copy_stays_while_its_log_is_offline() -> None:
+    machine, _ = interrupted_move()
+    machine.assigned[KEY] = "/a"
+    machine.refuse(("", "/a"))
+    assert KEY not in machine.start().logs
+    assert [name for name in machine.disk.list_dir("/b") if name.endswith("-future")]
 
 
 def operations_of_a_move() -> int:
