@@ -19,7 +19,10 @@ func TestLibrary(t *testing.T) {
 
 func send(t *testing.T, address string) {
 	options := []kgo.Opt{kgo.SeedBrokers(address), kgo.MetadataMinAge(100 * time.Millisecond)}
-	if os.Getenv("IDEMPOTENT") != "true" {
+	if os.Getenv("IDEMPOTENT") == "true" {
+		// By default, franz-go gives up if InitProducerId is lost as the first request of a connection.
+		options = append(options, kgo.AlwaysRetryEOF())
+	} else {
 		options = append(options, kgo.DisableIdempotentWrite())
 	}
 	client, err := kgo.NewClient(options...)
