@@ -38,3 +38,11 @@ def test_an_object_with_another_checksum_is_corrupt(tmp_path):
     assert objects.get(SEGMENTS[0], "chunk", crc32c(b"written", 0)) == b"written"
     with pytest.raises(CorruptObjectError, match="checksum mismatch"):
         objects.get(SEGMENTS[0], "chunk", crc32c(b"expected", 0))
+
+
+def test_a_sweep_deletes_only_segments_that_the_manifest_does_not_list(tmp_path):
+    objects = PartitionObjects(DirectoryStore(tmp_path), "p/")
+    for segment in SEGMENTS:
+        objects.put(segment, "chunk", b"written")
+    assert objects.sweep(Manifest(sequence=1, segments=SEGMENTS[1:])) == 1
+    assert sorted(path.parent.name for path in tmp_path.rglob("chunk")) == [one.name for one in SEGMENTS[1:]]
