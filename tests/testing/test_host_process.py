@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -10,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from barnabas.testing import KafkaBroker, StartupError, shutdown
 from barnabas.testing.processes import wait_while
 from harness import toolchain
 
@@ -63,6 +65,13 @@ def run_python(code, **variables):
 
 def test_no_descriptor_or_signal_state_of_the_host_is_trusted():
     run_python(UNUSUAL_STATE % USES_A_BROKER)
+
+
+def test_a_helper_that_cannot_start_is_explained(monkeypatch):
+    shutdown()
+    monkeypatch.setattr(sys, "executable", shutil.which("false"))
+    with pytest.raises(StartupError, match="`barnabas run true` shows why"):
+        KafkaBroker().start()
 
 
 @pytest.mark.slow

@@ -131,7 +131,10 @@ class _ForkServer:
                 )
             self._channel = channel
             atexit.register(self.close)
-            self._root = _receive(channel)["root"]
+            try:
+                self._root = _receive(channel)["root"]
+            except StartupError as error:  # the libraries keep its standard error from their users
+                raise StartupError(f"{error}; `barnabas run true` shows why") from None
         return self._channel
 
     def make_directory(self) -> str:
