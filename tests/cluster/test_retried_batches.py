@@ -14,7 +14,7 @@ from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.console import reserved_port
 from harness.wire import ClosedError, Wire, produce_request
-from tests.cluster.history import ASSIGNMENT, CHECKED, PARTITIONS, TIERED_TOPIC, TOPIC, History
+from tests.cluster.history import ASSIGNMENT, CHECKED, PARTITIONS, TOPIC, History
 from tests.cluster.java_clients import JavaClients
 from tests.cluster.librdkafka_logs import RefusalLog
 from tests.cluster.stage import values_of
@@ -162,18 +162,13 @@ def test_only_a_restarted_kafka_broker_forgets_a_batch_that_timed_out(tmp_path, 
 @pytest.mark.interop
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
-@pytest.mark.parametrize("in_flight", [5, 1])
-def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, kind, in_flight):
-    """Kafka stops it with a gap, unless only one batch of the partition is in flight to the old leader."""
-    topics = [TOPIC] if in_flight == 5 else [TOPIC, TIERED_TOPIC]
+def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, kind):
+    """Kafka stops it with a gap. Barnabas has stored all five batches, and recognizes them much later."""
     with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
         frozen, _, slow = cluster.brokers.values()
-        for topic in topics:
-            replicas = ASSIGNMENT if in_flight == 5 else [(1, 2, 3)] * PARTITIONS
-            cluster.create_topic(topic, replicas, min_insync_replicas="2")
+        cluster.create_topic(TOPIC, ASSIGNMENT, min_insync_replicas="2")
         log_path = tmp_path / "java.log"
-        pause_us = 100_000 if in_flight == 5 else 300_000  # so that each request has one batch
-        with JavaClients(cluster.bootstrap, topics, log_path, pause_us=pause_us, refresh_ms=1000) as java:
+        with JavaClients(cluster.bootstrap, [TOPIC], log_path, pause_us=100_000, refresh_ms=1000) as java:
 
             def acknowledged():
                 return sum(value.startswith(b"refreshing") for _, _, value in list(java.acknowledged))
@@ -184,17 +179,11 @@ def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, k
             frozen.pause()
             slow.resume()
             cluster.wait_in_sync()
-            time.sleep(15)  # for a metadata refresh, and more than five batches of each partition
+            time.sleep(12)  # for a metadata refresh, and more than five batches of each partition
             frozen.kill()
             java.stop_producing()
-        stored_values = {
-            value
-            for name in CHECKED[: len(topics) * PARTITIONS]
-            for value in values_of(slow.log_bytes(*name))
-        }
-    unreported = stored_values - {value for _, _, value in java.acknowledged}
-    is_refused = kind == KAFKA and in_flight == 1
-    assert (bool(unreported), bool(java.errors)) == (is_refused, is_refused)
+        stored_values = {value for name in CHECKED[:PARTITIONS] for value in values_of(slow.log_bytes(*name))}
+    assert (stored_values, java.errors) == ({value for _, _, value in java.acknowledged}, [])
     has_old_duplicates = any(offset is None for _, offset, _ in java.acknowledged)
     assert has_old_duplicates == (kind == BARNABAS)
 

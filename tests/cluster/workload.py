@@ -88,16 +88,13 @@ class Workload:
                 TIERED_TOPIC, ASSIGNMENT, min_insync_replicas="2", **tiered
             )
         self._partitions = [name for name in CHECKED if name[0] in self.topic_ids]
-        self._has_kafka = any(node.kind == KAFKA for node in cluster.brokers.values())
         self._java = JavaClients(
             cluster.bootstrap,
             self.topic_ids,
             cluster.directory / "java.log",
             pause_us=15_000,
             group="java",
-            refresh_ms=None
-            if self._has_kafka
-            else 1000,  # Kafka can refuse its retries (test_retried_batches.py)
+            refresh_ms=1000,
             deliveries=self.history.deliveries,
         )
         self.written = {"plain": set(), "txn": set(), "default": set(), "java": self._java.acknowledged}
@@ -261,7 +258,8 @@ class Workload:
 
     def _produce(self, name, config):
         """Replace the producer only after the one fatal error that an all-Kafka cluster causes too."""
-        config = config | {"debug": "eos,msg" if self._has_kafka else "eos"}
+        has_kafka = any(node.kind == KAFKA for node in self.cluster.brokers.values())
+        config = config | {"debug": "eos,msg" if has_kafka else "eos"}
         with self._debug_file(f"producer-{name}") as file:
             for instance in count():
                 log = RefusalLog(self.history.refusals, self.cluster.brokers, file)
