@@ -80,12 +80,12 @@ def new_version_ms(kafka, history):
 
 
 def busy_lookups_ms(kafka):
-    """Return the times of a producer's lookups while four others keep registering schemas of 200 KB."""
+    """Return the times of a producer's lookups while four others keep registering schemas of 100 KB."""
     stop = threading.Event()
 
     def register(number):
         with connect(kafka) as connection:
-            for fields in range(4000, 10_000):
+            for fields in range(2000, 10_000):
                 if stop.is_set():
                     return
                 request_ms(connection, f"/subjects/slow{number}/versions", body(schema_text(number, fields)))

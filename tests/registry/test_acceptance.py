@@ -56,6 +56,7 @@ def cases(kind, *rows):
         {"$schema": "http://json-schema.org/draft-03/schema#"},
         {"required": ["a", "a"], "type": ["object", "object"], "examples": "one", "$comment": 1, "allOf": []},
         {"definitions": {"a": {"type": "text"}, "b": "x", "c": {"$ref": "#/nowhere"}}},
+        {"pattern": r"[\ud800\udc00-\udbff\udfff]"},
         {"dependencies": {"a": {}, "b": ["a"]}},
         {"pattern": r"^(?<a>\p{L}|[\w-.\P{Lu}])(?i)\k<a>(?<=a+)\Q(\E\z"},
         ({"$ref": "#/definitions/a", "definitions": {"a": {"type": "text"}}}, '"type" must be'),

@@ -15,8 +15,9 @@ import jsonschema
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
-from barnabas.registry import records
+from barnabas.registry import json_text, records
 from barnabas.registry.errors import DataError, InvalidSchemaError
+from barnabas.registry.formats import json_patterns, protobuf_source
 from barnabas.registry.limits import Budget
 from tests.registry import evolution
 from tests.registry.memory import Memory, closed, parse, proto, record, valid
@@ -576,3 +577,33 @@ def test_mutated_schemas_and_records_give_only_clear_errors(rounds):
             with contextlib.suppress(InvalidSchemaError):
                 parse("PROTOBUF", base64.b64encode(descriptor).decode())
     assert len(outcomes) == 4
+
+
+@pytest.mark.parametrize("rounds", ROUNDS)
+def test_text_that_is_edited_before_parsing_may_be_any_text(rounds):
+    generator, verdicts = random.Random(4), set()
+    words = [
+        "option",
+        "import",
+        "map_entry",
+        "group",
+        "true",
+        "a",
+        "1",
+        "//",
+        "/*",
+        "*/",
+        "\n",
+        *"=;{}[](),'\"\\ ",
+    ]
+    pieces = [r"\p{L}", r"\k<a>", r"\x{", r"\Q", r"\c", "(?<", "(?i", "{1,2}", "&&", *"a1\\[]()^$*-|{}>?P"]
+    for _ in range(rounds * 4):
+        text = " ".join(generator.choices(words, k=generator.randrange(12)))
+        protobuf_source.outline(text)
+        json_text.without_comments(text)
+        for leniency in protobuf_source.Leniency:
+            edited = protobuf_source.Source(text, leniency, (), {}).text
+            assert (len(edited), edited.count("\n")) == (len(text), text.count("\n"))
+        pattern = "".join(generator.choices(pieces, k=generator.randrange(7)))
+        verdicts.add((json_patterns.defect(pattern) is None, json_patterns.searcher(pattern) is not None))
+    assert verdicts >= {(True, True), (False, False)}

@@ -7,7 +7,7 @@ from typing import Any
 
 from barnabas.registry.limits import ITEMS_MAX, NESTING_MAX
 
-_STRING_OR_SPACE = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|\s+')
+_STRING_OR_WORD = re.compile(r'(?:"(?:[^"\\]++|\\.)*+"?|[^\s"]++)++')
 _STRING_OR_COMMENT = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|//[^\n\r]*+|/\*(?:.*?\*/|(.*))', re.DOTALL)
 _TOO_DEEP = f"JSON is nested more than {NESTING_MAX} levels deep"
 
@@ -51,4 +51,4 @@ def without_comments(text: str) -> str:
 
 def compact(text: str) -> str:
     """Remove the whitespace of valid JSON. Parsing and writing it again would round its numbers."""
-    return _STRING_OR_SPACE.sub(r"\1", text.removeprefix("\ufeff"))
+    return "".join(_STRING_OR_WORD.findall(text.removeprefix("\ufeff")))

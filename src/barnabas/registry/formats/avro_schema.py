@@ -163,7 +163,7 @@ class AvroSchema(Parsed):
                 defect
                 for name, one in names.names.items()
                 if name not in referenced
-                for defect in _defects(one, types.definitions.get(name, {}), budget)
+                for defect in _defects(one, types.definitions[name], budget)
             ),
         )
 
@@ -212,7 +212,7 @@ def _defects(schema: Any, definition: dict[str, Any], budget: Budget) -> Iterato
         yield Defect(f"each part of the namespace {space!r} must match {_NAME.pattern}", can_be_waived=True)
     if schema.type == "enum" and schema.props.get("default") not in (None, *schema.symbols):
         yield Defect(f"the default of the enum {schema.name} is none of its symbols")
-    for field, written in zip(fields, definition.get("fields", ()), strict=False):
+    for field, written in zip(fields, definition["fields"] if fields else (), strict=True):
         where = f"field {schema.name[:200]}.{field.name}"
         if str(written.get("order", "ignore")).lower() not in _ORDERS:
             yield Defect(f"{where}: the order must be one of {', '.join(_ORDERS)}")

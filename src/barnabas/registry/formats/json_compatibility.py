@@ -221,7 +221,8 @@ class _Comparison:
             at for at, one in enumerate(mine) if at >= len(branches) or not self._is_same(one, branches[at])
         ]
         for at, branch in enumerate(branches):
-            order = sorted(range(len(mine)), key=lambda other, at=at: abs(other - at))  # type: ignore[misc]
+            outwards = (one for step in range(max(len(mine), at)) for one in (at + step, at - step - 1))
+            order = (one for one in outwards if 0 <= one < len(mine))
             match = next(
                 (other for other in order if not self.compare(mine[other], branch, path, names)), None
             )

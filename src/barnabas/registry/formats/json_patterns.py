@@ -12,10 +12,11 @@ from collections.abc import Callable
 from itertools import groupby
 from typing import Final
 
-_ESCAPE: Final = r"\\(?:Q.*?(?:\\E|\Z)|[pPx]\{[^{}]*\}|[pPc].|k<\w+>|.?)"
+_ESCAPE: Final = r"\\(?:Q.*?(?:\\E|\Z)|[pPx]\{[^{}]*\}|u[0-9a-fA-F]{4}|[pPc].|k<\w+>|.?)"
 _TOKEN: Final = re.compile(
     rf"{_ESCAPE}|\[\^?\]?|\(\?<(?=[A-Za-z])|\(\?[a-zA-Z-]+[):]|\(\?<[=!]|\{{\d+(?:,\d*)?\}}|&&|.", re.DOTALL
 )
+_WIDE: Final = re.compile(r"[^\0-\xff]|\\[^\0-\xff]|\\u(?!00)\w{4}|\\x\{\w{3,}\}|\\c[^\0-\xff]")
 _CLASSES: Final = {
     "Alpha": "a-zA-Z", "Digit": "0-9", "Alnum": "a-zA-Z0-9", "Lower": "a-z", "Upper": "A-Z", "Space": r"\s",
     "XDigit": "0-9a-fA-F", "ASCII": r"\x00-\x7f", "Print": " -~", "Graph": "!-~", "Punct": r"!-/:-@\[-`{-~",
@@ -66,6 +67,8 @@ def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str
         if text[:2] in (r"\p", r"\P") and len(text) > 2:
             part = members(text[2:].strip("{}"), text[1] == "P") if members else r"\w"
             part = part if depth else f"[{part}]"
+        elif depth and members is None and _WIDE.fullmatch(text):
+            part = "\xff"  # `re` takes milliseconds to compile each range of them
         elif text[0] == "\\":
             part = stand_in(r"\w") if text in _UNTRANSLATED else _escape(text)
         elif text[0] == "[":
@@ -81,14 +84,10 @@ def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str
             raise re.error("a named group is written (?<name>...)")
         elif text == "{":
             raise re.error("a { that starts no repetition needs a backslash")
-        elif text in ("(?<=", "(?<!") and members is None:
-            part = "(?:"  # Java allows any length here
         elif text == "(?<":
             part = "(?P<"
-        elif text[:2] == "(?" and text[-1] in "):" and members is None:
-            part = "(?:" if text[-1] == ":" else ""
-        elif text in "^$" and members is None:
-            part = "a"  # Java lets them repeat
+        elif members is None:
+            part = _plain_syntax(text)
         parts.append(part)
         previous = text
     if depth:
@@ -96,7 +95,18 @@ def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str
     return "".join(parts)
 
 
+def _plain_syntax(text: str) -> str:
+    """Java allows a lookbehind of any length, flags in any place, and a repeated anchor."""
+    if text in ("(?<=", "(?<!"):
+        return "(?:"
+    if text[:2] == "(?":
+        return "(?:" if text[-1] == ":" else ""
+    return "a" if text in "^$" else text
+
+
 def _escape(text: str) -> str:
+    if text in (r"\U", r"\N"):
+        raise re.error(f"bad escape {text}")
     if text[:2] == r"\Q":
         return re.escape(text[2:].removesuffix(r"\E"))
     if text[:3] == r"\k<":

@@ -5,9 +5,12 @@ registry needs no definition for an option and no import for a type that it know
 """
 
 import re
+from array import array
 from collections.abc import Container, Iterator, Mapping
 from enum import IntEnum
 from typing import Final
+
+from barnabas.registry.limits import NESTING_MAX
 
 _TOKEN: Final = re.compile(
     r"""//[^\n]*+|/\*.*?(?:\*/|\Z)|("(?:[^"\\\n]++|\\.)*+"?|'(?:[^'\\\n]++|\\.)*+'?|[\w.]++|\S)""", re.DOTALL
@@ -32,13 +35,13 @@ class Leniency(IntEnum):
     ALL = 2
 
 
-def _tokens(text: str) -> list[re.Match[str]]:
-    return [one for one in _TOKEN.finditer(text) if one[1]]
+def _words(text: str) -> list[str]:
+    return [one for one in _TOKEN.findall(text) if one]
 
 
 def outline(text: str) -> str:
     """Return the names of the fields and enum values, apart from groups, map entries and negative values."""
-    words, found, depth = [one for one in _TOKEN.findall(text) if one], set(), 0
+    words, found, depth = _words(text), set(), 0
     for at, word in enumerate(words[1:-2], 1):
         depth += (word == "[") - (word == "]")
         if word == "=" and not depth and words[at + 2] in ";[" and words[at + 1][0].isdigit():
@@ -70,12 +73,12 @@ class Source:
         if not leniency and "map_entry" not in text:
             return
         self._leniency, self._available = leniency, available
-        self._tokens = _tokens(text)
-        self._words = [one[0] for one in self._tokens]
+        self._words = _words(text)
+        starts = array("I", (one.start() for one in _TOKEN.finditer(text) if one[1]))
         self._imported: set[str] = set()
         pieces, position = [], 0
         for first, last in self._cuts():
-            start, end = self._tokens[first].start(), self._tokens[last].end()
+            start, end = starts[first], starts[last] + len(self._words[last])
             pieces += [text[position:start], re.sub(r"[^\n]", " ", text[start:end])]
             position = end
         self.text = "".join(pieces) + text[position:]
@@ -90,7 +93,7 @@ class Source:
     def _cuts(self) -> Iterator[tuple[int, int]]:
         """Yield the first and last token of each part to remove, in order."""
         words, scope, at, start = self._words, list[str](), 0, 0
-        while at < len(words):
+        while at < len(words) and len(scope) <= NESTING_MAX:  # protoc refuses what is deeper
             word = words[at]
             if at == start and (word == "option" or (word == "import" and not scope)):
                 end = self._end(at, ";")
