@@ -17,7 +17,9 @@ from barnabas.registry import changes, records, store
 from barnabas.registry.client import RegistryClient
 from barnabas.registry.errors import RegistryError
 from barnabas.registry.formats import Parser
+from barnabas.registry.formats.worker import WorkerParser
 from barnabas.registry.model import Schema
+from barnabas.registry.state import State
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.web.console.access import Target
 from barnabas.web.registry_app import RegistryApp
@@ -142,6 +144,32 @@ def test_lookups_are_served_while_every_thread_for_changes_is_busy(kafka, monkey
     asyncio.run(scenario())
     for cluster in app._idle:
         cluster.close()
+
+
+def test_large_schemas_get_the_same_responses_from_a_child_process_even_if_it_dies():
+    local = Parser()
+    parser, state = WorkerParser(local), State()
+
+    def register(**fields):
+        schema = Schema(type="AVRO", text=text(record(**fields) | {"doc": "x" * 10_000}))
+        context = changes.Context(state=state, parser=parser)
+        response, made = changes.register(context, "s", schema, normalize=False, schema_id=0, number=0)
+        for one in made:
+            state.apply(one)
+        return response["id"]
+
+    assert [register(a="int"), register(a="long"), register(a={"type": "int"})] == [1, 2, 1]
+    for kind, words in (("string", "long cannot be read as string"), ("X", "^Invalid schema: the type X is")):
+        with pytest.raises(RegistryError, match=words):
+            register(a=kind)
+    (child,) = parser._idle
+    assert not local._cache
+    child.kill()
+    assert register(a="double") == 3
+    (child,) = parser._idle
+    with child:
+        child.stdin.close()
+        assert child.wait() == 0
 
 
 def test_a_full_registry_refuses_schemas_but_not_deletions(kafka, monkeypatch):

@@ -20,6 +20,7 @@ from barnabas.registry import api, json_text
 from barnabas.registry.changes import Context, Decision, Effort, NeedsEffortError
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.formats import Parser
+from barnabas.registry.formats.worker import WorkerParser
 from barnabas.registry.limits import REQUEST_BYTES_MAX
 from barnabas.registry.state import State
 from barnabas.registry.store import TIMEOUT_S, Store
@@ -50,7 +51,7 @@ Message = dict[str, Any]
 
 class RegistryApp:
     def __init__(self, target: Target, store: Store, parser: Parser, *, checks_host: bool) -> None:
-        self._target, self._store, self._parser = target, store, parser
+        self._target, self._store, self._parser = target, store, WorkerParser(parser)
         self._checks_host = checks_host
         self._threads = {kind: CapacityLimiter(count) for kind, count in _THREADS_MAX.items()}
         self._idle: list[Cluster] = []

@@ -173,14 +173,17 @@ class Parser:
                 self._digests[key] = found
         return found
 
+    def _build(self, bundle: Bundle) -> Parsed:
+        parsed: Parsed = _module(bundle.schema).parse(bundle)
+        return parsed
+
     def _add(self, bundle: Bundle) -> Parsed | str:
-        module = _module(bundle.schema)
         if not bundle.schema.text.strip():
             raise InvalidSchemaError("it is empty")
         found: Parsed | str
         size_bytes = bundle.size_bytes + _ENTRY_BYTES
         try:
-            parsed: Parsed = module.parse(bundle)
+            parsed = self._build(bundle)
             parsed.guid, found = bundle.guid, parsed
             size_bytes += len(parsed.canonical)
         except ValueError as error:
