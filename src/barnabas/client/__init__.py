@@ -1,7 +1,7 @@
 """A small blocking Kafka client for the command line.
 
-It stands on the same codecs as the broker but is not the broker's test: real clients are (tests/interop).
-Sockets block; several requests may be in flight on one connection, and answers come in order.
+It shares its codecs with the broker, so interoperability is tested with real clients (tests/interop). Several
+requests may be in flight on one connection, and responses arrive in order.
 
     connection.py  one socket to one broker, version negotiation
     cluster.py     brokers, leaders, retries

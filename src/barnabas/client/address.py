@@ -1,4 +1,4 @@
-"""HOST:PORT as users write it."""
+"""Parses and formats HOST:PORT addresses."""
 
 DEFAULT_PORT = 9092
 PORT_MAX = 65535
@@ -8,7 +8,7 @@ def parse_address(text: str, *, default_port: int | None = DEFAULT_PORT) -> tupl
     """Split `host:port`, `[v6]:port`, `host` or `:port`.
 
     Args:
-        default_port: taken when there is none; None makes the port compulsory.
+        default_port: used when the text has no port; None makes the port required.
     Returns:
         (host, port); host is "" for `:port`.
     Raises:

@@ -1,4 +1,4 @@
-"""Creating, growing and deleting topics, and asking for offsets."""
+"""Creates and deletes topics, adds partitions and lists offsets."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -83,10 +83,10 @@ def delete_topic(cluster: Cluster, name: str) -> None:
 
 
 def create_partitions(cluster: Cluster, name: str, count: int, *, validate_only: bool = False) -> None:
-    """Grow a topic (KIP-195).
+    """Add partitions to a topic (KIP-195).
 
     Args:
-        count: of all partitions afterwards, not of the new ones.
+        count: the new total number of partitions.
 
     Raises:
         BrokerError: INVALID_PARTITIONS when it has as many or more, UNKNOWN_TOPIC_OR_PARTITION ...
@@ -116,12 +116,12 @@ def list_offsets(
     *,
     read_committed: bool = False,
 ) -> dict[int, int]:
-    """Return the offset of each partition at a time.
+    """Return each partition's offset for a timestamp.
 
     Args:
         timestamp: milliseconds, for the first record at or after it; or LATEST, EARLIEST, MAX_TIMESTAMP.
     Returns:
-        partition -> offset; -1 where no record is that late.
+        partition -> offset; -1 if there is no record at or after the timestamp.
     """
     left = set(partitions)
     found: dict[int, int] = {}

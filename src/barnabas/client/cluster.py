@@ -1,7 +1,7 @@
-"""Brokers, leaders and retries.
+"""Cluster metadata, broker connections and retries.
 
-Whatever goes wrong for a moment (a broker restarting, a leader moving) is tried again with growing
-pauses until a deadline; then the last cause is reported, not a bare time-out.
+Transient failures, such as a broker restart or a leader change, are retried with exponential backoff until a
+deadline. The last error is then raised, instead of a bare timeout.
 """
 
 import time
@@ -26,7 +26,7 @@ Answer = TypeVar("Answer")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionInfo:
-    """One partition as Metadata tells it."""
+    """A partition in a Metadata response."""
 
     topic: str
     topic_id: bytes
@@ -40,7 +40,7 @@ class PartitionInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicInfo:
-    """One topic as Metadata tells it; partitions in order."""
+    """A topic in a Metadata response, with its partitions in order."""
 
     name: str
     topic_id: bytes
@@ -49,10 +49,10 @@ class TopicInfo:
 
 
 class Patience:
-    """One stretch of failing: how long it may last, and the growing pauses in it.
+    """Exponential backoff with a deadline, for one series of consecutive failures.
 
     Args:
-        timeout_s: from the first failure without progress in between.
+        timeout_s: measured from the first failure since the last progress.
     """
 
     def __init__(
@@ -70,12 +70,12 @@ class Patience:
         self._pause = _FIRST_PAUSE_S
 
     def progress(self) -> None:
-        """Something succeeded: the next failure is a first one."""
+        """Reset the deadline and the backoff after a success."""
         self._began = None
         self._pause = _FIRST_PAUSE_S
 
     def failed(self, error: ClientError) -> None:
-        """Pause after a failure; raise it when it cannot heal or has lasted too long."""
+        """Sleep before the next attempt, or raise the error if it is not retriable or time has run out."""
         now = self._now_s()
         if self._began is None:
             self._began = now
@@ -89,11 +89,10 @@ class Patience:
 
 
 class Retry:
-    """How long to insist, and how to wait between tries.
+    """A retry policy.
 
     Args:
-        timeout_s: no try starts later than this after the first failure.
-        sleep, now_s: the passing of time, replaceable in tests.
+        timeout_s: no attempt starts later than this after the first failure.
     """
 
     def __init__(
@@ -110,7 +109,7 @@ class Retry:
         self._on_retry = on_retry
 
     def patience(self) -> Patience:
-        """Return a fresh one, for loops that make progress between failures."""
+        """Return a new backoff, for loops that make progress between failures."""
         return Patience(self._timeout_s, self._sleep, self._now_s, self._on_retry)
 
     def run(self, attempt: Callable[[], Answer], recover: Callable[[], None]) -> Answer:
@@ -125,12 +124,12 @@ class Retry:
 
 
 def is_retriable(error: ClientError) -> bool:
-    """Tell whether the same request may succeed a little later."""
+    """Return whether the same request may succeed later."""
     return isinstance(error, ConnectionLostError) or (isinstance(error, BrokerError) and error.retriable)
 
 
 class Cluster:
-    """Connections by broker, and who leads what.
+    """Caches one connection per broker, and the partition leaders.
 
     Args:
         bootstrap: addresses to start from, tried in order.
@@ -187,7 +186,7 @@ class Cluster:
             connection.close()
 
     def request_broker(self, node_id: int, api_key: int, request: Any, extra_wait_s: float = 0.0) -> Any:
-        """Ask one broker once; a connection that failed is not used again."""
+        """Send a request to one broker, without retries. A failed connection is dropped."""
         try:
             return self.connection(node_id).request(api_key, request, extra_wait_s)
         except ConnectionLostError:
@@ -195,7 +194,7 @@ class Cluster:
             raise
 
     def request_any(self, api_key: int, request: Any) -> Any:
-        """Ask whichever broker answers, with retries over lost connections."""
+        """Send a request to any reachable broker, retrying if the connection is lost."""
 
         def attempt() -> Any:
             return self._anyone().request(api_key, request)
@@ -205,7 +204,10 @@ class Cluster:
     def request_controller(
         self, api_key: int, request: Any, check: Callable[[Any], None], extra_wait_s: float = 0.0
     ) -> Any:
-        """Ask the controller (any broker forwards, but older ones do not); `check` raises BrokerError."""
+        """Send a request to the controller, since older brokers do not forward it.
+
+        `check` raises BrokerError for an error in the response.
+        """
 
         def attempt() -> Any:
             response = self.connection(self.controller()).request(api_key, request, extra_wait_s)
@@ -215,7 +217,7 @@ class Cluster:
         return self.retry.run(attempt, self._forget_all)
 
     def controller(self) -> int:
-        """Return the broker to send administration to."""
+        """Return the id of the broker that takes admin requests."""
         if self._controller < 0 or self._controller not in self._addresses:
             self.refresh([])
         if self._controller < 0:
@@ -223,7 +225,7 @@ class Cluster:
         return self._controller
 
     def broker_ids(self) -> list[int]:
-        """Return the ids of the brokers that are there now, in order."""
+        """Refresh the metadata and return the sorted broker ids."""
         self.retry.run(lambda: self.refresh([]), self._forget_any)
         return sorted(self._addresses)
 
@@ -241,14 +243,14 @@ class Cluster:
         """Return the named topics, or all, sorted by name.
 
         Raises:
-            BrokerError: a topic that stays unknown until the time-out, or is not allowed.
+            BrokerError: a topic is unknown, or access to it is not authorized.
         """
         self.retry.run(lambda: self.refresh(names), self._forget_any)
         wanted = self._topics if names is None else names
         return [self._topics[name] for name in sorted(wanted)]
 
     def topic(self, name: str, *, create: bool = False) -> TopicInfo:
-        """Return one topic; with `create`, the broker may make it (auto.create.topics.enable)."""
+        """Return one topic; with `create`, the broker may auto-create it (auto.create.topics.enable)."""
         if name not in self._topics:
             self.retry.run(lambda: self.refresh([name], create=create), self._forget_any)
         return self._topics[name]
@@ -279,7 +281,7 @@ class Cluster:
         return self.retry.run(attempt, recover)
 
     def forget_topic(self, name: str) -> None:
-        """Ask again who leads it at the next use."""
+        """Drop a topic's cached metadata."""
         self._topics.pop(name, None)
 
     def refresh(self, names: list[str] | None, *, create: bool = False) -> None:

@@ -1,7 +1,7 @@
-"""Asking for configurations of topics, brokers, groups and others, and altering them.
+"""Describes and alters the configs of topics, brokers, groups and other resources.
 
-A broker knows only its own static configuration, so what concerns one broker is asked of that broker;
-everything else any broker answers, and the controller alters.
+Only a broker knows its own static config, so requests about one broker go to that broker. Other resources are
+described by any broker and altered through the controller.
 """
 
 from collections.abc import Iterable, Sequence
@@ -30,11 +30,10 @@ SOURCES = (
     "client metrics",
     "group",
 )
-"""Where a value comes from, by the protocol's number (KIP-226): set for this topic or broker, for all
-brokers, in the broker's properties file, or nowhere."""
+"""Config source names, indexed by their protocol code (KIP-226)."""
 
 TYPES = ("unknown", "boolean", "string", "int", "short", "long", "double", "list", "class", "password")
-"""What a value must be, by the protocol's number (KIP-569)."""
+"""Config type names, indexed by their protocol code (KIP-569)."""
 
 _SET_SOURCES = {
     ConfigResourceType.TOPIC: ("topic",),
@@ -48,7 +47,7 @@ _ONE_BROKERS = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 
 
 class Operation(IntEnum):
-    """What to do with one key; the numbers of IncrementalAlterConfigs (KIP-339)."""
+    """The operation codes of IncrementalAlterConfigs (KIP-339)."""
 
     SET = 0
     DELETE = 1
@@ -58,14 +57,14 @@ class Operation(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resource:
-    """What a configuration belongs to; a broker's name is its id, or empty for the default of all."""
+    """A config resource. A broker's name is its id, or empty for the cluster-wide default."""
 
     kind: ConfigResourceType
     name: str
 
     @property
     def subject(self) -> str:
-        """What to call it in a message."""
+        """The resource's name in error messages."""
         if self.kind is ConfigResourceType.BROKER and not self.name:
             return "default of all brokers"
         return f"{self.kind.name.lower().replace('_', ' ')} {self.name}"
@@ -73,7 +72,7 @@ class Resource:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Synonym:
-    """One place a value could come from."""
+    """The value of a config at one source."""
 
     name: str
     value: str | None
@@ -88,7 +87,7 @@ class Config:
         value: None when it is unset, or secret (`is_sensitive`).
         source: one of SOURCES.
         type: one of TYPES.
-        synonyms: every place it could come from, strongest first.
+        synonyms: the value at each source, in order of precedence.
         documentation: None unless asked for.
     """
 
@@ -102,7 +101,7 @@ class Config:
     documentation: str | None
 
     def is_altered(self, kind: ConfigResourceType) -> bool:
-        """Whether it was altered for a resource of this kind: neither a default nor from elsewhere."""
+        """Return whether the value is a dynamic override for this resource type."""
         return self.source in _SET_SOURCES[kind]
 
 
@@ -116,10 +115,10 @@ class Alteration:
 
 
 def list_resources(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> list[Resource]:
-    """Return the resources of some kinds that have configurations, or could have (KIP-1142).
+    """Return the config resources of the given types (KIP-1142).
 
     Raises:
-        BrokerError, ClientError: the broker cannot tell resources of such a kind.
+        BrokerError, ClientError: the broker cannot list resources of such a type.
     """
     request = messages.ListConfigResourcesRequest(resource_types=[int(kind) for kind in kinds])
     try:
@@ -142,7 +141,7 @@ def _known_by_metadata(cluster: Cluster, kind: ConfigResourceType) -> list[Resou
         return [Resource(kind=kind, name=topic.name) for topic in cluster.topics()]
     if kind in _ONE_BROKERS:
         return [Resource(kind=kind, name=str(node_id)) for node_id in cluster.broker_ids()]
-    return []  # a broker without this API knows of no such resource
+    return []  # a broker without this API has no such resources
 
 
 def _numbers_as_such(name: str) -> tuple[int, str]:
@@ -163,7 +162,7 @@ def describe(
 
     Raises:
         BrokerError: UNKNOWN_TOPIC_OR_PARTITION, INVALID_REQUEST ...
-        UnsupportedByBrokerError: the broker cannot be asked for configurations.
+        UnsupportedByBrokerError: the broker does not support DescribeConfigs.
     """
     request = messages.DescribeConfigsRequest(
         resources=[
@@ -192,7 +191,7 @@ def describe(
 
 
 def describe_if_possible(cluster: Cluster, resource: Resource) -> list[Config] | None:
-    """Return what `describe` does; None when the broker cannot be asked for configurations."""
+    """Like `describe`, but return None if the broker does not support DescribeConfigs."""
     try:
         return describe(cluster, resource)
     except UnsupportedByBrokerError:

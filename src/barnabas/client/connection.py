@@ -1,7 +1,7 @@
 """One blocking socket to one broker.
 
-`Conversation` is the sans-IO half: it numbers requests, chooses versions and matches answers; `Connection`
-moves its bytes. Several requests may be sent before the first answer is read; brokers answer in order.
+`Conversation` is the sans-IO half: it assigns correlation ids, chooses versions and matches responses to
+requests. `Connection` does the I/O. Requests may be pipelined, because brokers respond in order.
 """
 
 import math
@@ -29,8 +29,10 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 RESPONSE_BYTES_MAX = 512 * 1024 * 1024
-"""Above any answer we ask for (fetches are asked to stay below 64 MiB, but one batch may be larger);
-a length beyond it means that the other side does not speak Kafka's protocol."""
+"""A longer response means that the peer does not speak the Kafka protocol.
+
+Fetches ask for less than 64 MiB, but a single batch may be larger.
+"""
 
 API_VERSIONS = 18
 _PRODUCE = 0
@@ -40,7 +42,7 @@ _OTHER_PROTOCOL = "a TLS listener (set security.protocol with --command-config),
 
 
 class Conversation:
-    """Request frames out, response frames in; no socket."""
+    """Encodes request frames and decodes response frames, without I/O."""
 
     def __init__(self, client_id: str, software_version: str) -> None:
         self._client_id = client_id
@@ -51,14 +53,14 @@ class Conversation:
 
     @property
     def in_flight(self) -> int:
-        """Requests sent and not yet answered."""
+        """The number of requests awaiting a response."""
         return len(self._waiting)
 
     def handshake_frame(self, version: int | None = None) -> list[bytes]:
         """Return the ApiVersions request that opens every connection.
 
         Args:
-            version: None takes our newest.
+            version: None for the newest that this client supports.
         """
         newest = _newest(messages.BY_KEY[API_VERSIONS])
         request = messages.ApiVersionsRequest(
@@ -67,10 +69,10 @@ class Conversation:
         return self._frame(API_VERSIONS, newest if version is None else version, request)
 
     def handshake_answered(self, response: Any) -> int | None:
-        """Take the broker's list of versions.
+        """Store the version ranges from an ApiVersions response.
 
         Returns:
-            None when done; else the version to ask again with (KIP-511: error 35 carries the range).
+            None on success; otherwise the version to retry with (KIP-511: error 35 carries the range).
         Raises:
             NotKafkaError: another error.
         """
@@ -104,7 +106,7 @@ class Conversation:
         return version
 
     def request_frame(self, api_key: int, request: Any, version: int | None = None) -> list[bytes]:
-        """Return a length-prefixed request as parts; Produce with acks=0 expects no answer."""
+        """Return a length-prefixed request as parts. Produce with acks=0 expects no response."""
         return self._frame(api_key, self.version_of(api_key) if version is None else version, request)
 
     def _frame(self, api_key: int, version: int, request: Any) -> list[bytes]:
@@ -120,10 +122,10 @@ class Conversation:
         return [(len(header) + len(body)).to_bytes(4, "big"), header, body]
 
     def response(self, frame: memoryview) -> Any:
-        """Decode the next answer; `frame` is without its length.
+        """Decode the next response; `frame` excludes the length prefix.
 
         Raises:
-            NotKafkaError: bytes that are no answer, or the answer to something else.
+            NotKafkaError: the response is malformed or has the wrong correlation id.
         """
         correlation_id, api_key, version = self._waiting.popleft()
         spec = messages.BY_KEY[api_key]
@@ -132,7 +134,7 @@ class Conversation:
             if answered_id != correlation_id:
                 raise NotKafkaError(f"expected correlation id {correlation_id}, received {answered_id}")
             if api_key == API_VERSIONS and bytes(frame[end : end + 2]) == b"\x00\x23":
-                version = 0  # UNSUPPORTED_VERSION is answered in the oldest format
+                version = 0  # an UNSUPPORTED_VERSION response uses the oldest format
             return spec.response.decode(frame[end:], version)
         except DecodeError as error:
             raise NotKafkaError(f"{spec.name} v{version}: malformed response: {error}") from error
@@ -147,7 +149,7 @@ class Connection:
     """A connected, negotiated socket.
 
     Args:
-        request_timeout_s: how long one answer may take beyond what the request itself asks to wait.
+        request_timeout_s: how long a response may take, in addition to the request's own wait time.
     """
 
     def __init__(
@@ -229,12 +231,12 @@ class Connection:
             raise LoginError(f"{self.address}: {error}") from None
 
     def fileno(self) -> int:
-        """For select."""
+        """Return the socket's file descriptor, for select."""
         return self._socket.fileno()
 
     @property
     def in_flight(self) -> int:
-        """Requests sent and not yet answered."""
+        """The number of responses that `receive` has not returned yet."""
         return self._conversation.in_flight + len(self._received)
 
     def version_of(self, api_key: int) -> int:
@@ -242,16 +244,16 @@ class Connection:
         return self._conversation.version_of(api_key)
 
     def send(self, api_key: int, request: Any) -> None:
-        """Send a request without waiting for its answer."""
+        """Send a request without waiting for its response."""
         if time.monotonic() >= self._login_due_s:
             self._log_in()
         self._send(self._conversation.request_frame(api_key, request))
 
     def receive(self, extra_wait_s: float = 0.0) -> Any:
-        """Return the answer to the oldest request in flight.
+        """Return the response to the oldest request in flight.
 
         Args:
-            extra_wait_s: what the request itself asked the broker to wait.
+            extra_wait_s: the wait time that the request specified, added to the timeout.
         """
         return self._received.popleft() if self._received else self._read_response(extra_wait_s)
 
@@ -266,7 +268,7 @@ class Connection:
         return response
 
     def request(self, api_key: int, request: Any, extra_wait_s: float = 0.0) -> Any:
-        """Send a request and return its answer; nothing else may be in flight."""
+        """Send a request and return its response. No other request may be in flight."""
         assert self.in_flight == 0
         self.send(api_key, request)
         return self.receive(extra_wait_s)

@@ -1,7 +1,7 @@
-"""Reading assigned partitions: long polls to each leader, batches decoded, positions kept.
+"""A consumer of manually assigned partitions.
 
-One thread: a fetch is sent to every leader, then whichever answers first is taken. No group, no fetch
-session: a command line reads few partitions, and full requests are simpler than a session's repair.
+It has one thread: it sends a fetch to every leader and reads whichever response arrives first. It uses no
+group and no fetch session, because the command line reads few partitions and full fetches are simpler.
 """
 
 import select
@@ -28,12 +28,12 @@ DEFAULT_MAX_WAIT_MS = 500
 DEFAULT_FETCH_BYTES = 32 * 1024 * 1024
 DEFAULT_PARTITION_BYTES = 4 * 1024 * 1024
 
-# A fetch may be refused for a moment right after a topic was made or a leader moved.
+# A fetch may fail briefly after a topic is created or a leader changes.
 _STALE_METADATA = frozenset({ErrorCode.UNKNOWN_TOPIC_OR_PARTITION})
 
 
 class ConsumedRecord(NamedTuple):
-    """One record as it lies in the log. A tuple, since one is made per record read."""
+    """A fetched record. It is a tuple for speed, since one is created per record."""
 
     topic: str
     partition: int
@@ -46,7 +46,7 @@ class ConsumedRecord(NamedTuple):
 
 
 class OffsetGoneError(ClientError):
-    """The position is outside the log: before its start (deleted meanwhile) or behind its end."""
+    """The fetch offset is below the log start offset or above the log end offset."""
 
     def __init__(self, topic: str, partition: int, offset: int) -> None:
         self.topic = topic
@@ -78,7 +78,7 @@ def fetched_records(records: memoryview, partition: str, position: int, batch: B
 
 
 class AbortedTransactions:
-    """Filters out what aborted transactions left behind (read_committed, KIP-98).
+    """Filters out the batches of aborted transactions (read_committed, KIP-98).
 
     Args:
         listed: (first offset, producer id) as the fetch response gave them.
@@ -89,12 +89,12 @@ class AbortedTransactions:
         self._aborted: set[int] = set()
 
     def hides(self, batch: BatchHeader) -> bool:
-        """Tell whether a data batch belongs to an aborted transaction; call for each batch in order."""
+        """Return whether a data batch belongs to an aborted transaction. Call it for each batch in order."""
         self._advance(batch.last_offset)
         return batch.is_transactional and batch.producer_id in self._aborted
 
     def marker(self, batch: BatchHeader) -> None:
-        """A transaction marker was passed: whatever its producer writes next is another transaction."""
+        """Process a transaction marker: its producer's later batches belong to a new transaction."""
         self._advance(batch.last_offset)
         self._aborted.discard(batch.producer_id)
 
@@ -144,18 +144,18 @@ class Consumer:
         return not self._failing.isdisjoint(self.positions)
 
     def unassign(self, partition: int) -> None:
-        """Stop reading a partition; what a fetch in flight brings of it is dropped."""
+        """Stop reading a partition, and discard its records from any fetch in flight."""
         self.positions.pop(partition, None)
 
     def poll(self) -> Iterator[ConsumedRecord]:
-        """Yield the records of the next answer; nothing when max_wait passed without any.
+        """Yield the records of the next fetch response, which may have none.
 
-        The position of a partition moves as its records are taken, so a caller that stops in the middle
-        finds it right behind the last record it took.
+        A partition's position advances as its records are consumed, so a caller can stop part of the way
+        through without skipping any.
 
         Raises:
-            OffsetGoneError: the position does not exist; set another one and go on.
-            ClientError: failing for longer than the cluster's time-out.
+            OffsetGoneError: the position is out of range; set another one and poll again.
+            ClientError: a permanent failure, or one that lasts longer than the cluster's timeout.
         """
         idle = self._idle_by_leader()
         try:
@@ -180,7 +180,7 @@ class Consumer:
                 if answer.error_code:
                     failure = self._failure(answer)
                     continue
-                # A failing remote read gives empty responses between its errors, which are no recovery.
+                # A failing remote read returns empty responses between errors; they do not mean recovery.
                 end = answer.last_stable_offset if self._read_committed else answer.high_watermark
                 if answer.records or self.positions[answer.partition_index] >= end:
                     self._failing.discard(answer.partition_index)
@@ -191,7 +191,7 @@ class Consumer:
             self._patience.progress()
 
     def _idle_by_leader(self) -> dict[int, list[int]]:
-        """Return the partitions that no fetch in flight asks for, by their leader."""
+        """Return the partitions that have no fetch in flight, grouped by leader."""
         busy = set().union(*self._asked.values()) if self._asked else set()
         by_leader: dict[int, list[int]] = {}
         for partition in self.positions:
@@ -233,7 +233,7 @@ class Consumer:
         )
 
     def _next_ready(self) -> int:
-        """Return a leader whose answer is there."""
+        """Return the leader whose response should be read next."""
         connections = {self._cluster.connection(leader): leader for leader in self._asked}
         if not connections:
             raise ConnectionLostError("no partition has a leader to read from")

@@ -1,4 +1,4 @@
-"""What can go wrong for a client, in words for the person at the keyboard."""
+"""The client's exceptions, with messages written for users."""
 
 from typing import Final
 
@@ -27,9 +27,11 @@ RETRIABLE = frozenset(
         ErrorCode.INCONSISTENT_TOPIC_ID,
     }
 )
-"""Codes after which the same request may well succeed a little later, perhaps at another broker.
-UNKNOWN_TOPIC_OR_PARTITION is not among them: whoever mistypes a topic should not wait for the time-out;
-the few places where it means "not yet" say so themselves."""
+"""Error codes after which the same request may succeed later, possibly at another broker.
+
+UNKNOWN_TOPIC_OR_PARTITION is excluded so that a mistyped topic fails immediately. The few callers for which
+it is transient mark it as retriable themselves.
+"""
 
 _OWN_WORDS: Final[dict[int, str]] = {
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "not authorized for this cluster operation",
@@ -57,18 +59,18 @@ _OWN_WORDS: Final[dict[int, str]] = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "there is no such topic or partition; see `barnabas topics list`",
     ErrorCode.UNSUPPORTED_COMPRESSION_TYPE: "not supported by this request version",
 }
-"""What codes mean that brokers mostly send without a word."""
+"""Explanations for error codes that brokers usually send without a message."""
 
 
 class ClientError(Exception):
-    """Base of all; its text is meant to be shown as it is."""
+    """The base class of client errors. The message can be shown to users unchanged."""
 
     is_final = False
     """A retry loop has given up on it, so an enclosing loop must not start the timeout again."""
 
 
 class ConnectionLostError(ClientError):
-    """The broker could not be reached, closed the connection, or stayed silent too long."""
+    """The broker could not be reached, closed the connection, or did not respond in time."""
 
 
 class InvalidArgumentError(ClientError, ValueError):
@@ -80,7 +82,7 @@ class LoginError(ClientError):
 
 
 class NotKafkaError(ClientError):
-    """Something answered, but not in Kafka's protocol."""
+    """The peer's response does not follow the Kafka protocol."""
 
 
 class UnsupportedByBrokerError(ClientError):
@@ -88,13 +90,13 @@ class UnsupportedByBrokerError(ClientError):
 
 
 class BrokerError(ClientError):
-    """The broker answered with an error code.
+    """The broker responded with an error code.
 
     Args:
-        code: the number from the wire, known to us or not.
-        subject: what it was about ("topic orders", "orders-0").
-        message: the broker's own words; the text has ours when it sent none.
-        retriable: None takes what the code says.
+        code: the error code, which may be unknown to this client.
+        subject: the resource concerned, such as "topic orders" or "orders-0".
+        message: the broker's error message. Without one, a built-in explanation is used.
+        retriable: None derives it from the code.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
-"""Groups, as an administrator asks for them: who is in them, what they committed, and changing that.
+"""Group administration: lists, describes and deletes groups, and manages their committed offsets.
 
-A group is known to its coordinator alone, so every question begins by asking who that is. The protocols
-have an API each to describe a group; here all come out as one `GroupInfo`.
+Requests about a group go to its coordinator, which is looked up each time. Each group type has its own
+describe API; all results are converted to `GroupInfo`.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -41,7 +41,7 @@ Answer = TypeVar("Answer")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListedGroup:
-    """A group in a list."""
+    """A group in a ListGroups response."""
 
     group_id: str
     kind: str
@@ -52,11 +52,11 @@ class ListedGroup:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupMember:
-    """A member; `partitions` is None where its assignment is not of consumers' kind.
+    """A group member. `partitions` is None if its assignment does not use the consumer protocol.
 
     Attributes:
-        epoch: of a consumer (KIP-848); None for classic members.
-        target: what a consumer shall have in the end; None when that is not told.
+        epoch: the member epoch (KIP-848); None for classic members.
+        target: the target assignment; None for classic and share members.
     """
 
     member_id: str
@@ -89,7 +89,7 @@ class GroupInfo:
 
     @property
     def is_active(self) -> bool:
-        """Whether it has members, so that nobody else may set its offsets."""
+        """Whether the group has members, in which case only they may commit offsets."""
         return self.state not in (EMPTY, DEAD)
 
 
@@ -97,7 +97,7 @@ def list_groups(cluster: Cluster, states: Iterable[str] = (), kinds: Iterable[st
     """Return the groups of all brokers, by name.
 
     Args:
-        states, kinds: only these, in any case; all when empty.
+        states, kinds: case-insensitive filters; empty for all.
     """
     wanted_states = {state.lower() for state in states}
     wanted_kinds = {kind.lower() for kind in kinds}
@@ -121,7 +121,7 @@ def list_groups(cluster: Cluster, states: Iterable[str] = (), kinds: Iterable[st
                 state=group.group_state,
                 coordinator=broker,
             )
-            # Brokers that do not know a filter answer with everything.
+            # Older brokers do not support the filters and return every group.
             if (not wanted_states or listed.state.lower() in wanted_states) and (
                 not wanted_kinds or listed.kind in wanted_kinds
             ):
@@ -150,7 +150,7 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupInfo:
 
 
 def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, int]:
-    """Return everything a group has committed."""
+    """Return all committed offsets of a group."""
 
     def ask(broker: int) -> dict[TopicPartition, int]:
         version = cluster.connection(broker).version_of(OFFSET_FETCH)
@@ -209,7 +209,7 @@ def commit_offsets(
 
 
 def delete_group(cluster: Cluster, group_id: str) -> None:
-    """Delete a group without members, and what it committed.
+    """Delete an empty group and its committed offsets.
 
     Raises:
         BrokerError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND ...
@@ -258,11 +258,11 @@ def delete_offsets(
     return ask_coordinator(cluster, group_id, ask)
 
 
-# How it is asked ---------------------------------------------------------------------------------------
+# Requests and responses
 
 
 def ask_coordinator(cluster: Cluster, group_id: str, ask: Callable[[int], Answer]) -> Answer:
-    """Ask a group's coordinator, whoever that is by now."""
+    """Call `ask` with the id of the group's coordinator, which is looked up again on each retry."""
     return cluster.retry.run(lambda: ask(_coordinator_of(cluster, group_id)), lambda: None)
 
 
@@ -343,7 +343,7 @@ def _describe_classic(cluster: Cluster, broker: int, group_id: str) -> GroupInfo
 
 
 def decode_assignment(protocol_type: str, data: bytes) -> tuple[TopicPartition, ...] | None:
-    """Return the partitions of a classic member's assignment; None when it is not of consumers' kind."""
+    """Return the partitions in a classic member's assignment; None if it is not a consumer assignment."""
     if not data:
         return ()
     if protocol_type != CONSUMER_PROTOCOL or len(data) < 2:
@@ -361,7 +361,7 @@ def _partitions(topics: Iterable[Any]) -> tuple[TopicPartition, ...]:
 
 
 def _offsets_of(cluster: Cluster, group_id: str, answer: Any) -> dict[TopicPartition, int]:
-    """Return the offsets of an answer, whose topics have ids instead of names from version 10 on."""
+    """Return the offsets in an OffsetFetch response, which identifies topics by id since version 10."""
     names: dict[bytes, str] = {}
     if any(not getattr(topic, "name", "") for topic in answer.topics):
         names = {bytes(topic.topic_id): topic.name for topic in cluster.topics()}

@@ -1,5 +1,4 @@
-"""The log directories of brokers, as an administrator asks for them (KIP-113, KIP-827): what lies where, what
-moves."""
+"""Describes brokers' log directories and moves replicas between them (KIP-113, KIP-827)."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -20,8 +19,8 @@ class ReplicaInfo:
     """A replica in a log directory.
 
     Attributes:
-        is_future: it is a copy that will become the replica of this directory.
-        offset_lag: what it lacks: to the high watermark, or of the replica that it is a copy of.
+        is_future: it is a copy in progress that will replace the current replica.
+        offset_lag: its lag behind the high watermark or, for a future replica, the current replica.
     """
 
     topic: str
@@ -36,8 +35,7 @@ class LogDirInfo:
     """A log directory of a broker.
 
     Attributes:
-        error: NONE, or why nothing is known of it.
-        total_bytes, usable_bytes: of its volume; -1 when unknown.
+        error: NONE, or why the directory could not be described.
     """
 
     broker: int
@@ -50,10 +48,10 @@ class LogDirInfo:
 
 
 def describe_log_dirs(cluster: Cluster, brokers: Iterable[int] = ()) -> list[LogDirInfo]:
-    """Return the directories of some brokers, of all when none is given.
+    """Return the log directories of the given brokers, by default of all.
 
     Raises:
-        BrokerError: a broker refuses.
+        BrokerError: a broker returned an error.
     """
     found: list[LogDirInfo] = []
     for broker in list(brokers) or cluster.broker_ids():
@@ -90,10 +88,10 @@ def _info(broker: int, told: messages.DescribeLogDirsResponseDescribeLogDirsResu
 
 
 def move_replicas(cluster: Cluster, broker: int, path: str, partitions: Iterable[TopicPartition]) -> None:
-    """Have replicas of a broker lie in a directory; returns when they begin to move, not when they are there.
+    """Start moving replicas to another log directory of their broker, without waiting for completion.
 
     Raises:
-        BrokerError: one is refused; those before it move.
+        BrokerError: a move was rejected; other replicas may still move.
     """
     topics: dict[str, list[int]] = {}
     for topic, partition in partitions:

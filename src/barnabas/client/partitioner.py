@@ -1,7 +1,7 @@
-"""Which partition a key goes to: what Java producers do, so that keys of both meet.
+"""The Java producer's default partitioner, so that a key maps to the same partition in both clients.
 
-murmur2 of the key, made positive, modulo the number of partitions. It is not Python's hash, which
-changes with every process, nor librdkafka's default (CRC-32), which is another of its configurations.
+The partition is murmur2 of the key, made positive, modulo the partition count. Python's hash differs between
+processes, and librdkafka defaults to CRC-32.
 """
 
 _MASK = 0xFFFFFFFF

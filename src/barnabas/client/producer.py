@@ -1,10 +1,9 @@
-"""Records into batches, batches to leaders, several requests in flight.
+"""A producer that batches records and pipelines its requests.
 
-`Accumulator` is pure: it fills one open batch per partition and hands out what is full. `Producer` sends:
-up to MAX_IN_FLIGHT requests per broker, answers in order. When a batch fails for a moment, everything in
-flight is awaited first and then all that failed is sent again in sequence order, so that the order
-within a partition holds and idempotence (KIP-98) never sees a gap. Rejected: a thread per broker, which
-a command line fed by one pipe cannot use.
+`Accumulator` fills one open batch per partition, without I/O. `Producer` keeps up to MAX_IN_FLIGHT requests
+in flight per broker. After a retriable failure it waits for all outstanding responses, then resends the
+failed batches in sequence order. This preserves the order within a partition and leaves no gap in the
+sequence numbers (KIP-98). A thread per broker would not help a command that reads from one pipe.
 """
 
 from collections import deque
@@ -24,7 +23,7 @@ from barnabas.protocol.record_batch_builder import BatchBuilder
 PRODUCE = 0
 INIT_PRODUCER_ID = 22
 MAX_IN_FLIGHT = 5
-"""What a broker's duplicate check remembers per producer and partition."""
+"""The number of batches that a broker remembers per producer and partition to detect duplicates."""
 
 DEFAULT_BATCH_BYTES = 256 * 1024
 _SEQUENCE_MASK = 0x7FFFFFFF
@@ -33,7 +32,7 @@ _RECORD_OVERHEAD_BYTES = 32
 _UTF8_BYTES_MAX = 4
 _TRANSACTION_TIMEOUT_MS = 60_000
 
-# With idempotence these follow from an earlier batch's failure, and heal when that one is sent again.
+# With idempotence, an earlier batch's failure causes these errors, and resending that batch clears them.
 _REQUEUED = frozenset({ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION})
 
 Headers = Sequence[tuple[str, bytes | None]]
@@ -41,7 +40,7 @@ Headers = Sequence[tuple[str, bytes | None]]
 
 @dataclass(slots=True, kw_only=True)
 class PendingBatch:
-    """A sealed batch on its way to one partition."""
+    """A sealed batch that is not acknowledged yet."""
 
     partition: int
     records: bytes
@@ -57,7 +56,7 @@ class _Partition:
 
 
 class Accumulator:
-    """Fills batches; knows no network.
+    """Collects records into batches, without I/O.
 
     Args:
         producer: (producer id, epoch), or (-1, -1) without idempotence.
@@ -81,7 +80,7 @@ class Accumulator:
         self.ready_bytes = 0
 
     def choose_partition(self, key: bytes | None) -> int:
-        """Return where a record belongs: by key as Java does, else with its neighbours (KIP-480)."""
+        """Choose a partition by the key's hash as Java does, or the sticky one without a key (KIP-480)."""
         if key is None:
             return self._sticky
         return partition_of(key, len(self._partitions))
@@ -154,7 +153,7 @@ class Producer:
 
     Args:
         acks: 0, 1 or -1 (all).
-        idempotent: True; False; or None: yes when acks is -1 and the broker offers producer ids.
+        idempotent: None enables idempotence if acks is -1 and the broker supports InitProducerId.
         on_delivered: called with (partition, base offset or -1, count) for each acknowledged batch.
         identity: a producer id and epoch to use instead of requesting one.
     """
@@ -215,7 +214,7 @@ class Producer:
         headers: Headers = (),
         partition: int | None = None,
     ) -> None:
-        """Add a record, and send what is full.
+        """Add a record, and send any batches that are full.
 
         Failures of earlier records are raised here or by flush.
         """
@@ -231,7 +230,7 @@ class Producer:
         self._settle()
 
     def _pump(self) -> None:
-        """Send what is ready; wait for answers only where the window is full."""
+        """Send the sealed batches, waiting for a response only when a broker has MAX_IN_FLIGHT requests."""
         while (ready := self.accumulator.ready_partitions) and not self._failed:
             for leader, partitions in self._by_leader(ready).items():
                 if len(self._flying.setdefault(leader, deque())) >= MAX_IN_FLIGHT:
@@ -242,7 +241,7 @@ class Producer:
             self._settle()
 
     def _settle(self) -> None:
-        """Await everything in flight and send again what failed, until nothing is left."""
+        """Wait for all responses and resend failed batches until every batch is delivered."""
         patience = self._cluster.retry.patience()
         delivered = self.delivered
         while True:
@@ -344,7 +343,7 @@ class Producer:
             )
 
     def _lost(self, leader: int, error: ConnectionLostError) -> None:
-        """Take back everything that was in flight to a broker."""
+        """Mark every batch in flight to a broker as failed after losing the connection."""
         self._cluster.drop(leader)
         self._last_failure = error
         flying = self._flying[leader]

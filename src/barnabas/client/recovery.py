@@ -1,4 +1,4 @@
-"""Finds partitions that wait for an operator after a loss of data, and continues each with one replica's log.
+"""Finds partitions that need an operator after data loss, and recovers each from one replica's log.
 
 Logs are compared by their leader epochs, as a follower compares its log with the leader's. Every step is
 derived from the state of the cluster, so a recovery that was interrupted can be run again (ADR 16).
@@ -30,16 +30,16 @@ _NOT_ELECTED: Final = (
     ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
 )
 _STEPS_TO_STEP_ASIDE: Final = 20
-"""After this many steps, a replica that is still online is taken to be on a broker that cannot step aside."""
+"""A replica that is still online after this many steps is assumed to be unable to take itself offline."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
-    """One replica's log, and what continuing with it would discard from the other running replicas.
+    """One replica's log, and what keeping it would discard from the other running replicas.
 
     Attributes:
-        discards: in offsets, each counted once however many replicas have it.
-        discards_committed: those of them that a replica knows to be committed.
+        discards: the number of offsets, each counted once however many replicas have it.
+        discards_committed: how many of them a replica knows to be committed.
     """
 
     broker: int
@@ -76,7 +76,7 @@ class ReplicaLog:
 def rank_choices(
     logs: Mapping[int, ReplicaLog], shared: Mapping[frozenset[int], int], leader: int
 ) -> list[Choice]:
-    """Return a choice for each replica: the fewest committed records lost first, then the fewest of any.
+    """Return a choice for each replica, sorted by committed records lost, then by all records lost.
 
     Args:
         shared: for each pair of replicas, the offset below which their logs are the same.
@@ -103,7 +103,7 @@ def rank_choices(
 
 
 class _Logs:
-    """Asks the replicas of one partition about their logs. Methods raise ClientError."""
+    """Queries the logs of one partition's replicas. Methods raise ClientError."""
 
     def __init__(self, cluster: Cluster, status: PartitionStatus) -> None:
         self._cluster = cluster
@@ -131,7 +131,7 @@ class _Logs:
         return 0
 
     def consent(self) -> AcceptedLoss:
-        """Return the consent to discard what the present leader lacks."""
+        """Return the decision that lets followers discard what the current leader lacks."""
         info = self.info
         found = self._epoch_end(info.leader, info.leader_epoch - 1)
         end_offset = found.diverging_epoch.end_offset if found else 0
@@ -140,7 +140,7 @@ class _Logs:
     def _epoch_end(self, broker: int, epoch: int) -> Any:
         """Return the Fetch result that has the end of the latest epoch up to this one; None without epochs.
 
-        Followers do not serve OffsetForLeaderEpoch, but any replica tells a reader where it has diverged.
+        Followers do not serve OffsetForLeaderEpoch, but any replica returns the diverging epoch in a Fetch.
         """
         info = self.info
         for tried in range(epoch, -1, -1):  # an epoch above the replica's last is out of range
@@ -161,7 +161,7 @@ class _Logs:
 
 
 class Recovery:
-    """Methods raise ClientError; after a retriable one, call them again.
+    """Recovers stuck partitions step by step. After a retriable ClientError, call the method again.
 
     Args:
         topics, partitions: empty for all.
@@ -262,7 +262,7 @@ class Recovery:
         return notices if self._stopping else [*notices, *self._obstacles(stuck)]
 
     def withdraw(self) -> list[str]:
-        """Let the replicas return that have stepped aside. Return the partitions that are still offline."""
+        """Bring back the replicas that were taken offline. Return the partitions that still lack a leader."""
         asked = self._handing_over.values()
         keys = ((one.topic_id, one.partition) for one in asked)
         _store(self._cluster, {config_name(CHOSEN_REPLICA, key): None for key in keys})
@@ -279,7 +279,10 @@ class Recovery:
         return [f"{one.topic}-{one.partition}" for one in offline]
 
     def _wait_for(self, rivals: set[int], stuck: StuckPartition, kept: int) -> Iterator[str]:
-        """Name the brokers that do not step aside, one set at a time: another partition may need them."""
+        """Yield instructions to stop the brokers that keep a competing replica online.
+
+        Only one set of brokers is stopped at a time, because another partition may need them.
+        """
         name = stuck.topic, stuck.partition
         self._waited[*name, kept] += 1
         if self._waited[*name, kept] > _STEPS_TO_STEP_ASIDE and all(

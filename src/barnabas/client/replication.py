@@ -1,4 +1,4 @@
-"""A cluster's brokers and how far each replica is, from standard requests that Apache Kafka answers too."""
+"""Broker states and replica lag, collected with standard requests that Apache Kafka also supports."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -59,7 +59,7 @@ class ClusterStatus:
 
 
 def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> ClusterStatus:
-    """Ask one broker after the other, so the lag of a busy partition is approximate."""
+    """Query the brokers one at a time, so the lag of a busy partition is approximate."""
     described = cluster.request_any(
         ApiKey.DESCRIBE_CLUSTER, m.DescribeClusterRequest(include_fenced_brokers=True)
     )

@@ -34,7 +34,7 @@ _RETRIABLE = RETRIABLE | _REJOIN | {
 
 
 class Acknowledge(IntEnum):
-    """What becomes of processed records."""
+    """The acknowledgement type for processed records."""
 
     ACCEPT = 1
     RELEASE = 2
@@ -42,7 +42,7 @@ class Acknowledge(IntEnum):
 
 
 class ShareConsumer:
-    """Delivery is at least once: records whose acknowledgement fails come again.
+    """Delivery is at least once: records whose acknowledgement fails are redelivered.
 
     Attributes:
         partitions: assigned to this member.
@@ -74,7 +74,7 @@ class ShareConsumer:
         self.partitions: list[int] = []
 
     def poll(self, process: Callable[[list[ConsumedRecord]], Acknowledge], max_records: int = 500) -> None:
-        """Fetch once, pass any records to `process`, and acknowledge them as it returns.
+        """Fetch once, pass any records to `process`, and acknowledge them with the type that it returns.
 
         Raises:
             ClientError: a permanent failure, or one that lasts longer than the cluster's timeout.

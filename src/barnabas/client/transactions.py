@@ -1,8 +1,8 @@
-"""Transactions, as an administrator asks for them (KIP-664): who coordinates what, and what hangs.
+"""Lists and describes transactions, and finds and aborts hanging ones (KIP-664).
 
-A transaction is known in two places: its coordinator knows its id and partitions, the leaders of these know
-which producer has a transaction open. One that is open in a partition and that no coordinator knows of will
-never be ended; that is what is called hanging.
+A coordinator knows a transaction's id and partitions, and each partition leader knows which producers have a
+transaction open. A transaction is hanging if it is open in a partition but unknown to every coordinator, so
+that it will never end.
 """
 
 import time
@@ -30,7 +30,7 @@ Answer = TypeVar("Answer")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListedTransaction:
-    """A transactional id in a list."""
+    """A transactional id in a ListTransactions response."""
 
     transactional_id: str
     producer_id: int
@@ -40,7 +40,7 @@ class ListedTransaction:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionInfo:
-    """What its coordinator knows of a transactional id.
+    """The coordinator's state for a transactional id.
 
     Attributes:
         start_ms: wall time; -1 without a transaction.
@@ -58,7 +58,7 @@ class TransactionInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenTransaction:
-    """A transaction that is open in a partition, as the partition's leader knows it.
+    """An open transaction, as reported by a partition leader.
 
     Attributes:
         last_ms: wall time of the producer's last batch.
@@ -76,7 +76,7 @@ class OpenTransaction:
 def list_transactions(
     cluster: Cluster, states: Sequence[str] = (), producer_ids: Sequence[int] = ()
 ) -> list[ListedTransaction]:
-    """Return the ids of all brokers that have one of the states and producer ids, all when none is given."""
+    """Return the transactional ids of all brokers, optionally filtered by state and producer id."""
     found: list[ListedTransaction] = []
 
     def ask(broker: int) -> None:
@@ -102,7 +102,7 @@ def list_transactions(
 
 
 def describe_transaction(cluster: Cluster, transactional_id: str) -> TransactionInfo:
-    """Return what its coordinator knows of an id.
+    """Return the coordinator's state for a transactional id.
 
     Raises:
         BrokerError: TRANSACTIONAL_ID_NOT_FOUND ...
@@ -161,11 +161,11 @@ def hanging_transactions(
     *,
     now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
 ) -> list[OpenTransaction]:
-    """Return the transactions that have been open in partitions for long, and that no coordinator will end.
+    """Return the open transactions that are idle and that no coordinator will end.
 
     Args:
-        longer_than_ms: since the producer's last batch; at least what producers may ask for as a time-out, or
-            transactions are taken for hanging that only just began.
+        longer_than_ms: the minimum time since the producer's last batch. Use at least the maximum transaction
+            timeout, or new transactions may be reported as hanging.
     """
     begun = now_ms()
     suspected = [
@@ -179,7 +179,7 @@ def hanging_transactions(
 
 
 def abort_transaction(cluster: Cluster, transaction: OpenTransaction) -> None:
-    """End a transaction in one partition, whatever its coordinator says.
+    """Write an abort marker to one partition, bypassing the coordinator.
 
     Raises:
         BrokerError: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED ...
@@ -247,7 +247,7 @@ def transaction_at(cluster: Cluster, topic: str, number: int, start_offset: int)
     """Return the transaction that began at an offset of a partition.
 
     Raises:
-        ClientError: none did, or it is not open any more.
+        ClientError: no open transaction starts at that offset.
     """
     for one in open_transactions(cluster, [(topic, number)]):
         if one.start_offset == start_offset:
