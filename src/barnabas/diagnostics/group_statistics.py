@@ -1,7 +1,7 @@
-"""The figures of groups in the broker's statistics: counts, one row a group, one a committed offset.
+"""Group statistics: totals, one row per group and one row per committed offset.
 
-They are told in slices with the loop's other work in between, as partitions are. Lag is not told: it is what
-the reader makes of a committed offset and the high watermark, which stand side by side.
+Rows are yielded in chunks so that the event loop can do other work in between. Lag is not included; the
+caller computes it from the committed offset and the high watermark in each row.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ GROUP_OFFSET_COLUMNS: Final = ("group", "topic", "partition", "committed_offset"
 """The high watermark is null for a partition that this broker does not lead."""
 
 ROWS_PER_PIECE: Final = 500
-"""Rows of one turn of the loop: about half a millisecond."""
+"""Rows per event loop iteration: about half a millisecond."""
 
 
 def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
-    """Yield the figures as JSON; null while nobody has used a group."""
+    """Yield the group statistics as JSON, or null if no group has been used yet."""
     groups = services.made_groups
     if groups is None:
         yield b"null"
@@ -43,7 +43,7 @@ def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
 
 
 def share_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
-    """Yield the figures of share groups as JSON; null while nobody has used one."""
+    """Yield the share group statistics as JSON, or null if no share group has been used yet."""
     if services.made_shares is None:
         yield b"null"
         return

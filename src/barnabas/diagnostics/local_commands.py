@@ -1,12 +1,12 @@
-"""Commands that tools on this machine give a running broker, by the socket in its data directory.
+"""Dispatches the commands that local tools send to the admin socket in the data directory.
 
-A question is a frame of JSON, {"command": name, "arguments": {...}}; the answer {"result": ...} or
-{"error": text}. Each command is a function in a file of its own, imported when first asked for. A command
-that walks many things yields its result in pieces of JSON and gives the loop back in between, so ten thousand
-partitions hold up nobody; it sees the broker change meanwhile, which is in order for figures.
+A request is a JSON frame, {"command": name, "arguments": {...}}, and the response is {"result": ...} or
+{"error": text}. Each command is a function in its own file, imported on first use. A long command yields its
+JSON in chunks and lets the event loop run in between, so that ten thousand partitions stall no client. The
+broker's state may change between chunks, which is acceptable for statistics.
 
-Rejected: an API of our own on the clients' listeners. Who may see and ask is then a matter of security
-settings, here of the file's owner; and a broker that has no connection left for clients can still be asked.
+A custom API on the client listeners was rejected. The socket's access control is file ownership instead of
+security settings, and it still works when the broker has run out of client connections.
 """
 
 from __future__ import annotations
@@ -40,16 +40,16 @@ COMMANDS: Final[Mapping[str, str]] = {
     "health": "health",
     "statistics": "statistics",
 }
-"""Command -> the file `local_NAME` of this folder whose function of that name carries it out."""
+"""Command -> NAME. The module `local_NAME` in this package has a function named after the command."""
 
 
 WAIT_MS: Final = 1
-"""Until a command that had nothing to say, since it waits for the disk perhaps, is asked again."""
+"""The delay before resuming a command that yielded an empty chunk, for example while waiting for the disk."""
 
 
 @dataclass(slots=True, kw_only=True)
 class LocalServices:
-    """What commands may look at."""
+    """The broker components that commands can inspect."""
 
     services: Services
     reactor: Reactor
@@ -59,18 +59,18 @@ class LocalServices:
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]
-"""Carries out one question: returns what `json` can write, or yields pieces of JSON that make one value.
+"""Handles one request: returns a JSON-serializable value, or yields the chunks of one JSON value.
 
 Raises:
-    ApiError, ValueError: the arguments do not fit; the text is for the user.
+    ApiError, ValueError: invalid arguments. The message is shown to the user.
 """
 
 
 class LocalCommands:
-    """Answers the questions of local connections (`net.contracts.ConnectionHandler`).
+    """Handles the requests on the admin socket (`net.contracts.ConnectionHandler`).
 
     Attributes:
-        local: set once before the first question.
+        local: set once before the first request.
     """
 
     __slots__ = ("_commands", "answered", "failed", "local")
@@ -83,23 +83,23 @@ class LocalCommands:
         self.failed = 0
 
     def statistics(self) -> dict[str, int]:
-        """Return how many questions were answered and refused."""
+        """Return the numbers of successful and failed requests."""
         return {"answered": self.answered, "failed": self.failed}
 
     def connection_opened(self, connection: Connection) -> None:
         """Nothing is kept per connection."""
 
     def connection_closed(self, connection: Connection) -> None:
-        """A walk in progress finds the connection closed and ends."""
+        """Do nothing: a command in progress stops when it sees that the connection is closed."""
 
     def request_waiting(self, connection: Connection, frame: memoryview) -> None:
-        """Questions of one connection are answered one after the other."""
+        """Do nothing: a connection's requests are handled one at a time."""
 
     def request_received(self, connection: Connection, frame: memoryview) -> None:
-        """Answer one question, at once or in pieces over the coming turns.
+        """Handle one request, immediately or over several event loop iterations.
 
         Raises:
-            ProtocolError: the frame is no question.
+            ProtocolError: the frame is not a valid request.
         """
         name, arguments = _parse(bytes(frame))
         try:
@@ -113,7 +113,7 @@ class LocalCommands:
             self._finish(connection, [b'{"result":', _encoded(result)])
 
     def _go_on(self, connection: Connection, name: str, pieces: Iterator[bytes], answer: list[bytes]) -> None:
-        """Take the next piece; have the loop call again for the one after it."""
+        """Collect the command's next chunk and schedule the following one, or respond after the last."""
         if not connection.is_open:
             return
         try:
@@ -157,7 +157,7 @@ def _encoded(value: object) -> bytes:
 def _parse(frame: bytes) -> tuple[str, Mapping[str, Any]]:
     try:
         question = json.loads(frame)
-    except (ValueError, RecursionError) as error:  # the latter of brackets in brackets
+    except (ValueError, RecursionError) as error:  # RecursionError: deeply nested JSON
         raise ProtocolError(f"the request is not JSON: {error}") from None
     if not isinstance(question, dict):
         raise ProtocolError("the request is not a JSON object")

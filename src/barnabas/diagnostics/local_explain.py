@@ -1,8 +1,8 @@
-"""The command `explain` of the local socket: how a Fetch would be answered now.
+"""The admin socket command `explain`: how a Fetch would be served now.
 
-Arguments: {"fetch": {...}}, with the names of `FetchQuestion`. The result is `explain_fetch.explain`'s. What
-the look would wait for on the disk is brought in by helper threads first: nobody else waits for a look.
-`"layout": true` adds the log's segments and bounds; `"transactional_ids": false` leaves those ids out.
+Arguments: {"fetch": {...}}, with the fields of `FetchQuestion`. `"layout": true` adds the log's segments and
+bounds, and `"transactional_ids": false` omits those ids. The result is that of `explain/request.py`. Worker
+threads first load any uncached pages, so that the event loop does not block on the disk.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
 
 _ENCRYPTED = (1, 3)
-"""SSL and SASL_SSL, as the metadata number security protocols."""
+"""The security protocol ids of SSL and SASL_SSL."""
 
 
 def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
-    """Explain one Fetch; yields nothing but the turn while pages are brought in.
+    """Explain one Fetch. Yields empty chunks while pages are loaded, then the result.
 
     Raises:
-        ValueError: the arguments ask for something else, or no Fetch could ask it.
+        ValueError: the arguments do not describe a valid Fetch.
     """
     asked = arguments.get("fetch")
     if not isinstance(asked, dict) or arguments.keys() - {"fetch", "layout", "transactional_ids"}:
@@ -62,7 +62,7 @@ def _layout(broker: ExplainedBroker, question: FetchQuestion) -> dict[str, objec
 
 
 def _warm_up(local: LocalServices, broker: ExplainedBroker, question: FetchQuestion) -> Iterator[bytes]:
-    """Have helpers bring in what the look would wait for."""
+    """Load the pages that the explanation needs into the page cache, in worker threads."""
     if local.cold_reads is None:
         return
     for _ in range(COLD_READ_TRIES_MAX):

@@ -1,4 +1,4 @@
-"""The command `fetch_sessions`: every incremental fetch session that lives now (KIP-227), in pieces."""
+"""The admin socket command `fetch_sessions`: lists the incremental fetch sessions (KIP-227)."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
 
 SESSIONS_PER_PIECE: Final = 100
-"""Told in one turn of the loop, about 1 ms; a broker may be configured for 100,000 sessions."""
+"""Sessions per event loop iteration, about 1 ms. A broker may be configured for 100,000 sessions."""
 
 
 def fetch_sessions(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
-    """Yield pieces of a JSON array, one object a session with the attributes of FetchSessionInfo.
+    """Yield a JSON array in chunks, with the fields of FetchSessionInfo for each session.
 
-    The sessions are those of the first turn; one that ends while others are told is still among them.
+    The list is captured at the start, so it includes sessions that close while it is being written.
     """
     services = local.services
     found = list(services.fetch_sessions.sessions(services.clock.monotonic_ms()))

@@ -30,7 +30,7 @@ _RECORDING_US: Final = 30_000_000
 
 
 class _Completions:
-    """Records why each client's last parked fetch completed, and removes itself once nobody asks."""
+    """Records why each client's last parked fetch completed. Unregisters itself when no longer polled."""
 
     def __init__(self, services: Services) -> None:
         self._services = services

@@ -1,6 +1,6 @@
-"""The command `health`: whether the broker can do its work, as far as it can tell itself.
+"""The admin socket command `health`: the broker's readiness.
 
-That an answer comes at all is the liveness: the loop that gives it is the one that serves clients.
+Any response proves liveness, because it comes from the event loop that serves clients.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
-    """Return {"ready": bool, "problems": [text], ...}; not ready while it stops or has lost a directory."""
+    """Return {"ready": bool, "problems": [text], ...}.
+
+    The broker is not ready during shutdown, or with an offline log directory or a replication problem.
+    """
     services = local.services
     problems = [
         f"log directory {directory.path} is offline"

@@ -1,8 +1,8 @@
-"""The command `statistics`: all figures of a running broker as one JSON object, for metrics and tools.
+"""The admin socket command `statistics`: all of a broker's metrics as one JSON object.
 
-Every figure comes from the `statistics()` of the object that owns it. What grows with the number of
-partitions is told in slices, with the loop's other work in between; those rows are lists in the order of
-PARTITION_COLUMNS, which halves their size and the time to write them.
+Each value comes from the `statistics()` of the object that owns it. Partition rows are yielded in chunks so
+that the event loop can do other work in between. They are lists in the order of PARTITION_COLUMNS, which
+halves their size and encoding time.
 """
 
 from __future__ import annotations
@@ -47,19 +47,19 @@ PARTITION_COLUMNS: Final = (
 )
 
 LATE_TRANSACTION_MS: Final = 300_000
-"""By how much more than the longest timeout a late transaction has been without a write, as in Kafka."""
+"""As in Kafka, a transaction is late when it has been idle for the maximum timeout plus this margin."""
 
 PARTITIONS_PER_PIECE: Final = 100
-"""Partitions of one turn of the loop: about half a millisecond."""
+"""Partitions per event loop iteration: about half a millisecond."""
 
 IMAGE_PARTITIONS_PER_PIECE: Final = 2_000
 
 
 def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
-    """Yield the figures as JSON.
+    """Yield the statistics as JSON.
 
     Args:
-        arguments: {"partitions": false} leaves out the rows, those of groups as well.
+        arguments: {"partitions": false} omits the rows of partitions and groups.
     """
     services = local.services
     yield _json(_overall(local))[:-1]
@@ -123,7 +123,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
 
 
 def _count_image(image: MetadataImage) -> Generator[bytes, None, dict[str, int]]:
-    """Return counts over the whole cluster; yields nothing but the turn."""
+    """Return cluster-wide topic and partition counts. Yields empty chunks to let the event loop run."""
     topics = list(image.topics.values())
     partitions = offline = imbalanced = since_yield = 0
     for topic in topics:
@@ -183,7 +183,7 @@ def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
 
 
 def _plain(value: object) -> object:
-    """Return a statistics object as what `json` can write: by field, enums by their name."""
+    """Convert a statistics object to JSON-serializable values: objects to dicts, enums to names."""
     if value is None or isinstance(value, str | int | float):
         return value.name if isinstance(value, Enum) else value
     if isinstance(value, Enum):

@@ -1,6 +1,6 @@
-"""The figures of transactions in the broker's statistics: ids by state, the oldest open one, the runtime's.
+"""Transaction statistics: ids per state, the age of the oldest open transaction, and runtime counters.
 
-Ids are counted a few at a time with the loop's other work in between: there may be hundreds of thousands.
+There may be hundreds of thousands of ids, so they are counted over several event loop iterations.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from barnabas.handlers.services import Services
 
 IDS_PER_PIECE: Final = 2_000
-"""Ids of one turn of the loop: about half a millisecond."""
+"""Ids per event loop iteration: about half a millisecond."""
 
 
 def transaction_statistics(services: Services) -> Iterator[bytes]:
-    """Yield the figures as JSON; null while nobody has used a transaction."""
+    """Yield the statistics as JSON, or null if no transaction has been used yet."""
     transactions = services.made_transactions
     if transactions is None:
         yield b"null"

@@ -1,7 +1,7 @@
-"""The part of an explanation that lies in the log: segment, index entry, headers, end, cut, slice.
+"""The explanation steps for a log read: segment, index entry, header scan, end position, limit and slice.
 
-Every step asks the piece that a read asks; what a read keeps to itself, the headers it walks over, is walked
-here once more.
+Each step calls the same function as a real read. Only the header scan is repeated here, because a read does
+not expose it.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ if TYPE_CHECKING:
     from barnabas.system.region import FileSlice
 
 HEADERS_TOLD_MAX: Final = 200
-"""Of the headers walked over; a damaged index could make it a segment's."""
+"""The most scanned headers that are reported. With a corrupt index, the scan could cover a whole segment."""
 
 LogStep = tuple[str, str, str, dict[str, object]]
 """Name, rule, text, facts."""
 
 
 class LogRead(NamedTuple):
-    """What is asked of the log.
+    """The parameters of a log read.
 
     Attributes:
-        max_bytes: what is left of all limits.
-        limit_words: which of them that is.
+        max_bytes: the smallest remaining byte limit.
+        limit_words: a description of that limit.
     """
 
     offset: int
@@ -48,7 +48,7 @@ class _Place(NamedTuple):
 
 
 def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> tuple[list[LogStep], bool]:
-    """Return the steps, and whether they lead to what was read."""
+    """Return the steps, and whether they match the actual result."""
     steps, place = _find(log, read.offset)
     if place is None:
         return steps, result.records is None
@@ -86,7 +86,7 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
 
 
 def _find(log: Log, offset: int) -> tuple[list[LogStep], _Place | None]:
-    """Follow the offset to a batch, segment by segment as a read does (F18)."""
+    """Find the batch for an offset, searching the segments as a read does (F18)."""
     steps: list[LogStep] = []
     segment = log.segments.floor(offset)
     why = "the last one whose base offset is at or below the fetch offset"
@@ -109,7 +109,7 @@ def _find(log: Log, offset: int) -> tuple[list[LogStep], _Place | None]:
 def _position_steps(
     segment: LogSegment, offset: int, found: tuple[int, int] | None, *, in_memory: bool
 ) -> list[LogStep]:
-    """Tell how a segment went from an offset to a position (F19)."""
+    """Return the steps that translate an offset into a file position (F19)."""
     if in_memory:
         where = (
             "none reaches the offset" if found is None else f"batch at byte {found[0]}, {found[1]} bytes long"

@@ -1,13 +1,12 @@
-"""How a fetch would be answered, told step by step: the words behind `barnabas explain fetch`.
+"""Explains step by step how one partition of a fetch would be served, for `barnabas explain fetch`.
 
-The answer itself is not worked out here: `FetchReader.read`, the code that serves clients, reads first, and
-the steps then lead to what it found, asking the same pure pieces that it asked (`Partition.access_error`,
-`Segments.floor`, `LogSegment.find`, `reason_to_respond` and so on). Where the steps and the answer part, the
-explanation is refused as wrong (`ExplainError`). An observer in the reading code was rejected: every
-fetch would pay for it.
+The result comes from `FetchReader.read`, the code that serves clients. The steps then retrace it by calling
+the same pure functions (`Partition.access_error`, `Segments.floor`, `LogSegment.find`, `reason_to_respond`
+and so on), and `ExplainError` is raised if they disagree with it. An observer in the read path was rejected
+because it would slow down every fetch.
 
-Nothing is changed: no follower's state, no waiting fetch, no counter; slices are given back at once.
-Only a remote offset has an effect: it is downloaded into the cache.
+An explanation does not affect follower state, parked fetches or counters, and releases its slices
+immediately. Its only side effect is that data at a remote offset is downloaded into the cache.
 """
 
 from __future__ import annotations
@@ -57,25 +56,25 @@ _NOW_WORDS: Final = {
 
 
 class _Share(NamedTuple):
-    """What the partitions before left of the byte limit, and whether they were all empty (F6, F7)."""
+    """The bytes that earlier partitions left of the limit, and whether they were all empty (F6, F7)."""
 
     left_bytes: int
     is_first: bool
 
 
 class ExplainError(AssertionError):
-    """The steps do not lead to what was read: a fault in the explanation."""
+    """The steps do not match the actual read, which is a bug in the explanation."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainStep:
-    """One step on the way of a fetch.
+    """One step of an explanation.
 
     Attributes:
-        name: a word for programs, such as `segment`.
-        rule: what the project's contract of the fetch path calls it, such as `F18`.
+        name: a machine-readable name, such as `segment`.
+        rule: the id of the fetch rule that applies, such as `F18`.
         text: one line: what happens, and why.
-        facts: the same in numbers, fit for JSON.
+        facts: the same information as JSON-serializable values.
     """
 
     name: str
@@ -86,13 +85,13 @@ class ExplainStep:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchExplanation:
-    """How one partition of a fetch would be answered.
+    """How one partition of a fetch would be served.
 
     Attributes:
-        result: without its slice, which was given back: see `slice_place`.
-        slice_place: (file, position, length) of the records; None for none.
-        records_bytes: of all partitions of the fetch.
-        reason: why it is answered now; None: it waits.
+        result: its slice is already released; see `slice_place`.
+        slice_place: (file, position, length) of the records, or None if there are none.
+        records_bytes: the total over all partitions of the fetch.
+        reason: why the response is sent immediately; None if the fetch would wait.
     """
 
     steps: list[ExplainStep]
@@ -110,13 +109,13 @@ def explain_fetch(
     requests: Sequence[FetchPartition],
     focus: int,
 ) -> FetchExplanation:
-    """Tell how the partition `requests[focus]` of a fetch would be answered.
+    """Explain how the partition `requests[focus]` of a fetch would be served.
 
     Args:
         reader, partitions: the replica manager's.
-        requests: all partitions of the fetch, in order; those before share the byte limit.
+        requests: all partitions of the fetch, in order. Earlier ones use up part of the byte limit.
     Raises:
-        ExplainError: a fault of this module.
+        ExplainError: a bug in this module.
     """
     results, records_bytes, notable = reader.read(params, requests, is_first=False, counted=False)
     try:
@@ -156,7 +155,7 @@ def _partition_steps(
     result: FetchPartitionResult,
     share: _Share,
 ) -> list[ExplainStep]:
-    """Return the steps from the look-up to the slice."""
+    """Return the steps from the partition lookup to the slice."""
     partition = partitions.by_name.get((request.topic, request.partition))
     steps = [_lookup(partition, request, result)]
     if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
@@ -226,7 +225,7 @@ def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
 
 
 def _failed_read(log: Log, read: LogRead, result: FetchPartitionResult) -> ExplainStep:
-    """Tell what hindered the read of the log, which it meets again."""
+    """Repeat a failed log read to report its cause."""
     code = result.error_code
     why = f"{code.name} ({int(code)})"
     try:
@@ -406,7 +405,7 @@ def _bound(partition: Partition, params: FetchParams) -> ExplainStep:
 def _history(
     partition: Partition, request: FetchPartition, result: FetchPartitionResult
 ) -> tuple[bool, ExplainStep]:
-    """Return whether the read ends here, and the step."""
+    """Return whether the fetcher's log diverges, which ends the read, and the leader epoch step."""
     diverging = partition.diverging_epoch(request.last_fetched_epoch, request.fetch_offset)
     told = f"last fetched epoch {request.last_fetched_epoch} at offset {request.fetch_offset}"
     facts: dict[str, object] = {"last_fetched_epoch": request.last_fetched_epoch, "diverging": diverging}
@@ -476,7 +475,7 @@ def _second_look(
     results: Sequence[FetchPartitionResult],
     records_bytes: int,
 ) -> tuple[FetchReason | None, ExplainStep]:
-    """Try the fetch as one that waits is tried, before it is watched for (F25)."""
+    """Run the completion check that a delayed fetch gets before it is parked (F25)."""
     watched = [partitions.by_name[request.topic, request.partition] for request in requests]
     positions = [result.offset_metadata for result in results]
     reason = reason_to_respond(params, requests, watched, positions, None)

@@ -1,4 +1,4 @@
-"""What an explanation of a Fetch is asked: the fields of a request, checked as its version carries them."""
+"""The parameters of the Fetch to explain, validated against its version."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _INT32: Final = 2**31
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchQuestion:
-    """The Fetch to explain; the defaults are those of consumers, the limits in bytes.
+    """The Fetch to explain. The defaults are a consumer's.
 
     Attributes:
-        session: id and epoch; (0, -1) wants none.
-        leader_epoch, last_fetched_epoch: -1 tells none.
+        session: id and epoch; (0, -1) for no session.
+        leader_epoch, last_fetched_epoch: -1 for none.
     """
 
     topic: str
@@ -53,7 +53,7 @@ class FetchQuestion:
         return f"User:{self.user.removeprefix('User:') or 'ANONYMOUS'}"
 
     def check(self) -> None:
-        """Refuse what no request could carry.
+        """Check that the values fit into a Fetch request of this version.
 
         Raises:
             ValueError: a value out of its field's range, or a field that the version lacks.
@@ -81,10 +81,10 @@ class FetchQuestion:
 
 
 def question_of(arguments: Mapping[str, Any]) -> FetchQuestion:
-    """Return the question that a JSON object asks.
+    """Parse and validate a `FetchQuestion` from a JSON object.
 
     Raises:
-        ValueError: a name or a type that is none of a question's.
+        ValueError: an unknown or missing field, or an invalid value.
     """
     values = dict(arguments)
     session = values.get("session")

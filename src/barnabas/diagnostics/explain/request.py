@@ -1,9 +1,8 @@
-"""How a whole Fetch request would be answered, as a document for people and programs.
+"""Explains how a whole Fetch request would be served, as a JSON document.
 
-The steps of the handler stand here: what the version carries, session, limits, topic, response, sending.
-Those of one partition are in `partition.py`. As there, the handler's own functions
-decide (`fetch_params`, `sort_out`, `FetchSessionCache.resume`, `FetchSession.news`); a session is copied
-before they change it.
+This file has the handler's steps: version, session, limits, topic, response and sending. `partition.py` has
+the steps for one partition. The decisions come from the handler's own functions, such as `fetch_params` and
+`FetchSessionCache.resume`. A session is copied before it is changed.
 
 The same code explains from a running broker (`local_explain.py`) and from a data directory
 (`offline/directory_view.py`): both fill in an `ExplainedBroker`.
@@ -55,8 +54,8 @@ class ListenerSending:
     """How a listener sends slices (F41).
 
     Attributes:
-        zero_copy: False for TLS: the process has to read what it encrypts.
-        zero_copy_min_bytes: slices from this size on go by sendfile.
+        zero_copy: False for TLS, because the process must read the data to encrypt it.
+        zero_copy_min_bytes: slices of at least this size are sent with sendfile.
     """
 
     name: str
@@ -65,7 +64,7 @@ class ListenerSending:
     zero_copy_min_bytes: int
 
     def how_sent(self, length: int) -> str:
-        """Return how a slice of this size goes out: a key of the words for people."""
+        """Return how a slice of this size is sent, as a key of `_HOW_SENT`."""
         if not self.zero_copy:
             return "encrypt"
         if length >= self.zero_copy_min_bytes:
@@ -83,11 +82,11 @@ _HOW_SENT: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainedBroker:
-    """What a fetch is answered from.
+    """The broker state that an explanation reads.
 
     Attributes:
-        sessions: None when no broker runs, hence no session lives.
-        holder_of: tells of transactions; None when no broker runs.
+        sessions: None without a running broker.
+        holder_of: looks up a producer's transaction; None without a running broker.
     """
 
     image: MetadataImage
@@ -102,10 +101,10 @@ class ExplainedBroker:
 
 
 def explain(broker: ExplainedBroker, question: FetchQuestion) -> dict[str, Any]:
-    """Return how a fetch would be answered: `request`, `steps` and `answer`, fit for JSON.
+    """Return the explanation as a JSON-serializable dict of `request`, `steps` and `answer`.
 
     Raises:
-        ValueError: no request could ask this.
+        ValueError: the parameters do not fit into a Fetch request.
     """
     question.check()
     explaining = _Explaining(broker, question)
@@ -121,9 +120,9 @@ def explain(broker: ExplainedBroker, question: FetchQuestion) -> dict[str, Any]:
 
 
 def cold_pages(broker: ExplainedBroker, question: FetchQuestion) -> ColdReadError | None:
-    """Return what an explanation would have to read from the disk; None when it would not wait (F44).
+    """Return the disk reads that the explanation would block on, or None if there are none (F44).
 
-    Only the partition asked about is looked at, not the others of a session.
+    Only the requested partition is checked, not the others in its session.
     """
     partition = broker.partitions.by_name.get((question.topic, question.partition))
     if partition is None or partition.access_error(NO_LEADER_EPOCH, only_leader=False) is not ErrorCode.NONE:
@@ -141,14 +140,14 @@ def cold_pages(broker: ExplainedBroker, question: FetchQuestion) -> ColdReadErro
     except ColdReadError as cold:
         return cold
     except ApiError:
-        return None  # it is told in its place
+        return None  # the explanation itself reports the error
     if found.records is not None:
         found.records.release()
     return None
 
 
 class _Explaining:
-    """One explanation in the making."""
+    """Builds one explanation."""
 
     def __init__(self, broker: ExplainedBroker, question: FetchQuestion) -> None:
         self.broker = broker
@@ -179,7 +178,7 @@ class _Explaining:
         }
 
     def _as_sent(self) -> messages.FetchRequest:
-        """Return the request as a broker gets it: with what its version carries and nothing else."""
+        """Return the request after encoding and decoding it, which drops fields that its version lacks."""
         question = self.question
         partition = messages.FetchRequestFetchPartition(
             partition=question.partition,
@@ -288,7 +287,7 @@ class _Explaining:
         )  # fmt: skip
 
     def _session(self) -> FetchSession | None:
-        """Return a copy of the session that the request continues, changed by it; tell what it means."""
+        """Add the session step. For an incremental fetch, return an updated copy of the session."""
         request = self.request
         session_id, epoch = request.session_id, request.session_epoch
         facts = {"session_id": session_id, "session_epoch": epoch}
@@ -357,7 +356,7 @@ class _Explaining:
             if step is not None:
                 self.steps.append(step)
 
-    # The answer
+    # The response
 
     def _answer_missing(
         self, code: ErrorCode, params: FetchParams, readable: Sequence[FetchPartition]
@@ -405,7 +404,7 @@ class _Explaining:
             self._tell_sending(place[2])
 
     def _tell_news(self, explained: FetchExplanation, partition: CachedPartition) -> None:
-        """Tell whether the answer to a session's request has the partition at all (F37)."""
+        """Add the step that says whether an incremental response includes the partition (F37)."""
         alone = FetchSession(1, {}, self.with_ids, False, 0, "", "")
         told, _ = alone.news([partition], [explained.result], [])
         self.answer["in_response"] = bool(told)
@@ -427,7 +426,7 @@ class _Explaining:
 
 
 def _copied(session: FetchSession) -> FetchSession:
-    """Return a session of copies, to be changed at will."""
+    """Return a deep copy of a session, which is safe to modify."""
     partitions = {}
     for key, cached in session.partitions.items():
         copy = CachedPartition(

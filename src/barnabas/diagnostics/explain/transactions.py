@@ -1,7 +1,7 @@
-"""Which transaction holds back readers of committed records, for an explained fetch (F5).
+"""Explains which transaction holds back read_committed consumers (F5).
 
-A partition's log knows the producer; the transactional id, and when the transaction began, its coordinator
-knows. Where none runs, in a data directory, the producer and its last record have to do.
+The log has the producer id, but only the coordinator knows the transactional id and the start time. Without a
+running broker, only the producer and its last timestamp are reported.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionHolder:
-    """What a coordinator knows of a producer's transaction.
+    """The coordinator's state for a producer's transaction.
 
     Attributes:
-        open_ms: since its first partition was added; -1 when there is no transaction any more.
+        open_ms: the time since its first partition was added; -1 if no transaction is open.
     """
 
     transactional_id: str
@@ -32,11 +32,11 @@ class TransactionHolder:
 
 
 HolderOf = Callable[[int], "TransactionHolder | None"]
-"""Producer id -> what a coordinator knows of it."""
+"""Looks up a transaction by producer id."""
 
 
 def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> HolderOf:
-    """Return a look into a coordinator's transactions."""
+    """Return a function that searches `transactions` by producer id."""
 
     def holder_of(producer_id: int) -> TransactionHolder | None:
         from barnabas.coordinator.transactions.state import state_name  # noqa: PLC0415 - no start needs it
@@ -55,10 +55,10 @@ def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> Ho
 
 
 def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep | None:
-    """Tell what the last stable offset waits for; None when it waits for nothing.
+    """Return a step that names the transaction holding back the last stable offset, if there is one.
 
     Args:
-        holder_of: None where no coordinator runs.
+        holder_of: None without a running coordinator.
     """
     unstable = partition.log.first_unstable_offset
     if unstable is None or unstable.message_offset >= partition.high_watermark:
