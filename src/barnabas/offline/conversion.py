@@ -1,6 +1,6 @@
 """Turns a standalone broker's metadata into the directory of a separate controller.
 
-At no moment can both be started, and a run that was interrupted can be repeated:
+The standalone broker and the controller are never both startable, and an interrupted run can be repeated:
 
 1. The controller's directory gets one snapshot, and its `meta.properties` in a pending subdirectory.
 2. The broker's metadata log is renamed to `-stray`. From here on it cannot start alone.
@@ -55,7 +55,7 @@ def convert(
     """Move the metadata of `source` to a controller in `target`; return the broker's identity.
 
     Raises:
-        MetadataError: it cannot be done; nothing was changed.
+        MetadataError: the conversion is not possible; nothing was changed.
         OSError: a disk failed; run it again.
     """
     broker = read_meta_properties(disk, source)
@@ -122,7 +122,7 @@ def _begin(disk: Disk, target: str, controller: MetaProperties) -> None:
 
 
 def _retire(disk: Disk, source: str, entropy: Entropy) -> None:
-    if disk.exists(f"{source}/{BOOTSTRAP_CHECKPOINT}"):  # alone, it would start an empty cluster
+    if disk.exists(f"{source}/{BOOTSTRAP_CHECKPOINT}"):  # with it, startup would create an empty cluster
         disk.unlink(f"{source}/{BOOTSTRAP_CHECKPOINT}")
         disk.sync_dir(source)
     retired = stray_name(TopicPartition(TOPIC, 0), entropy.random_bytes(16).hex())

@@ -1,12 +1,11 @@
-"""A data directory looked at without a broker: one partition of it, opened as a start would open it.
+"""Opens one partition of a data directory read-only, the way broker startup would.
 
-The metadata log, the log manager and the replica layer are the broker's own, over an OverlayDisk: what they
-lock, repair, cut off or write stays in memory, so a directory may be looked at after a crash, while a broker
-has it open, or where nobody may write. Other partitions are hidden from the log manager, or a look at one of
-ten thousand would open them all.
+The broker's own metadata log, log manager and replica layer run on an OverlayDisk, which keeps their locks,
+repairs, truncations and writes in memory. So the directory can be inspected after a crash, while a broker
+uses it, or without write access. The other partitions are hidden so that the log manager does not open them.
 
-What differs from the broker that may be running on it is told as `notes`: after an unclean stop the next
-start raises the leader epoch, and sessions live in a broker's memory only.
+`notes` lists how a running broker may differ: startup after an unclean shutdown bumps the leader epoch. Fetch
+sessions exist only in a broker's memory.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ ENCRYPTED = (SecurityProtocol.SSL, SecurityProtocol.SASL_SSL)
 
 
 class DirectoryViewError(Exception):
-    """The directory cannot be looked at; the text is one line for the user."""
+    """The directory cannot be opened. The message is one line for the user."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +50,7 @@ class DirectoryView:
     """A directory's partition, as a broker started on it would serve it.
 
     Attributes:
-        notes: in what a running broker may differ.
+        notes: how a running broker may differ.
     """
 
     broker: ExplainedBroker
@@ -68,13 +67,13 @@ def view_partition(
     entropy: Entropy,
     progress: Callable[[RecoveryProgress], None] | None = None,
 ) -> DirectoryView:
-    """Open one partition of `log.dirs` for looking; it need not exist.
+    """Open one partition of `log.dirs` for inspection. The partition need not exist.
 
     Args:
-        progress: as at a start after a crash.
+        progress: receives the progress of log recovery.
     Raises:
-        DirectoryViewError: no directory of a broker.
-        MetadataError, LogManagerError, ApiError, OSError: as at a start.
+        DirectoryViewError: a directory is missing, or there is no metadata log.
+        MetadataError, LogManagerError, ApiError, OSError: as at startup.
     """
     log_dirs = [os.path.abspath(path) for path in settings.log_dirs]
     metadata_dir = os.path.abspath(settings.text("metadata.log.dir") or log_dirs[0])
@@ -189,7 +188,7 @@ def _listeners(settings: Settings) -> tuple[ListenerSending, ...]:
 
 
 def elect(image: MetadataImage, node_id: int, topic_id: bytes, partition: int) -> list[str]:
-    """Give partitions without a leader the one that a start elects; return what to say of it."""
+    """Apply the startup leader elections to the image; return a note if this partition's leader changes."""
     before = image.topics_by_id[topic_id].partitions[partition]
     for record in list(election_records(image, node_id, was_clean=True)):
         image.replay(record, MetadataDelta())
@@ -200,7 +199,7 @@ def elect(image: MetadataImage, node_id: int, topic_id: bytes, partition: int) -
 
 
 def state_note(disk: Disk, log_dirs: list[str]) -> str:
-    """Return what to say of how the directories were left."""
+    """Return a note for the user that depends on whether the directories were shut down cleanly."""
     if all(disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in log_dirs):
         return "as a broker started on these files would respond"
     return (

@@ -1,21 +1,22 @@
-"""What `barnabas doctor` knows of damage in data directories, and of mending it.
+"""`barnabas doctor`: finds and repairs corruption in data directories.
 
-Looking never writes. It reads formats by itself, as dump-log does, and asks the storage layer only for the
-rules of producers and transactions; what a repair makes anew is made by the storage layer's own recovery,
-which both brokers' starts rely on anyway.
+The checks never write. Like dump-log, they parse the file formats themselves, and use the storage layer only
+for the producer and transaction rules. A repair rebuilds derived files with the storage layer's own log
+recovery, which startup relies on anyway.
 
-    examination.py    all of a broker's directories together
-    directory.py      a directory of log.dirs and its checkpoints
-    metadata_files.py what lies beside the metadata log
-    cluster.py        what the metadata say there should be
-    partition.py      a partition's directory
-    batches.py        one pass over the batches of a segment, going on behind damage
-    indexes.py        index entries, compared as the batches go by
+    examination.py    checks all of a broker's directories
+    directory.py      one log directory and its checkpoints
+    metadata_files.py metadata snapshots and quorum-state
+    cluster.py        the topics and ids that the metadata expects
+    partition.py      one partition directory
+    batches.py        scans a segment's batches, continuing after corruption
+    indexes.py        compares index entries with the batches
     producers.py      transactions and producer snapshots
-    epochs.py         leader epochs, of batches and of their checkpoint
-    restoring.py      headers and single bits that can be told from what is around them
-    findings.py       what is wrong: where, why, what mending it costs
-    repair.py         what is mended, and in which order
-    mending.py        a segment's file written anew
-    backup.py         copies of what is changed
+    epochs.py         leader epochs in batches and in their checkpoint
+    remote.py         tiered storage
+    restoring.py      repairs header fields and single flipped bits
+    findings.py       findings: location, cause, and what a repair loses
+    repair.py         plans and applies repairs in a crash-safe order
+    mending.py        rewrites a segment without its corrupt batches
+    backup.py         backs up the files that a repair changes
 """

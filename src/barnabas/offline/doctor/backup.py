@@ -1,7 +1,7 @@
-"""Copies of what a repair changes: beside the data directory, where no broker looks.
+"""Backs up the files that a repair changes, next to the data directory so that no broker loads them.
 
-A segment's file is linked rather than copied where the file system allows it: a repair never writes into
-one, it puts a new one in its place. Small files are copied, since recovery writes into them.
+Segment files are hard-linked if the file system allows it, because a repair replaces them and never modifies
+them. The small files are copied, because recovery writes to them in place.
 """
 
 import os
@@ -14,15 +14,15 @@ LINKED_ENDINGS = (".log",)
 
 
 class Backup:
-    """The copies of one data directory.
+    """The backup of one data directory.
 
     Args:
         root: the data directory.
-        target: where they go; made when the first comes.
+        target: the backup directory, created on first use.
 
     Attributes:
-        target: the same.
-        used: whether there is any.
+        target: the backup directory.
+        used: whether anything has been backed up.
     """
 
     def __init__(self, root: str, target: str) -> None:
@@ -32,10 +32,10 @@ class Backup:
         self._kept: set[str] = set()
 
     def keep(self, path: str) -> None:
-        """Keep a file as it is now, once; one that is not there needs none.
+        """Back up a file, unless it is already backed up or does not exist.
 
         Raises:
-            OSError: it cannot be kept; nothing must be changed then.
+            OSError: the backup failed, so the caller must not change anything.
         """
         if path in self._kept or not os.path.exists(path):
             return
@@ -50,16 +50,16 @@ class Backup:
         self._kept.add(path)
 
     def move(self, path: str) -> None:
-        """Take a file or directory away to the copies.
+        """Move a file or directory into the backup.
 
         Raises:
-            OSError: it cannot be moved, such as to another file system.
+            OSError: it cannot be moved, for example across file systems.
         """
         os.rename(path, self._place(path))
         _sync_dir(os.path.dirname(path))
 
     def sync(self) -> None:
-        """Make the copies' names durable."""
+        """Fsync the backup's directories."""
         for folder, _, _ in os.walk(self.target):
             _sync_dir(folder)
 
@@ -77,7 +77,7 @@ class Backup:
 
 
 def free_name(wanted: str, is_taken: Callable[[str], bool] = os.path.exists) -> str:
-    """Return `wanted`, or with a number behind it."""
+    """Return `wanted`, with a numeric suffix if that name is taken."""
     number = 1
     name = wanted
     while is_taken(name):

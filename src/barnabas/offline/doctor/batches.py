@@ -1,14 +1,12 @@
-"""One pass over a segment's batches that goes on behind damage.
+"""Scans a segment's batches in one pass, continuing after corruption.
 
-Every batch's checksum, records and place are checked. What is no batch is passed over to the next one whose
-checksum
-is right: a search through bytes, since nothing in the format says where batches begin but the one before.
-What a batch should have been is asked of `restoring.py`.
+Each batch's checksum, records and offsets are checked. After invalid bytes, the scan searches byte by byte
+for the next batch with a valid checksum, because only a batch's length says where the next one starts.
+`restoring.py` tries to repair corrupt batches.
 
-A base offset lies outside of the checksum. One that does not follow its predecessor is judged when the next
-batch
-is known: if that one would follow, had this one followed, then the offset is what is wrong. What remains is a
-gap, which compaction leaves, and nothing else that is in order.
+The checksum does not cover the base offset. A batch that does not follow its predecessor is therefore judged
+by the next batch: if it would fit exactly between the two, its base offset is corrupt. Otherwise there is a
+gap, which is legitimate only after compaction.
 """
 
 from collections.abc import Iterator
@@ -35,7 +33,7 @@ from barnabas.system.disk import DiskFile
 
 WINDOW_BYTES = 1024 * 1024
 WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
-"""A batch is read whole up to this size; what says it is longer is no batch: 100 times what Kafka takes."""
+"""A larger batch length is treated as corrupt. This is over 100 times Kafka's default limit."""
 _CODEC_MAX = 4
 _OFFSET = Struct(">q")
 _KNOWN_ATTRIBUTES = 0x7F
@@ -49,11 +47,11 @@ _RESTORED = {
 
 @dataclass(slots=True, kw_only=True)
 class GoodBatch:
-    """A batch whose checksum is right, perhaps after restoring.
+    """A batch with a valid checksum, possibly after repair.
 
     Attributes:
-        header: as it should be.
-        content: the batch's bytes, as they should be but for the base offset.
+        header: the corrected header.
+        content: the corrected bytes, except that the base offset may still be wrong.
     """
 
     position: int
@@ -67,13 +65,13 @@ class GoodBatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentPlace:
-    """What is known around a segment.
+    """The context in which a segment is checked.
 
     Attributes:
         path: of its log file.
-        limit: base offset of the next segment, which offsets stay below; None for the last one.
+        limit: the next segment's base offset; None for the last segment.
         gaps: whether offsets may be missing: the topic is compacted.
-        synced_to: what lies at or beyond this offset was never promised to be on the disk.
+        synced_to: data at or after this offset was never guaranteed to be on disk.
     """
 
     path: str
@@ -88,17 +86,17 @@ def _is_plausible(header: BatchHeader) -> bool:
 
 
 class SegmentScan:
-    """Iterates over good batches, in order; findings gather in `findings`.
+    """Iterates over a segment's valid batches in order, and collects findings.
 
     Attributes:
-        findings: what was found; those about a batch come before it is yielded.
-        next_offset: behind the last good batch.
+        findings: those about a batch are added before it is yielded.
+        next_offset: the offset after the last valid batch.
     """
 
     def __init__(self, file: DiskFile, place: SegmentPlace, next_offset: int) -> None:
         """
         Args:
-            next_offset: behind the segment before; the base offset when that is higher or unknown.
+            next_offset: the previous segment's end offset, or this base offset if higher or unknown.
         """
         self.findings: list[Finding] = []
         self.next_offset = next_offset
@@ -106,8 +104,8 @@ class SegmentScan:
         self._size = file.size()
         self._place = place
         self._reader = BatchReader(file, self._size, WINDOW_BYTES)
-        self._bad: tuple[int, int, str, str] | None = None  # damage whose lost offsets the next batch tells
-        self._suspect: GoodBatch | None = None  # waits for the batch behind it
+        self._bad: tuple[int, int, str, str] | None = None  # corrupt range; the next batch gives its end
+        self._suspect: GoodBatch | None = None  # out of order; judged by the next batch
 
     def __iter__(self) -> Iterator[GoodBatch]:
         position = 0
@@ -125,7 +123,7 @@ class SegmentScan:
     # Finding batches
 
     def _batch_at(self, position: int) -> tuple[GoodBatch | None, int, tuple[str, str]]:
-        """Return the batch at a position or None, where to go on, and what is wrong instead of a batch."""
+        """Return the batch at a position or None, the next position, and the (kind, cause) of any error."""
         header = self._header(position)
         if header is not None and (content := self._verified(position, header)):
             batch = GoodBatch(position=position, header=header, content=content)
@@ -146,7 +144,7 @@ class SegmentScan:
         return None, end, ("batch-cut" if cut else "batch-crc", f"bytes {position} to {end - 1} hold {why}")
 
     def _header(self, position: int) -> BatchHeader | None:
-        """Return what looks like a header, of a batch that fits into the file."""
+        """Return the header at a position if it is plausible and its batch fits into the file."""
         try:
             header = self._reader.header_at(position)
         except CorruptBatchError:
@@ -154,12 +152,12 @@ class SegmentScan:
         return header if _is_plausible(header) else None
 
     def _verified(self, position: int, header: BatchHeader) -> bytes | None:
-        """Return the batch's bytes if its checksum is right."""
+        """Return the batch's bytes if its checksum is valid."""
         content = self._reader.read(position, header.size_bytes)
         return content if crc_matches(content, 0, header) else None
 
     def _resync(self, position: int, header: BatchHeader | None) -> int:
-        """Return where the next good batch begins, or the file's end."""
+        """Return the position of the next valid batch, or the file size."""
         if header is not None:
             end = position + header.size_bytes
             if end == self._size or self._is_good_at(end):
@@ -176,7 +174,7 @@ class SegmentScan:
         return self._size
 
     def _search(self, piece: bytes, start: int) -> int | None:
-        """Return where a good batch begins within a piece of the file."""
+        """Return the file position of the first valid batch in a chunk, if any."""
         at = piece.find(MAGIC, MAGIC_POSITION) - MAGIC_POSITION
         while at >= 0 and at + HEADER_BYTES <= len(piece):
             header = BatchHeader._make(HEADER.unpack_from(piece, at))
@@ -197,7 +195,7 @@ class SegmentScan:
         return header is not None and self._verified(position, header) is not None
 
     def _restored(self, position: int, end: int) -> GoodBatch | None:
-        """Return the batch that should lie there, if that can be told; and tell what is to be put back."""
+        """Try to repair the bytes as one batch. On success, record a finding and return the batch."""
         size = end - position
         if size < HEADER_BYTES or size > WHOLE_BATCH_BYTES_MAX:
             return None
@@ -237,7 +235,7 @@ class SegmentScan:
     # Order
 
     def _in_order(self, batch: GoodBatch) -> Iterator[GoodBatch]:
-        """Yield the batches whose place is certain now."""
+        """Yield the batches whose offsets are now confirmed, and hold this one back if it is out of order."""
         yield from self._settle(batch.header.base_offset)
         if batch.header.base_offset == self.next_offset and self._below_limit(batch.header.last_offset):
             yield self._accept(batch)
@@ -248,7 +246,7 @@ class SegmentScan:
         return self._place.limit is None or offset < self._place.limit
 
     def _settle(self, following: int | None) -> Iterator[GoodBatch]:
-        """Judge the batch that did not follow its predecessor, by the one behind it; None at the end."""
+        """Accept, renumber or reject the held-back batch, given the next batch's base offset, if any."""
         batch, self._suspect = self._suspect, None
         if batch is None:
             return
@@ -305,7 +303,7 @@ class SegmentScan:
         self.next_offset = batch.header.next_offset
         return batch
 
-    # Damage
+    # Corruption
 
     def _note_bad(self, position: int, end: int, kind: str, cause: str) -> None:
         if self._bad is not None:
@@ -317,7 +315,7 @@ class SegmentScan:
         self._bad = (position, end, kind, cause)
 
     def _tell_bad(self, following: int | None) -> None:
-        """Tell of damage, now that the offset behind it is known, or will not be."""
+        """Record a finding for the pending corrupt range, given the base offset after it, if known."""
         if self._bad is None:
             return
         position, end, kind, cause = self._bad

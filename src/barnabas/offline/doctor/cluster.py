@@ -1,7 +1,7 @@
-"""What the metadata log says there should be: topics and their ids, who has which directory.
+"""Reads the expected topics, topic ids and directory ids from the metadata log and meta.properties.
 
-It is opened as a start opens it, over a disk whose changes nobody sees; so what stops a start is found as
-well.
+The log is opened as at startup, on an overlay that discards writes, so errors that would prevent startup are
+found too.
 """
 
 from collections.abc import Sequence
@@ -33,12 +33,12 @@ _INTERNAL_COMPACTED = frozenset(("__consumer_offsets", "__transaction_state", "_
 
 @dataclass(slots=True, kw_only=True)
 class Cluster:
-    """What is known of the whole.
+    """The cluster metadata found in the data directories.
 
     Attributes:
         image: None when there is no metadata log among the directories, or it cannot be replayed.
-        properties: of each root that has them.
-        metadata_root: where the metadata log lies.
+        properties: the meta.properties of each directory that has one.
+        metadata_root: the directory that contains the metadata log.
         deleted_topic_ids: of topics that were deleted since the newest snapshot of the metadata.
     """
 
@@ -63,7 +63,7 @@ class Cluster:
 
 
 def read_cluster(disk: Disk, roots: Sequence[str]) -> Cluster:
-    """Read who the directories belong to, and what the metadata say."""
+    """Read and cross-check each directory's meta.properties and the metadata log."""
     cluster = Cluster()
     for root in roots:
         path = f"{root}/{META_PROPERTIES}"
@@ -115,7 +115,7 @@ def _load_image(disk: Disk, cluster: Cluster) -> None:
     path = f"{root}/{DIRECTORY_NAME}"
     properties = cluster.properties.get(root)
     if properties is None:
-        return  # whose metadata they are is not known; that was told
+        return  # the node id is unknown, which was already reported
     image = MetadataImage()
     overlay = OverlayDisk(disk)
     log = MetadataLog(

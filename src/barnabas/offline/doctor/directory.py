@@ -1,4 +1,4 @@
-"""A directory of log.dirs: whose it is, what lies in it, and whether its checkpoints fit its logs."""
+"""Checks one log directory: its entries, its clean shutdown marker and its offset checkpoints."""
 
 import json
 import re
@@ -33,14 +33,14 @@ _MARKER_BYTES_MAX = 4096
 
 @dataclass(slots=True, kw_only=True)
 class RootReport:
-    """What a directory holds and what was found.
+    """The state of a log directory, and the findings about it.
 
     Attributes:
         path: of the directory.
-        clean: whether the broker left the marker of a clean stop.
-        broker_epoch: what the marker says of it; None for nothing.
-        offsets: by checkpoint file, what it says; a damaged one says nothing.
-        lock: held while it is looked at; None when it could not be had.
+        clean: whether it has a clean shutdown marker.
+        broker_epoch: the epoch in that marker, if any.
+        offsets: the contents of each checkpoint file that is not corrupt.
+        lock: held during the examination; None if it was not acquired.
     """
 
     path: str
@@ -54,7 +54,10 @@ class RootReport:
         return self.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}).get(key)
 
     def start_is_wrong(self, key: TopicPartition, log: PartitionReport) -> bool:
-        """Whether a log has never come to where it starts by the checkpoint; else it has lost its end."""
+        """Return whether the checkpointed log start offset is beyond any offset that the log ever reached.
+
+        If the log did reach it, the checkpoint is right and the log has lost its end.
+        """
         others = (checkpoint_file.RECOVERY_POINT_FILE, checkpoint_file.HIGH_WATERMARK_FILE)
         reached = max(self.offsets.get(name, {}).get(key, 0) for name in others)
         start = self.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
@@ -62,7 +65,7 @@ class RootReport:
 
 
 def look_at_root(disk: Disk, root: str) -> RootReport:
-    """Read the files in a directory's root."""
+    """Read the clean shutdown marker and the checkpoints of a log directory."""
     report = RootReport(path=root)
     marker = f"{root}/{CLEAN_SHUTDOWN_FILE}"
     report.clean = disk.exists(marker)
@@ -106,7 +109,7 @@ def _check_marker(disk: Disk, path: str, report: RootReport) -> None:
 
 
 def questions(disk: Disk, report: RootReport, cluster: Cluster, *, live: bool) -> Iterator[PartitionQuestion]:
-    """Return the partitions to read; note the names that are none."""
+    """Yield the partitions to examine, and record findings for the other subdirectories."""
     for name in disk.list_dir(report.path):
         path = f"{report.path}/{name}"
         if not disk.is_dir(path):
@@ -137,7 +140,7 @@ def questions(disk: Disk, report: RootReport, cluster: Cluster, *, live: bool) -
             path=path,
             topic=key.topic,
             partition=key.partition,
-            # The metadata log is synced with every append, and its checkpoint entry is not kept.
+            # The metadata log is synced on every append and has no checkpoint entry.
             clean=report.clean and not is_metadata and leaving is None,
             live=live,
             compacted=not is_metadata and (cluster.is_compacted(key.topic) or key in cleaned),
@@ -148,7 +151,7 @@ def questions(disk: Disk, report: RootReport, cluster: Cluster, *, live: bool) -
 
 
 def compare_marker(report: RootReport, cluster: Cluster) -> None:
-    """Say whether the marker of a clean stop is of the broker's last run."""
+    """Record a finding if the clean shutdown marker is not from the broker's last run."""
     properties = cluster.properties.get(report.path)
     if cluster.image is None or properties is None or report.broker_epoch is None:
         return
@@ -185,13 +188,13 @@ def _was_deleted(disk: Disk, cluster: Cluster, path: str) -> bool:
     try:
         return read_topic_id(disk, path) in cluster.deleted_topic_ids
     except (PartitionMetadataError, OSError):
-        return False  # told with the partition
+        return False  # reported with the partition
 
 
 def compare_checkpoints(
     report: RootReport, logs: Mapping[TopicPartition, PartitionReport], *, live: bool, cluster: Cluster
 ) -> None:
-    """Say where the checkpoints of a directory do not fit its logs."""
+    """Record a finding for each checkpoint entry that is inconsistent with its log."""
     for name, offsets in report.offsets.items():
         path = f"{report.path}/{name}"
         for key, offset in offsets.items():
@@ -243,7 +246,7 @@ def _misfit(name: str, key: TopicPartition, offset: int, log: PartitionReport, *
 
 
 def twins(paths: Sequence[tuple[TopicPartition, str]]) -> Iterator[Finding]:
-    """Say which partitions lie in two directories."""
+    """Yield a finding for each partition that exists in two log directories."""
     seen: dict[TopicPartition, str] = {}
     for key, path in paths:
         other = seen.setdefault(key, path)

@@ -1,8 +1,8 @@
-"""Leader epochs: those that batches carry, outside of their checksum, and those of leader-epoch-checkpoint.
+"""Cross-checks the leader epochs in batch headers with leader-epoch-checkpoint.
 
-Each is the other's witness. In the batches an epoch never falls; in the file each begins where the first
-batch of it does. A few batches whose epoch fits neither their neighbours nor the file are what is wrong,
-else the file is.
+The checksum does not cover a batch's epoch. Epochs never decrease, and each checkpoint entry starts at the
+first batch of its epoch. If a few batches match neither their neighbours nor the checkpoint, they are
+corrupt. Otherwise the checkpoint is.
 """
 
 from collections.abc import Iterator, Sequence
@@ -17,12 +17,12 @@ from barnabas.system.disk import Disk
 _EPOCH = Struct(">i")
 _EPOCH_POSITION = 12
 _PLACES_MAX = 64
-"""Batches of one run that are remembered: more of the same epoch are not all wrong."""
+"""The most batches remembered per run. A longer run is assumed to have the correct epoch."""
 
 
 @dataclass(slots=True, kw_only=True)
 class _Run:
-    """Batches in a row that carry the same epoch."""
+    """Consecutive batches with the same epoch."""
 
     epoch: int
     first_offset: int
@@ -37,7 +37,7 @@ class EpochRuns:
         self._runs: list[_Run] = []
 
     def batch(self, epoch: int, base_offset: int, path: str, position: int) -> None:
-        """A batch goes by."""
+        """Record the next batch's epoch."""
         if not self._runs or self._runs[-1].epoch != epoch:
             self._runs.append(_Run(epoch=epoch, first_offset=base_offset))
         run = self._runs[-1]
@@ -47,7 +47,7 @@ class EpochRuns:
             run.more = True
 
     def first_offsets(self) -> list[tuple[int, int]]:
-        """Return (epoch, first offset) without the runs that fit nowhere."""
+        """Return (epoch, first offset) pairs, skipping the runs whose epoch is corrupt."""
         found: list[tuple[int, int]] = []
         for number, run in enumerate(self._runs):
             if self._right_epoch(number, None) is None and (not found or run.epoch != found[-1][0]):
@@ -57,10 +57,10 @@ class EpochRuns:
     def findings(
         self, file: Sequence[tuple[int, int]] | None, may_lack_from: int | None
     ) -> Iterator[Finding]:
-        """Say which batches carry a wrong epoch.
+        """Yield a finding for each batch with a wrong epoch.
 
         Args:
-            file: what leader-epoch-checkpoint says; None for nothing.
+            file: the entries of leader-epoch-checkpoint; None if it is missing or corrupt.
             may_lack_from: as in check_epoch_file().
         """
         for number, run in enumerate(self._runs):
@@ -81,7 +81,7 @@ class EpochRuns:
                 )
 
     def _right_epoch(self, number: int, file: Sequence[tuple[int, int]] | None) -> int | None:
-        """Return the epoch that a run should have; None when nothing says that it is wrong."""
+        """Return the correct epoch for a run, or None if there is no evidence that its epoch is wrong."""
         run = self._runs[number]
         if run.more:
             return None
@@ -112,12 +112,12 @@ def check_epoch_file(
     may_lack_from: int | None,
     compacted: bool,
 ) -> tuple[list[tuple[int, int]] | None, Finding | None]:
-    """Return the file's entries, None when it is damaged, and what is wrong with it.
+    """Return the checkpoint's entries (None if it is corrupt) and any finding about it.
 
     Args:
         seen: (epoch, first offset) of the batches.
-        log_start_offset: what lies below was deleted, though its segment may still be there.
-        may_lack_from: epochs that begin at or behind this offset may not be written yet; None: all must be.
+        log_start_offset: records below it are deleted, though their segment may still exist.
+        may_lack_from: epochs that start at or after this offset may be missing; None if none may.
     """
     try:
         lines = read_lines(disk, path) or []
@@ -133,7 +133,7 @@ def check_epoch_file(
                 path, f"epoch {after[0]} at {after[1]} follows epoch {before[0]} at {before[1]}"
             )
     if may_lack_from is not None and entries:
-        # Records were deleted, and a kill came before the checkpoint that says so.
+        # The broker may have been killed after deleting records but before checkpointing the new start.
         log_start_offset = max(log_start_offset, entries[0][1])
     cause = _difference(
         entries,
@@ -155,13 +155,13 @@ def _difference(
     may_lack_from: int | None,
     compacted: bool,
 ) -> str | None:
-    """Say in what a file's entries are not those of the batches; see check_epoch_file()."""
+    """Describe the first mismatch between the checkpoint and the batches; see check_epoch_file()."""
     starts = dict(entries)
     for number, (epoch, first) in enumerate(seen):
         start = starts.pop(epoch, None)
         if start is None:
             end = seen[number + 1][1] if number + 1 < len(seen) else log_end_offset
-            # The file begins where the log does.
+            # The checkpoint omits epochs that end at or before the log start offset.
             if end > log_start_offset and (may_lack_from is None or first < may_lack_from):
                 return f"leader epoch {epoch} of offset {first} is missing"
         elif start == first or (first <= log_start_offset and start <= max(first, log_start_offset)):

@@ -1,6 +1,6 @@
-"""All of a broker's directories, partition by partition, by as many processes as there are to be.
+"""Examines all of a broker's directories, with partitions spread over a process pool.
 
-A pool of processes, not of threads: checksums are C, but walking batches is not.
+Threads would not help: checksums run in C, but iterating over batches does not.
 """
 
 import errno
@@ -35,16 +35,16 @@ _SPECIAL = (stat.S_IFIFO, stat.S_IFCHR, stat.S_IFBLK)
 _FILE_ENDINGS = (*SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE)
 
 Tell = Callable[[PartitionReport, int, int], None]
-"""Called with a partition's report, how many are done, and how many there are."""
+"""A progress callback: receives a partition's report, the number done and the total."""
 
 
 class CannotExamineError(Exception):
-    """The directories cannot be looked at: not there, in use, unreadable."""
+    """A directory is missing, in use or unreadable."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Examination:
-    """What was found in all directories."""
+    """The results for all directories."""
 
     roots: list[RootReport] = field(default_factory=list)
     cluster: Cluster = field(default_factory=Cluster)
@@ -52,7 +52,7 @@ class Examination:
     findings: list[Finding] = field(default_factory=list)
 
     def all_findings(self) -> Iterator[Finding]:
-        """Return all of them: of the whole, of each directory, of each partition."""
+        """Yield the findings about the cluster, then each directory, then each partition."""
         yield from self.findings
         yield from self.cluster.findings
         for root in self.roots:
@@ -62,11 +62,11 @@ class Examination:
 
     @property
     def is_clean(self) -> bool:
-        """Whether there is nothing but notes."""
+        """Whether all findings are only notes."""
         return all(finding.severity is Severity.NOTE for finding in self.all_findings())
 
     def release(self) -> None:
-        """Let go of the directories."""
+        """Release the directory locks."""
         for root in self.roots:
             if root.lock is not None:
                 root.lock.close()
@@ -74,13 +74,13 @@ class Examination:
 
 
 def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool) -> list[DiskFile | None]:
-    """Hold the directories, so that no broker starts on them meanwhile.
+    """Lock the directories so that no broker starts on them during the examination.
 
     Args:
-        live: look all the same at what a broker holds.
-        must_lock: make the lock file when there is none.
+        live: continue without the lock if a broker holds it.
+        must_lock: create the lock file if it is missing.
     Raises:
-        CannotExamineError: one is held, or is not there.
+        CannotExamineError: a directory is locked or missing.
     """
     locks: list[DiskFile | None] = []
     for root in roots:
@@ -108,14 +108,14 @@ def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool)
 
 
 def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tell: Tell) -> Examination:
-    """Read everything.
+    """Lock and examine the directories.
 
     Args:
-        jobs: processes.
+        jobs: the number of processes.
         live: see `lock_roots`.
 
     Raises:
-        CannotExamineError: nothing can be said.
+        CannotExamineError: a directory is missing, in use or unreadable.
     """
     disk = OsDisk()
     found = Examination()
@@ -168,7 +168,7 @@ def _examine_all(asked: Sequence[PartitionQuestion], found: Examination, jobs: i
 
 
 def _examine_one(question: PartitionQuestion) -> PartitionReport:
-    """Run in a process of the pool; what cannot be read is a finding, and the next partition's turn."""
+    """Examine one partition. An I/O error becomes a finding, so that the others are still examined."""
     try:
         _refuse_what_is_no_file(question.path)
         return examine_partition(OsDisk(), question)
@@ -187,7 +187,7 @@ def _examine_one(question: PartitionQuestion) -> PartitionReport:
 
 
 def _refuse_special_files(root: str) -> None:
-    """Refuse a data directory whose own files, or the metadata's, are none."""
+    """Raise OSError if the directory or its metadata log contains a pipe or a device."""
     with os.scandir(root) as entries:
         for entry in entries:
             if stat.S_IFMT(os.lstat(entry.path).st_mode) in _SPECIAL:
@@ -198,12 +198,12 @@ def _refuse_special_files(root: str) -> None:
 
 
 def _refuse_what_is_no_file(folder: str) -> None:
-    """Refuse a folder where a broker's file is a pipe, a device, a directory or a link to nothing.
+    """Reject a directory in which a broker's file is a pipe, a device, a directory or a dangling link.
 
-    Who opens a pipe waits for a writer, and a device may never end.
+    Opening a pipe blocks until there is a writer, and reading a device may never end.
 
     Raises:
-        OSError: naming it.
+        OSError: with the file's path.
     """
     with os.scandir(folder) as entries:
         for entry in entries:

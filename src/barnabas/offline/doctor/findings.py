@@ -1,4 +1,4 @@
-"""What the doctor finds, in a form that tables, JSON and the repair share."""
+"""The doctor's findings, shared by the table output, the JSON output and the repair."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -6,47 +6,47 @@ from enum import Enum
 from typing import Any
 
 FINDINGS_PER_PARTITION_MAX = 10_000
-"""A disk that returns noise would otherwise fill the memory with what is wrong with it."""
+"""Bounds the memory used when a disk returns garbage."""
 
 
 class Severity(Enum):
-    """How bad it is."""
+    """The impact of a finding."""
 
     DAMAGE = "damage"
-    """Records are lost, or what is served of them would be wrong."""
+    """Records are lost or would be served incorrectly."""
     DERIVED = "derived"
-    """What is made of the records is wrong; making it anew loses nothing."""
+    """A derived file, such as an index, is wrong. Rebuilding it loses nothing."""
     START = "start"
-    """A broker, ours or Apache Kafka, would not start, or would set it aside."""
+    """Barnabas or Apache Kafka would fail to start, or would mark the partition as stray."""
     NOTE = "note"
-    """Worth knowing, no fault."""
+    """Informational."""
 
 
 class Fix(Enum):
-    """What a repair does about it."""
+    """How a finding is repaired."""
 
     NONE = "none"
-    """Nothing: a start does it, or a person has to decide."""
+    """No repair: startup handles it, or an operator must decide."""
     RESTORE = "restore"
-    """Put the right bytes back; loses nothing."""
+    """Restore the correct bytes. Loses nothing."""
     REBUILD = "rebuild"
-    """Make the file anew of the records; loses nothing."""
+    """Rebuild the file from the records. Loses nothing."""
     CUT = "cut"
-    """End the log there: all that follows is lost."""
+    """Truncate the log there, losing everything after it."""
     DROP = "drop"
-    """Leave the damaged batches out; offsets keep a gap."""
+    """Remove the corrupt batches, leaving a gap in the offsets."""
     SET_ASIDE = "set-aside"
-    """Move it into the copy."""
+    """Move the file into the backup."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loss:
-    """What mending loses.
+    """The data that a repair loses.
 
     Attributes:
-        first_offset, last_offset: of the records, as far as their neighbours tell; -1 for unknown.
-        records: how many offsets that are; -1 for unknown.
-        size_bytes: of the file.
+        first_offset, last_offset: inferred from the adjacent batches; -1 if unknown.
+        records: the number of offsets in that range; -1 if unknown.
+        size_bytes: the bytes removed.
     """
 
     first_offset: int = -1
@@ -61,7 +61,7 @@ class Loss:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Patch:
-    """Bytes to put back at a position."""
+    """The correct bytes for a file position."""
 
     position: int
     content: bytes
@@ -72,20 +72,19 @@ NO_LOSS = Loss()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One thing that is wrong or remarkable.
+    """One problem or note.
 
     Attributes:
-        kind: a stable word for programs, such as "batch-crc".
+        kind: a stable machine-readable name, such as "batch-crc".
         file: path.
-        position: byte in the file; None when it is about the file.
-        offset: of the log, where there is one.
-        cause: what is wrong, for people.
+        position: the byte position; None if the finding is about the whole file.
+        offset: the log offset, if any.
+        cause: a human-readable description.
         fix: what a repair does.
-        loss: what that loses when only this is mended: of a damaged batch, its records. `cut` of the
-        partition's
-            report tells what ending the log there would lose.
-        end: behind the damage in the file; of batches only.
-        leader_epoch: in force where batches are damaged; -1 for unknown.
+        loss: what repairing only this finding loses. `PartitionReport.cut_loss` has what truncating the log
+            would lose.
+        end: the byte position after the corrupt range; only for batches.
+        leader_epoch: the epoch in effect at the corrupt batches; -1 if unknown.
         patches: for RESTORE.
     """
 
@@ -102,7 +101,7 @@ class Finding:
     patches: tuple[Patch, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
-        """Return it with keys that stay as they are."""
+        """Return the finding as JSON, whose keys are stable across releases."""
         return {
             "kind": "finding",
             "severity": self.severity.value,
@@ -123,17 +122,17 @@ class Finding:
 
 @dataclass(slots=True, kw_only=True)
 class PartitionReport:
-    """What was read of a partition and what was found.
+    """A partition's totals and findings.
 
     Attributes:
         path: its directory.
         name: `topic-partition`.
         log_start_offset: of the first segment.
-        log_end_offset: behind the last good batch.
-        cut_loss: what ending the log at its first damage would lose.
-        more_findings: that were not kept.
+        log_end_offset: the offset after the last valid batch.
+        cut_loss: what truncating the log at its first corrupt batch would lose.
+        more_findings: the number of findings dropped because of the limit.
         epochs: (leader epoch, first offset) as the batches have them.
-        readable: False when the disk refused: nothing is known of its offsets then.
+        readable: False after an I/O error, in which case the offsets are unknown.
     """
 
     path: str
@@ -152,7 +151,7 @@ class PartitionReport:
     readable: bool = True
 
     def add(self, finding: Finding) -> None:
-        """Keep a finding, up to the bound."""
+        """Add a finding, or only count it if the limit is reached."""
         if len(self.findings) < FINDINGS_PER_PARTITION_MAX:
             self.findings.append(finding)
         else:
@@ -164,5 +163,5 @@ class PartitionReport:
 
     @property
     def damage(self) -> Iterator[Finding]:
-        """Damage of batches that nothing but cutting or dropping mends."""
+        """The findings that only truncating the log or dropping batches can repair."""
         return (f for f in self.findings if f.fix in (Fix.CUT, Fix.DROP))

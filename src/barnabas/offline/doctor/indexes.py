@@ -1,8 +1,7 @@
-"""The indexes of a segment, compared with its batches as these go by: one pass, and no list of batches in
-memory.
+"""Compares a segment's indexes with its batches in one pass, without keeping the batches in memory.
 
-Each file gives one finding at most: its first wrong entry, and how many there are. All of it is made anew
-anyway.
+Each index yields at most one finding, with its first wrong entry and the count, because a repair rebuilds the
+whole file anyway.
 """
 
 from array import array
@@ -18,7 +17,7 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.disk import Disk
 
 INDEX_BYTES_MAX = 256 * 1024 * 1024
-"""An index is read whole; Kafka's are at most segment.index.bytes long, 10 MiB unless set."""
+"""An index is read whole. Kafka limits it to segment.index.bytes, 10 MiB by default."""
 
 _OFFSET_ENTRY = Struct(">II")
 _TIME_ENTRY = Struct(">qI")
@@ -26,7 +25,7 @@ _TRANSACTION_ENTRY = Struct(">hqqqq")
 
 
 class _IndexCheck:
-    """What the three have in common: a file, and its first fault."""
+    """The base of the three index checks: reads the file and remembers its first error."""
 
     kind = ""
     entry_bytes = 0
@@ -55,7 +54,7 @@ class _IndexCheck:
         self._faults += 1
 
     def findings(self) -> Iterator[Finding]:
-        """Return what is wrong, once all batches went by."""
+        """Yield the finding, if any. Call it after `finish`."""
         if self._faults:
             position, cause = self._first
             more = f", and {self._faults - 1} more" if self._faults > 1 else ""
@@ -72,9 +71,10 @@ class _IndexCheck:
         )
 
     def _unpadded(self, *, clean: bool) -> bytes:
-        """Return the entries before the zeros that a running Kafka leaves behind them; note what is wrong.
+        """Return the entries without their zero padding, and record an invalid file size.
 
-        A running Kafka's index is 10 MiB of mostly zeros, so those are cut off before entries are looked at.
+        A running Kafka broker preallocates 10 MiB of zeros, so padding is an error only after a clean
+        shutdown.
         """
         size, entry = len(self.content), self.entry_bytes
         if size % entry:
@@ -112,7 +112,7 @@ class OffsetIndexCheck(_IndexCheck):
         return f"{self._base + self._offsets[number]} -> byte {self._positions[number]}"
 
     def batch(self, batch: GoodBatch) -> None:
-        """A batch goes by."""
+        """Check the entries up to the next batch."""
         positions = self._positions
         while self._at < len(positions) and positions[self._at] <= batch.position:
             number = self._at
@@ -126,7 +126,7 @@ class OffsetIndexCheck(_IndexCheck):
                 )
 
     def finish(self) -> None:
-        """All batches went by."""
+        """Report entries that point past the last batch."""
         for number in range(self._at, len(self._positions)):
             self.fault(number * self.entry_bytes, f"entry {self._entry(number)}: no batch begins there")
 
@@ -139,7 +139,7 @@ class TimeIndexCheck(_IndexCheck):
 
     def __init__(self, disk: Disk, path: str, base_offset: int, *, clean: bool, sealed: bool) -> None:
         super().__init__(disk, path)
-        # One entry of zeros is that of records with timestamp 0.
+        # A single all-zero entry is valid: it indexes records with timestamp 0.
         is_one = len(self.content) == self.entry_bytes
         used = self.content if is_one else self._unpadded(clean=clean)
         self._entries = list(_TIME_ENTRY.iter_unpack(used))
@@ -157,7 +157,7 @@ class TimeIndexCheck(_IndexCheck):
         return f"{timestamp} -> offset {self._base + relative}"
 
     def batch(self, batch: GoodBatch) -> None:
-        """A batch goes by."""
+        """Check the entries up to the next batch."""
         header = batch.header
         if header.max_timestamp > self._largest[0]:
             self._largest = header.max_timestamp, header.last_offset
@@ -173,7 +173,7 @@ class TimeIndexCheck(_IndexCheck):
                 )
 
     def finish(self) -> None:
-        """All batches went by."""
+        """Report entries past the last batch, and a missing entry for the largest timestamp."""
         for number in range(self._at, len(self._entries)):
             self.fault(number * self.entry_bytes, f"entry {self._entry(number)}: past the end of the segment")
         last = self._entries[-1][0] if self._entries else -1
@@ -185,7 +185,7 @@ class TimeIndexCheck(_IndexCheck):
 
 
 def _is_record(batch: GoodBatch, offset: int, timestamp: int) -> bool:
-    """Whether an entry names the very record, as brokers before Kafka 3 wrote it."""
+    """Return whether an entry points at the exact record, as brokers before Kafka 3 wrote it."""
     if not batch.header.base_offset <= offset <= batch.header.last_offset:
         return False
     try:
@@ -222,11 +222,11 @@ class TransactionIndexCheck(_IndexCheck):
     def finish(
         self, expected: list[tuple[AbortedTransaction, Known]], *, may_lack: bool, may_keep: bool
     ) -> None:
-        """Compare with the aborted transactions that the batches tell.
+        """Compare the index with the aborted transactions found in the batches.
 
         Args:
-            may_lack: entries may not be written yet: of the active segment, before a clean stop.
-            may_keep: there may be entries whose markers are gone: of a compacted topic.
+            may_lack: entries may be missing, as in the active segment without a clean shutdown.
+            may_keep: entries may outlive their markers, as in a compacted topic.
         """
         by_offset = {entry.last_offset: (entry, known) for entry, known in expected}
         for number, found in enumerate(self._found):

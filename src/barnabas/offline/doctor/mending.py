@@ -1,7 +1,7 @@
-"""A segment's file written anew, without what is damaged in it.
+"""Rewrites a segment without its corrupt batches.
 
-Where batches are left out, an empty batch stands for their offsets, as compaction leaves one: consumers go
-on behind it, and nobody takes the gap for a loss that happened since.
+An empty batch, like those that compaction leaves, replaces each removed offset range. Consumers skip it, and
+a later check does not report the gap as a new loss.
 """
 
 import os
@@ -26,12 +26,12 @@ _DELTA_MAX = 2**31 - 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentMending:
-    """What becomes of a segment's file.
+    """The changes to make to a segment file.
 
     Attributes:
-        patches: bytes to put back.
-        dropped: damage to leave out.
-        end: where the file ends; None for where it does.
+        patches: the bytes to restore.
+        dropped: the corrupt ranges to remove.
+        end: the position to truncate at, if any.
     """
 
     path: str
@@ -41,7 +41,7 @@ class SegmentMending:
 
 
 def empty_batch(base_offset: int, last_offset: int, leader_epoch: int) -> bytes:
-    """Return a batch without records that stands for a range of offsets."""
+    """Return a batch without records that covers a range of offsets."""
     fields = [
         base_offset,
         HEADER_BYTES - LOG_OVERHEAD_BYTES,
@@ -62,10 +62,10 @@ def empty_batch(base_offset: int, last_offset: int, leader_epoch: int) -> bytes:
 
 
 def mend_segment(disk: Disk, mending: SegmentMending) -> None:
-    """Put a new file in the place of a segment's; a crash leaves the old or the new one, whole.
+    """Write the repaired segment and atomically replace the old file with it.
 
     Raises:
-        OSError: the disk refuses; the old one is there then.
+        OSError: an I/O error; the segment is never left half written.
     """
     path = mending.path
     temporary = path + TEMPORARY_SUFFIX

@@ -1,4 +1,4 @@
-"""What lies beside the metadata log: its snapshots, and who led it last."""
+"""Checks the metadata log's snapshots and its quorum-state file."""
 
 import json
 from collections.abc import Iterator
@@ -34,7 +34,7 @@ def check_metadata_files(disk: Disk, path: str, last_epoch: int) -> Iterator[Fin
 
 
 def check_snapshot(disk: Disk, path: str, *, is_newest: bool) -> Iterator[Finding]:
-    """Check a snapshot: each of its batches, and that it is whole."""
+    """Check a snapshot's batches, and that it is complete."""
     file = disk.open_readonly(path)
     try:
         place = SegmentPlace(path=path, base_offset=0, limit=None, gaps=False, synced_to=_EVERYTHING)
@@ -49,7 +49,7 @@ def check_snapshot(disk: Disk, path: str, *, is_newest: bool) -> Iterator[Findin
         if finding.fix is Fix.RESTORE:
             yield finding
         else:
-            # A part of a state is none: a start refuses it.
+            # A partial snapshot is unusable, and startup rejects it.
             yield Finding(
                 severity=severity,
                 kind="metadata-snapshot",
@@ -82,7 +82,7 @@ def _check_quorum_state(disk: Disk, path: str, last_epoch: int) -> Iterator[Find
 
 
 def _is_as_written(disk: Disk, path: str) -> bool:
-    """Whether the fields are those of its version, and who was voted for and where fit each other."""
+    """Return whether the fields match the file's version, and votedId and votedDirectoryId agree."""
     file = disk.open_readonly(path)
     try:
         content = file.read_at(0, file.size())

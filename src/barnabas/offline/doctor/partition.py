@@ -1,8 +1,7 @@
-"""One partition's directory: every file of it, against the batches and against what the broker keeps
-elsewhere.
+"""Checks every file of a partition directory against its batches, the checkpoints and the metadata.
 
-The batches are read once. Indexes, producers and leader epochs are compared as they go by, so that memory
-is bounded by the index files of one segment and the producers of one partition.
+The batches are read once. Indexes, producers and leader epochs are compared during that pass, so memory is
+bounded by the index files of one segment and the producers of one partition.
 """
 
 import re
@@ -44,15 +43,15 @@ _OTHERS_OF_METADATA = re.compile(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionQuestion:
-    """A partition's directory, and what is known of it from elsewhere.
+    """A partition directory to examine, with its context from the checkpoints and the metadata.
 
     Attributes:
-        clean: the broker left the marker of a clean stop, so that all files must be finished.
-        live: a broker may be at it: what is unfinished is not judged.
+        clean: the broker shut down cleanly, so all files must be complete.
+        live: a broker may be writing, so incomplete data is not an error.
         compacted: offsets may be missing.
-        recovery_point: what was synced; None when the checkpoint does not say.
-        log_start_offset: where the log begins by the checkpoint; 0 when it does not say.
-        topic_id: of the metadata; None when that is not known.
+        recovery_point: the offset up to which the log was synced; None if it is not checkpointed.
+        log_start_offset: from the checkpoint; 0 if it has no entry.
+        topic_id: from the metadata; None if unknown.
     """
 
     path: str
@@ -72,7 +71,7 @@ class PartitionQuestion:
 
 @dataclass(slots=True, kw_only=True)
 class _Files:
-    """The names of a directory, sorted out."""
+    """A partition directory's file names, with its segment and snapshot offsets."""
 
     bases: list[int] = field(default_factory=list)
     snapshots: list[int] = field(default_factory=list)
@@ -80,10 +79,10 @@ class _Files:
 
 
 def examine_partition(disk: Disk, question: PartitionQuestion) -> PartitionReport:
-    """Read all of a partition.
+    """Check all files of a partition.
 
     Raises:
-        OSError: the disk refuses.
+        OSError: a file cannot be read.
     """
     report = PartitionReport(path=question.path, name=question.name)
     files = _sort_out(disk, question, report)
@@ -192,7 +191,7 @@ class _Examination:
         )
         self._snapshots = sorted(files.snapshots)
         self._epochs = EpochRuns()
-        self._epoch = -1  # of the last good batch
+        self._epoch = -1  # of the last valid batch
         self._decode = decoder_for(question.topic)
         self._first_damage: Finding | None = None
 
@@ -248,7 +247,7 @@ class _Examination:
         transactions.finish(self._producers.aborted, may_lack=unfinished, may_keep=question.compacted)
         self._producers.aborted.clear()
         if limit is None and question.live:
-            return  # the active segment's are written when it rolls
+            return  # the active segment's indexes are written when it rolls
         for index in (offsets, times):
             if not index.exists:
                 report.add(index.finding("is missing; startup rebuilds it"))
@@ -275,7 +274,7 @@ class _Examination:
         return EVERYTHING if question.clean else max(question.recovery_point or 0, 0)
 
     def _take(self, scan: SegmentScan) -> None:
-        """Take over what a scan found so far."""
+        """Move the scan's findings into the report."""
         for found in scan.findings:
             finding = self._with_lost_end(replace(found, leader_epoch=self._epoch))
             self._report.add(finding)
@@ -308,7 +307,7 @@ class _Examination:
             self._decode_records(batch, path)
 
     def _compare_snapshots(self, next_base: int | None) -> None:
-        """Compare the snapshots of offsets that all batches below went by of; None at the end."""
+        """Check the producer snapshots up to `next_base`; None checks all that remain."""
         end = self._next_offset if next_base is None else next_base
         while self._snapshots and (self._snapshots[0] <= end or next_base is None):
             offset = self._snapshots.pop(0)
@@ -380,7 +379,7 @@ class _Examination:
             )
 
     def _epoch_entries(self) -> Sequence[tuple[int, int]] | None:
-        """Return the entries of the leader epoch file; None when there is none, or it is damaged."""
+        """Check leader-epoch-checkpoint and return its entries; None if it is missing or corrupt."""
         question = self._question
         if LEADER_EPOCH_FILE not in self._files.names:
             return None
@@ -398,12 +397,12 @@ class _Examination:
         return entries
 
     def _epochs_may_lack_from(self) -> int | None:
-        """Return from where on the leader epoch file may lack epochs; None after a clean stop."""
+        """Return the offset from which the checkpoint may lack epochs; None after a clean shutdown."""
         question = self._question
         return None if question.clean and not question.live else max(question.recovery_point or 0, 0)
 
     def _cut_loss(self) -> Loss:
-        """Return what ending the log at its first damage would lose."""
+        """Return what truncating the log at its first corrupt batch would lose."""
         first = self._first_damage
         if first is None or first.offset is None:
             return Loss()

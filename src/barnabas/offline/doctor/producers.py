@@ -1,7 +1,6 @@
-"""Producers of a partition, followed through its batches: what the transaction indexes and snapshots must
-say.
+"""Replays a partition's producer state to check its transaction indexes and producer snapshots.
 
-The rules are the storage layer's: what a batch or a marker does to a producer is decided in one place.
+It uses the storage layer's `ProducerStates`, so the rules for batches and markers exist only once.
 """
 
 from collections.abc import Iterator
@@ -28,23 +27,23 @@ class Known(Enum):
 
     ALL = "all"
     END = "end"
-    """Its producer and its marker's offset."""
+    """Only its producer id and its marker's offset."""
     MAYBE = "maybe"
-    """Its marker was there; records of it may never have been."""
+    """Only that there is a marker; the transaction may have had no records."""
 
 
 class ProducerTracker:
     """The state of all producers up to a batch.
 
     Attributes:
-        aborted: transactions aborted since this was last emptied, each with what is known of it.
+        aborted: the transactions aborted since the caller last cleared it, each with its certainty.
     """
 
     def __init__(self, disk: Disk, path: str, *, knows_all: bool, gaps: bool) -> None:
         """
         Args:
-            knows_all: the log is there from its first offset, so that every open transaction is known.
-            gaps: compaction may have taken batches out; what depends on all of them is not certain then.
+            knows_all: the log starts at offset 0, so every open transaction is known.
+            gaps: compaction may have removed batches, so state that depends on all of them is uncertain.
         """
         self.aborted: list[tuple[AbortedTransaction, Known]] = []
         self._states = ProducerStates(disk, path, _NEVER_MS)
@@ -71,13 +70,13 @@ class ProducerTracker:
         try:
             marker = parse_marker(batch.content)
         except ApiError:
-            return  # its records were found whole, so it is another kind of control record
+            return  # the records are valid, so this is another type of control record
         if marker is None:
             return
         completed = self._states.apply_marker(head, marker)
         if completed is None:
             if not marker.commit and not self._certain:
-                # The transaction may have begun below what is left of the log.
+                # The transaction may have begun before the log start offset.
                 unknown = CompletedTransaction(head.producer_id, head.last_offset, head.last_offset, True)
                 self._abort(unknown, Known.MAYBE)
             return
@@ -94,11 +93,11 @@ class ProducerTracker:
         self.aborted.append((entry, known))
 
     def lost_some(self) -> None:
-        """Batches are missing: nothing is certain from here on."""
+        """Note that batches are missing, which makes the state uncertain from here on."""
         self._certain = False
 
     def compare(self, disk: Disk, path: str) -> Iterator[Finding]:
-        """Say what is wrong with the snapshot of this moment."""
+        """Compare a snapshot with the current state, and yield a finding if they differ."""
         try:
             entries = read_snapshot(disk, path)
         except SnapshotError as error:
@@ -128,7 +127,7 @@ def read_snapshot(disk: Disk, path: str) -> list[SnapshotEntry]:
     """Return the entries of a producer snapshot.
 
     Raises:
-        SnapshotError: it is none.
+        SnapshotError: the file is not a valid snapshot.
     """
     size = disk.size(path)
     if size > SNAPSHOT_BYTES_MAX:

@@ -1,11 +1,9 @@
-"""Mending what was found, in an order that a crash cannot hurt.
+"""Applies repairs in a crash-safe order.
 
-First the copies and their names are on the disk. Then the marker of a clean stop goes, and the recovery
-points of
-the logs that will change are taken back to their beginnings: a start after a crash in the middle checks all
-of them. Then segments get their new files, one rename each, and everything that is made of them is made
-anew by the storage layer's recovery, which a start would use. Checkpoints are written last, of what is
-there then.
+The backup is synced first. Then the clean shutdown marker and the recovery points of the affected logs are
+removed, so that startup after a crash checks those logs in full. Each segment is then replaced with one
+rename, and the storage layer's log recovery rebuilds the derived files. The checkpoints are written last,
+from the repaired logs.
 
 A second repair finds nothing to do.
 """
@@ -42,12 +40,12 @@ _BYTES_MAX = 2**31 - 1
 
 
 class CannotRepairError(Exception):
-    """Nothing was changed, or no more than was told."""
+    """The repair stopped. Any changes made before that leave the directory usable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Action:
-    """One thing that was done."""
+    """One change that a repair made."""
 
     path: str
     what: str
@@ -58,11 +56,11 @@ class Action:
 
 @dataclass(slots=True, kw_only=True)
 class Repaired:
-    """What was done.
+    """The result of a repair.
 
     Attributes:
-        left: findings that are still there.
-        copies: directories that hold what was changed, as it was.
+        left: the number of findings that remain, without notes.
+        copies: the backup directories.
     """
 
     actions: list[Action] = field(default_factory=list)
@@ -75,7 +73,7 @@ class Repaired:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Plan:
-    """What is to be done to a partition."""
+    """The repairs planned for one partition."""
 
     question: PartitionQuestion
     report: PartitionReport
@@ -87,15 +85,15 @@ class _Plan:
 
 
 def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
-    """Mend what the mode allows.
+    """Apply the repairs that the mode allows.
 
     Args:
         found: still holding the directories' locks.
         mode: "lossless", "drop-batches" or "truncate".
-        backup_to: where copies go; None for beside each directory.
+        backup_to: the directory for backups; None puts each next to its data directory.
 
     Raises:
-        CannotRepairError, OSError: the disk refuses; a start or another repair finds everything usable.
+        CannotRepairError, OSError: the repair failed. A broker or another repair can still use the data.
     """
     disk = OsDisk()
     done = Repaired()
@@ -147,7 +145,7 @@ def _repair_root(  # noqa: PLR0917 - called once
 def _forget_wrong_starts(
     disk: Disk, root: RootReport, mine: Sequence[tuple[PartitionQuestion, PartitionReport]], done: Repaired
 ) -> None:
-    """Take starts that cannot be out of the checkpoint: a start, or this repair, would drop the records."""
+    """Remove impossible log start offsets from the checkpoint, or recovery would delete the records."""
     starts = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
     wrong = {
         key
@@ -165,7 +163,7 @@ def _forget_wrong_starts(
 
 
 def _doubt(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
-    """Have a start check everything of the logs that are going to change."""
+    """Force the next startup to fully recover the logs that are about to change."""
     marker = f"{root.path}/{CLEAN_SHUTDOWN_FILE}"
     if disk.exists(marker):
         disk.unlink(marker)
@@ -178,11 +176,11 @@ def _doubt(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
 
 
 def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _Plan | None:
-    """Return what is to be done, None for nothing."""
+    """Return the repairs for a partition, or None if there are none."""
     if not question.path.endswith(f"/{question.name}"):
-        return None  # a move that is not finished begins anew
+        return None  # an unfinished move between directories starts over
     fixable = [finding for finding in report.findings if finding.fix is not Fix.NONE]
-    # What was never synced is cut by any start; it is of no use to anybody.
+    # Startup truncates a corrupt tail that was never synced, so it does not count as a loss.
     damage = [f for f in report.damage if f.severity is Severity.DAMAGE]
     tails = [f for f in report.damage if f.severity is Severity.NOTE]
     allowed = mode == "truncate" or (mode == "drop-batches" and question.topic != METADATA_TOPIC)
@@ -222,7 +220,7 @@ def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _P
         mendings=mendings,
         removed=removed,
         set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE],
-        # Recovery would end the log at damage that is to stay.
+        # Recovery would truncate the log at corruption that this mode must leave in place.
         rebuild=not damage or allowed,
         topic_id=question.topic_id if names_id else None,
     )
@@ -251,11 +249,11 @@ def _carry_out(  # noqa: PLR0917 - called once
     question = plan.question
     for name in disk.list_dir(question.path):
         if name.endswith(TEMPORARY_SUFFIX):
-            disk.unlink(f"{question.path}/{name}")  # of a repair that was interrupted
+            disk.unlink(f"{question.path}/{name}")  # left by an interrupted repair
     for path in plan.set_aside:
         backup.move(path)
         done.did(path, f"moved to {backup.target}")
-    # From the last: what is left after a crash in between has no hole.
+    # Delete from the end, so that a crash in between leaves no gap.
     for path in reversed(plan.removed):
         os.unlink(path)
         done.did(path, "removed: it follows the first corrupt batch")
@@ -297,7 +295,7 @@ def _as_mended(question: PartitionQuestion) -> PartitionQuestion:
 
 
 def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
-    """Make everything anew that is made of the batches."""
+    """Rebuild the indexes, producer snapshots and leader epochs by running log recovery."""
     question = plan.question
     clock = SystemClock()
     key = TopicPartition(question.topic, question.partition)
@@ -312,7 +310,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
                 max_message_bytes=_BYTES_MAX,
                 retention_bytes=-1,
                 retention_ms=-1,
-                # Gaps that are there are to stay: what was to be cut is cut.
+                # Recovery must accept the remaining gaps; any truncation is already done.
                 cleanup_policy=frozenset({"compact"}),
             ),
             clock=clock,
@@ -332,7 +330,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
 def _write_checkpoints(
     disk: Disk, found: Examination, root: RootReport, done: Repaired, *, told: set[str]
 ) -> None:
-    """Write the checkpoints as far as they fit the logs."""
+    """Rewrite the checkpoints so that they are consistent with the logs."""
     logs = {
         TopicPartition(question.topic, question.partition): report
         for question, report in found.partitions
@@ -351,7 +349,7 @@ def _write_checkpoints(
         for key, log in logs.items():
             offset = None if known is None else known.get(key)
             if not log.readable:
-                # What could not be read may still be mended, or copied, and then needs what is known of it.
+                # Keep the entry: an unreadable log may still be repaired or copied, and then needs it.
                 if offset is not None:
                     offsets[key] = offset
                 continue

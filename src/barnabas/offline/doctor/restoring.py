@@ -1,10 +1,9 @@
-"""What can be put back of a damaged batch, because something else tells what it was.
+"""Repairs a corrupt batch when its original bytes can be inferred.
 
-The CRC does not cover a batch's base offset, length, leader epoch and magic, nor itself; each of them
-follows from what is around it, and the CRC then says whether the guess was right. Of what it does cover, a
-single flipped
-bit can be found: a CRC is linear, so that each position has a syndrome of its own. A batch of 16 KiB that has
-other damage looks so by chance once in 30,000; so its records have to be in order as well.
+The CRC does not cover a batch's base offset, length, leader epoch, magic or the CRC field itself. Each can be
+inferred from its context, and the CRC then confirms the guess. In the covered bytes, a single flipped bit can
+be located, because a CRC is linear and each position has its own syndrome. Other corruption in a 16 KiB batch
+matches such a syndrome once in 30,000 cases, so the repaired records must also parse.
 """
 
 from struct import Struct
@@ -26,7 +25,7 @@ from barnabas.protocol.record_batch import (
 from barnabas.protocol.record_walk import summarize_records
 
 ONE_BIT_BYTES_MAX = 1024 * 1024 + 4096
-"""Of a batch in which one flipped bit is looked for: a second of computing. Kafka's batches are no larger."""
+"""The largest batch searched for a flipped bit, which takes a second. Covers Kafka's default limit."""
 
 MAGIC_POSITION = 16
 LENGTH_POSITION = 8
@@ -41,11 +40,11 @@ def one_bit(value: int) -> bool:
 
 
 def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
-    """Return the patches that make a batch right, none when there is no telling.
+    """Return the patches that repair the batch, or none if it cannot be repaired.
 
     Args:
-        data: from the batch's first byte on, `size` at least.
-        size: where the batch ends, as what follows it tells.
+        data: at least `size` bytes, starting with the batch.
+        size: the batch's size, inferred from what follows it.
         position: of the batch in its file.
     """
     if not HEADER_BYTES <= size <= len(data):
@@ -62,9 +61,9 @@ def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
     if computed == header.crc:
         return tuple(patches)
     if patches:
-        return ()  # two faults at once: the guesses prove nothing
+        return ()  # with two faults, the CRC cannot confirm a guess
     if one_bit(computed ^ header.crc):
-        # Any damage of what is covered changes about half of the bits.
+        # Corruption in the covered bytes would change about half of the CRC's bits.
         return (Patch(position=position + CRC_POSITION, content=_CRC.pack(computed)),)
     if size > ONE_BIT_BYTES_MAX:
         return ()
@@ -80,9 +79,9 @@ def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
 
 
 def records_are_whole(batch: bytes) -> bool:
-    """Whether the records of a batch can be read and are as many as its header says.
+    """Return whether a batch's records parse and match the count in its header.
 
-    Records that decompress to more than our limit count as whole: Apache Kafka has no such limit.
+    Records that decompress to more than our limit count as valid: Apache Kafka has no such limit.
     """
     try:
         header = BatchHeader._make(HEADER.unpack_from(batch, 0))
@@ -96,9 +95,9 @@ def records_are_whole(batch: bytes) -> bool:
 
 
 def _flipped_bit(syndrome: int, length: int) -> int | None:
-    """Return which bit of `length` bytes, byte times 8 and bit from the lowest, has that syndrome alone.
+    """Return the index (byte * 8 + bit, lowest bit first) of the bit with this syndrome, if any.
 
-    The syndrome of the last byte's lowest-order term is stepped backwards through the message, bit by bit.
+    The search starts with the syndrome of the last bit and steps backwards through the `length` bytes.
     """
     # In the reflected form the last bit to enter the register is bit 7 of the last byte: its syndrome is the
     # polynomial itself. Each bit before it is one step of the register further.

@@ -1,7 +1,7 @@
-"""What `barnabas dump-log` knows of files in a log directory.
+"""`barnabas dump-log`: prints and checks the files of a log directory.
 
-It reads formats with its own few lines instead of the storage layer's code: a fault there would otherwise
-read back what it wrote and find it good. Only the record batch codec is shared.
+It parses the formats independently of the storage layer, which would not notice its own bugs when reading
+back what it wrote. Only the record batch codec is shared.
 
     findings.py          rows and problems, what every reader yields
     batches.py           .log and .checkpoint files: batches and records

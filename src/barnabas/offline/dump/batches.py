@@ -1,7 +1,7 @@
-"""Segments and snapshots: batches and the records in them, with every check that needs no other file.
+"""Dumps the batches and records of segments and snapshots, with every check that needs no other file.
 
-Reads one batch at a time with positioned reads, so that a segment of a gigabyte costs the memory of its
-largest batch, and a live segment that is cut meanwhile is a short read. mmap would be a SIGBUS then.
+Batches are read one at a time with positioned reads, so memory is bounded by the largest batch. If a live
+segment is truncated meanwhile, the result is a short read, where mmap would cause SIGBUS.
 """
 
 from collections.abc import Callable, Iterator
@@ -24,12 +24,12 @@ from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
 from barnabas.system.disk import DiskFile
 
 DecodeRecord = Callable[[Record], dict[str, Any]]
-"""Adds what the key and value of a known topic mean."""
+"""Decodes the key and value of an internal topic's record into extra fields."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchSpan:
-    """Where a batch lies and what indexes are compared with."""
+    """A batch's file position and header."""
 
     position: int
     header: BatchHeader
@@ -37,12 +37,12 @@ class BatchSpan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchOptions:
-    """How deep to look.
+    """How much of each batch to show.
 
     Args:
         deep: yield records too, and check each against its batch.
         print_data: show keys, values and headers.
-        decode: for topics whose records have a known meaning.
+        decode: the record decoder, for internal topics.
     """
 
     deep: bool = False
@@ -51,7 +51,7 @@ class BatchOptions:
 
 
 def read_spans(file: DiskFile) -> Iterator[BatchSpan | Problem]:
-    """Yield every batch's place, then a Problem when the rest of the file is no whole batch."""
+    """Yield each batch's position and header, then a Problem if the rest is not a complete batch."""
     size, position = file.size(), 0
     reader = BatchReader(file, size)
     while position < size:
@@ -65,10 +65,10 @@ def read_spans(file: DiskFile) -> Iterator[BatchSpan | Problem]:
 
 
 def dump_batches(file: DiskFile, base_offset: int | None, options: BatchOptions) -> Findings:
-    """Yield batches, with `deep` their records, and what is wrong with them.
+    """Yield the batches, their records if `deep` is set, and any problems.
 
     Args:
-        base_offset: of the file's name; no offset may be below. None for files that are not named so.
+        base_offset: from the file name, and the lowest valid offset; None if the name has none.
     """
     next_offset = base_offset
     last_epoch = -1
@@ -103,7 +103,7 @@ def _check_order(header: BatchHeader, position: int, next_offset: int | None, *,
             text=f"offset {header.base_offset} where at least {next_offset} was expected", position=position
         )
     elif not first:
-        # Compaction leaves such gaps, and so do offsets a leader gave out and lost.
+        # Compaction leaves such gaps, and so do offsets that a leader assigned and then lost.
         yield Problem(
             text=f"offsets {next_offset} to {header.base_offset - 1} are missing",
             position=position,

@@ -1,4 +1,4 @@
-"""Records of the topics that Kafka itself writes, as JSON: metadata, groups, transactions, share groups.
+"""Decodes the records of internal topics to JSON: metadata, groups, transactions and share groups.
 
 Names are those of Kafka's own dump tool, which are the message fields in camel case.
 """
@@ -15,7 +15,7 @@ from barnabas.protocol.records import Record
 from barnabas.protocol.varint import decode_uvarint
 
 _VALUES_MAX = 10_000_000
-"""Of one record: more than any batch may hold."""
+"""The most values decoded per record, which is more than any batch can hold."""
 
 _CONSUMER_PROTOCOL = "consumer"
 
@@ -29,7 +29,7 @@ _COORDINATOR_FILES = {
 
 
 def decoder_for(topic: str | None) -> Callable[[Record], dict[str, Any]] | None:
-    """Return what decodes the records of a topic; None for topics of users."""
+    """Return the record decoder for an internal topic, or None for other topics."""
     if topic == "__cluster_metadata":
         return decode_metadata
     file = _COORDINATOR_FILES.get(topic or "")
@@ -43,7 +43,7 @@ def decoder_for(topic: str | None) -> Callable[[Record], dict[str, Any]] | None:
 
 
 def decode_metadata(record: Record) -> dict[str, Any]:
-    """Return the type, version and fields of a KRaft record; control records have a key and none of it."""
+    """Return the type, version and fields of a KRaft record; nothing for a control record."""
     if record.key is not None or record.value is None:
         return {}
     try:
@@ -81,7 +81,7 @@ def _decode_coordinator(file: str, record: Record) -> dict[str, Any]:
         return {"undecodable": f"record type {record_type}"}
     try:
         found: dict[str, Any] = {"type": names[0].removesuffix("Key")}
-        # The key of a group or transaction record has one version, whose place the record type takes.
+        # A coordinator record's key has only one version, and starts with the record type instead.
         key = getattr(messages, names[0]).decode(record.key[2:], 0)
         found["key_data"] = message_json(key, 0, values_max=_VALUES_MAX)
         if record.value is None:
@@ -102,7 +102,7 @@ def _decode_coordinator(file: str, record: Record) -> dict[str, Any]:
 
 
 def _decode_members(value: messages.GroupMetadataValue, shown: list[dict[str, Any]]) -> None:
-    """Show what consumers told of themselves and were given; bytes that are neither stay as they are."""
+    """Decode each member's subscription and assignment in place, skipping any that are malformed."""
     for member, fields in zip(value.members, shown, strict=True):
         for name, kind, data in (
             ("subscription", messages.ConsumerProtocolSubscription, member.subscription),

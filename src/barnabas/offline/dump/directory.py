@@ -1,4 +1,4 @@
-"""Which reader a file gets: by its name, and for its records' meaning by the directory it lies in."""
+"""Chooses a file's reader by its name, and its record decoder by its directory."""
 
 import os
 import re
@@ -23,10 +23,10 @@ from barnabas.offline.dump.state_files import (
 from barnabas.system.disk import Disk, DiskFile
 
 STATE_FILE_BYTES_MAX = 256 * 1024 * 1024
-"""Small files are read whole; one of this size is something else."""
+"""State files are read whole, so a larger one is rejected."""
 
 _LEFT_ENDINGS = (".deleted", ".cleaned", ".swap", ".part")
-"""What a file's name ends with while it is deleted or compacted; it is read as what it was or will be."""
+"""Temporary suffixes used during deletion or compaction. They are ignored when choosing the reader."""
 
 _OFFSET_DIGITS = 20
 _PARTITION_DIRECTORY = re.compile(r"(?P<topic>.+)-\d+(\.[0-9a-f]{32}-(delete|future|stray))?")
@@ -48,13 +48,13 @@ _KNOWN_NAMES = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DumpOptions:
-    """What to show; checks are made in any case.
+    """What to show. The checks always run.
 
     Args:
         deep: records too.
         print_data: keys, values and headers of records.
-        decode: show the meaning of records of Kafka's own topics.
-        topic: whose records they are; None goes by the directory.
+        decode: decode the records of internal topics.
+        topic: selects the record decoder; None derives it from the directory name.
     """
 
     deep: bool = False
@@ -78,7 +78,7 @@ def files_under(disk: Disk, path: str) -> Iterator[str]:
 
 
 def dump_file(disk: Disk, path: str, options: DumpOptions) -> Findings:
-    """Yield what a file holds and what is wrong with it.
+    """Yield a file's contents and problems.
 
     Raises:
         OSError: it cannot be read.
@@ -140,7 +140,7 @@ def _dump_state(name: str, file: DiskFile) -> Findings:
 
 
 def _without_left_ending(name: str) -> tuple[str, str]:
-    """Return a name without what says that the file is on its way, and that."""
+    """Split a file name into its base name and its temporary suffix, if any."""
     for ending in _LEFT_ENDINGS:
         if name.endswith(ending):
             return name.removesuffix(ending), ending

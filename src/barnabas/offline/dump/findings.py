@@ -1,4 +1,4 @@
-"""What a reader yields while it goes through a file: rows to show and problems found."""
+"""The rows and problems that file readers yield."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -7,7 +7,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """One thing in a file: a batch, a record, an index entry.
+    """One item in a file, such as a batch, a record or an index entry.
 
     Args:
         kind: "batch", "record", "entry" ...
@@ -20,7 +20,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """Damage, or with `damage` False something worth knowing that is no fault.
+    """Corruption or, if `damage` is False, an informational note.
 
     Args:
         position: byte in the file, or None when it is about the file as a whole.
@@ -54,5 +54,5 @@ class Tally:
 
     @property
     def damaged(self) -> bool:
-        """Something is wrong, as opposed to only remarkable."""
+        """Whether any problem is corruption rather than a note."""
         return any(problem.damage for _, problem in self.problems)

@@ -1,4 +1,4 @@
-"""The three indexes of a segment: their entries, and each entry against the log it points into.
+"""Dumps a segment's offset, time and transaction indexes, and checks each entry against the log.
 
 Preallocated indexes of a running broker end in zeros; they are padding and only counted.
 """
@@ -20,7 +20,7 @@ _CHUNK_ENTRIES = 4096
 
 @dataclass(frozen=True, slots=True)
 class SegmentSpans:
-    """The batches of the log beside an index, in order."""
+    """The batches of the segment that an index belongs to, in order."""
 
     spans: Sequence[BatchSpan]
     last_offsets: Sequence[int]
@@ -30,7 +30,7 @@ class SegmentSpans:
         return cls(spans, [span.header.last_offset for span in spans])
 
     def holding(self, offset: int) -> BatchSpan | None:
-        """Return the batch whose range has the offset."""
+        """Return the batch that contains the offset."""
         index = bisect_right(self.last_offsets, offset - 1)
         if index == len(self.spans) or self.spans[index].header.base_offset > offset:
             return None
@@ -41,7 +41,7 @@ def dump_offset_index(file: DiskFile, base_offset: int, log: SegmentSpans | None
     """Yield the entries of a .index: batch last offset -> where the batch begins.
 
     Args:
-        log: None when there is no log beside the index to compare with.
+        log: None if the index has no segment to compare with.
     """
     by_position = {span.position: span for span in log.spans} if log is not None else {}
     previous = (-1, -1)

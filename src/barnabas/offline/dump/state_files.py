@@ -49,7 +49,7 @@ def dump_producer_snapshot(data: bytes) -> Findings:
 def dump_checkpoint(data: bytes, fields: tuple[str, ...]) -> Findings:
     """Yield the lines of a text checkpoint: version 0, count, then `fields` separated by blanks."""
     if not data:
-        # Kafka makes some checkpoints empty and fills them when there is something to say.
+        # Kafka creates some checkpoints empty and writes them later.
         yield Problem(text="nothing written yet", damage=False)
         return
     try:
