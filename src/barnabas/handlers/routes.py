@@ -51,7 +51,7 @@ def _chunked(size: int, request: str, response: str = "", **options: Any) -> Bou
     return Bound(entries_max, REQUEST_BYTES_MAX, (_chunking(size, request, response, **options),))
 
 
-def _lists_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
+def _lists_latest_offsets(request: "messages.ListOffsetsRequest") -> bool:
     """Each takes a microsecond or two, unlike a search by time."""
     entries = sum(1 + len(topic.partitions) for topic in request.topics)
     return entries <= 5000 and {one.timestamp for topic in request.topics for one in topic.partitions} == {-1}
