@@ -1,4 +1,4 @@
-"""The values that assignors work with."""
+"""The input and output types of assignors."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 Partitions = Mapping[bytes, frozenset[int]]
-"""Partition numbers by topic id; no topic with none. Never changed once made."""
+"""Partition numbers by topic id. Immutable, and no topic has an empty set."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -14,8 +14,8 @@ class MemberSpec:
     """A member as an assignor sees it.
 
     Attributes:
-        topic_ids: what it subscribes to, of the topics that exist.
-        target: what it is to have until now; an assignor that is sticky keeps what it can of it.
+        topic_ids: the existing topics that it subscribes to.
+        target: its current target assignment, which a sticky assignor tries to preserve.
         instance_id: of a static member (KIP-345).
     """
 

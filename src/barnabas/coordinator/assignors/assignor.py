@@ -1,11 +1,10 @@
-"""The assignors by name (KIP-848).
+"""The server-side assignors by name (KIP-848).
 
-An assignor is a function of the members' subscriptions, their present targets and the topics' partition
-counts; it knows nothing of epochs or of who still holds what. Those two of Apache Kafka 4.4 are here,
-`uniform` and `range`; neither of them looks at racks, so a MemberSpec has none.
+An assignor is a function of the members' subscriptions, their current target assignments and the topics'
+partition counts. It does not see epochs or current ownership. Apache Kafka 4.4's `uniform` and `range` are
+implemented. Neither is rack-aware, so MemberSpec has no rack.
 
-Loading assignors of a user's own, as `group.consumer.assignors` lets Apache Kafka do, has no counterpart:
-they are Java classes.
+Custom assignors in `group.consumer.assignors` are not supported, because they are Java classes.
 """
 
 from __future__ import annotations

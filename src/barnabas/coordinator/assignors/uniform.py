@@ -1,12 +1,11 @@
-"""The assignor `uniform`: as even as can be, moving as few partitions as that allows.
+"""The `uniform` assignor: balances partitions while moving as few as possible.
 
-When all members subscribe to the same topics everyone gets the same number of partitions, one more or less.
-Members keep what they have up to that number; the rest goes to those below it. Which member gets one more is
-settled so that nobody loses a partition for it. What members with different topics get is settled in
-`assignors/uniform_mixed.py`, by balancing topic after topic.
+If all members subscribe to the same topics, their partition counts differ by at most one. Members keep their
+partitions up to their quota, and the rest go to members below it. Extra partitions go preferably to members
+that already have one. Heterogeneous subscriptions are handled in `assignors/uniform_mixed.py`.
 
-Topics are taken in the order of their ids and members as they stand in the mapping; Apache Kafka takes both
-in the order of a hash table. Where that decides who gets which partition both are as even and as sticky.
+Topics are processed by id and members in mapping order, whereas Apache Kafka uses hash table order. The
+assignments may therefore differ, but are equally balanced and sticky.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from barnabas.coordinator.assignors.uniform_mixed import assign_mixed
 def assign_uniform(
     members: Mapping[str, MemberSpec], homogeneous: bool, partition_counts: Mapping[bytes, int]
 ) -> dict[str, Partitions]:
-    """Spread all partitions over the members that may have them."""
+    """Spread all partitions evenly over their subscribers."""
     if not members:
         return {}
     if homogeneous:
@@ -78,7 +77,7 @@ def _unowned(
 def _cut(
     spec: MemberSpec, topic_ids: frozenset[bytes], quota: int
 ) -> tuple[Partitions, int, list[tuple[bytes, int]]]:
-    """Return what a member keeps, how many more it may have, and what it gives up."""
+    """Return the partitions a member keeps, its remaining quota, and the partitions it gives up."""
     if spec.target.keys() <= topic_ids and sum(map(len, spec.target.values())) <= quota:
         return spec.target, quota - sum(map(len, spec.target.values())), []
     keeps = {}

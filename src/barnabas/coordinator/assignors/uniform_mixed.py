@@ -1,15 +1,14 @@
-"""The assignor `uniform` for members that subscribe to different topics.
+"""The `uniform` assignor for members that subscribe to different topics.
 
-Three steps. Members keep what they have of topics they still subscribe to. Free partitions are dealt, topic
-by topic, to whichever subscriber has fewest. Then topics are balanced one at a time, over and over:
-partitions move from the subscribers that have most to those that have fewest, until a whole round changes
-nothing. Topics with many partitions per subscriber come first, since they offer most room; ties go to the
-topic with fewer subscribers, then to the id. So the outcome depends on nothing but the input and the order of
-the members.
+Members first keep their partitions of topics they still subscribe to. Unassigned partitions then go, topic by
+topic, to the least loaded subscriber. Finally each topic is balanced by moving partitions from its most
+loaded to its least loaded subscribers, until a whole round changes nothing. Topics with more partitions per
+subscriber come first, since they offer the most freedom; ties are broken by fewer subscribers, then by id.
+The result depends only on the input and the order of the members.
 
-An exact minimum of moves would be a flow problem; a bounded number of rounds gets within one partition of
-even wherever subscriptions allow it, and stops early nearly always. `Loads` hands out the least and the most
-loaded member in constant time, since both sides move by one partition at a time.
+Minimizing moves exactly would be a flow problem. A bounded number of rounds balances to within one partition
+wherever subscriptions allow it, and nearly always stops early. `_Loads` finds the least and the most loaded
+member in constant time, since loads change by one partition at a time.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from typing import Final
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 
 _ROUNDS_MAX: Final = 16
-"""Rounds over all topics; what is not even by then differs little."""
+"""Limit on balancing rounds over all topics; any remaining imbalance is small."""
 
 _NOBODY: Final = -1
 
@@ -38,7 +37,7 @@ def assign_mixed(
 
 
 class _Spread:
-    """Who owns which partition, while it is being settled. Members are indexes in the order given."""
+    """An assignment under construction. Members are identified by their index in the input."""
 
     def __init__(self, members: Mapping[str, MemberSpec], partition_counts: Mapping[bytes, int]) -> None:
         self._members = members
@@ -62,7 +61,7 @@ class _Spread:
 
     def _topic_order(self, topic_id: bytes) -> tuple[float, int, tuple[int, ...]]:
         subscribers = len(self._subscribers[topic_id])
-        # As Java compares uuids: two signed halves.
+        # Java compares UUIDs as two signed 64-bit halves.
         return -len(self.owners[topic_id]) / subscribers, subscribers, struct.unpack(">qq", topic_id)
 
     def deal_free_partitions(self) -> None:
@@ -86,7 +85,7 @@ class _Spread:
                     last_moved = topic_id
 
     def _balance_topic(self, topic_id: bytes) -> bool:
-        """Even out the subscribers of one topic by moving its partitions; tell whether any moved."""
+        """Balance the subscribers of one topic by moving its partitions; return whether any moved."""
         loads = _Loads(self._subscribers[topic_id], self._sizes)
         if loads.difference <= 1:
             return False
@@ -120,7 +119,7 @@ class _Spread:
         self._changed.add(index)
 
     def assignment(self) -> dict[str, Partitions]:
-        """Return what everyone has; the very target of a member for whom nothing changed."""
+        """Return each member's assignment. An unchanged member gets its original target object."""
         made: dict[str, Partitions] = {member_id: spec.target for member_id, spec in self._members.items()}
         if not self._changed:
             return made
@@ -138,18 +137,18 @@ class _Spread:
 
 
 class _Loads:
-    """Hands out the least and the most loaded of some members while partitions move between them.
+    """Yields the least and the most loaded members while partitions move between them.
 
-    Members are sorted once, by load. Those at the front that have as few partitions as any form a range in
-    which everyone is handed out once before its level rises by one and takes in those that had as many from
-    the start; the same from the back, where the level sinks. It relies on each member handed out being given,
-    or taken, one partition.
+    Members are sorted once by load. Those with the lowest load form a range at the front. After each of them
+    has been returned once, the level rises by one and the range grows to include the members at that level.
+    The most loaded members are handled symmetrically from the back. The caller must give one partition to, or
+    take one from, each member returned.
     """
 
     def __init__(self, members: Sequence[int], sizes: Sequence[int]) -> None:
         """
         Args:
-            sizes: partitions of every member; read again as it changes.
+            sizes: each member's partition count, which the caller keeps up to date.
         """
         self._sizes = sizes
         self._sorted = sorted(members, key=lambda index: (sizes[index], index))
@@ -163,7 +162,7 @@ class _Loads:
         self._most_next = len(self._sorted) - 1
 
     def is_even(self) -> bool:
-        """Whether moving another partition could not make it more even."""
+        """Whether no further move can improve the balance."""
         return self._most_level - self._least_level <= 1
 
     def next_least(self) -> int:
@@ -182,7 +181,7 @@ class _Loads:
         """Return the member to take from; None when all have been excluded."""
         if self._most_next < self._most_start:
             if self._most_end <= self._most_start and self._most_start > 0:
-                # All of the range were excluded: go down to the next member, however far.
+                # The whole range was excluded: drop to the next member's load.
                 self._most_level = self._sizes[self._sorted[self._most_start - 1]]
             else:
                 self._most_level -= 1
@@ -197,7 +196,7 @@ class _Loads:
         return self._sorted[self._most_next + 1]
 
     def exclude_most(self) -> None:
-        """Take the member just handed out by `next_most` out: it has nothing to give."""
+        """Exclude the member just returned by `next_most`, which has no partition to give up."""
         last = self._most_end - 1
         self._sorted[self._most_next + 1], self._sorted[last] = (
             self._sorted[last],

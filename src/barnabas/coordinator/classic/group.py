@@ -1,13 +1,11 @@
-"""One group of the classic protocol: who is in it, what was agreed on, and which state it is in.
+"""The state of one classic group: its members, generation and selected protocol.
 
-A classic group does the assigning itself: members join, one of them, the leader, is told of all, assigns
-partitions and hands the result in, and each member fetches its own. The broker only counts generations and
-waits. So nearly all of this is soft state that a restart may forget; what is kept is written when the leader
-hands in its assignment and when the last member is gone (`classic/records.py`).
+Assignment is client-side: members join, the leader receives the member list and submits an assignment, and
+each member fetches its share. The broker only counts generations and waits, so most of this state is in
+memory only. See `classic/records.py` for what is persisted.
 
-Here is the state and what may be asked of it; `classic/rebalance.py` moves it on, `classic/join.py` and its
-like answer requests. Rejected: one class with all of it, as long as a book, and a class per state, which
-would scatter the few rules that each state has.
+`classic/rebalance.py` drives the transitions; `classic/join.py` and `classic/requests.py` handle requests. A
+single class would be too long, and a class per state would scatter the few rules of each state.
 """
 
 from __future__ import annotations
@@ -31,11 +29,11 @@ _IDS_TOLD_MAX: Final = 10
 _ID_CHARS_TOLD_MAX: Final = 300
 
 GroupProtocols = Sequence[tuple[str, bytes]]
-"""What a member can do, the dearest first: (name, metadata)."""
+"""A member's supported protocols as (name, metadata), in order of preference."""
 
 
 class ClassicGroupState(Enum):
-    """Where a group stands; the values are what ListGroups and DescribeGroups tell."""
+    """Group states, named as in ListGroups and DescribeGroups."""
 
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
@@ -64,22 +62,22 @@ TRANSITIONS: Final[Mapping[tuple[ClassicGroupState, ClassicGroupState], str]] = 
         (_STABLE, _DEAD): "unloaded",
     }
 )
-"""(from, to) -> when. Anything else is a fault of ours."""
+"""(from, to) -> cause. Any other transition is a bug."""
 
 
 @dataclass(slots=True, kw_only=True)
 class ClassicMember:
-    """One member.
+    """A member of a classic group.
 
     Attributes:
         group_instance_id: of a static member (KIP-345), else None.
-        client_host: as Kafka writes it, `/127.0.0.1`.
-        rebalance_timeout_ms: how long the others wait for it to join again.
-        protocols: (name, metadata), the dearest first.
-        assignment: what the leader last gave it; opaque.
-        is_new: it has never been answered, so nobody heartbeats yet and a longer timeout holds.
-        join_reply: answers its JoinGroup while that waits.
-        sync_reply: answers its SyncGroup while that waits.
+        client_host: in Kafka's format, `/127.0.0.1`.
+        rebalance_timeout_ms: how long a rebalance waits for it to rejoin.
+        protocols: (name, metadata), in order of preference.
+        assignment: its latest assignment from the leader; opaque.
+        is_new: it has had no JoinGroup response yet, so it sends no heartbeats and a longer timeout applies.
+        join_reply: completes its pending JoinGroup.
+        sync_reply: completes its pending SyncGroup.
         session_deadline_ms: monotonic; see `classic/sessions.py`.
         session_timer_ms: when its timer fires, monotonic; -1 when it has none.
     """
@@ -104,25 +102,25 @@ class ClassicMember:
         return self.group_instance_id is not None
 
     def metadata(self, protocol_name: str) -> bytes:
-        """Return what it said for a protocol; empty when it does not know that one."""
+        """Return the member's metadata for a protocol; empty if it does not support the protocol."""
         return next((metadata for name, metadata in self.protocols if name == protocol_name), b"")
 
 
 class ClassicGroup:
-    """One classic group; a `Group` to those who do not care how it rebalances.
+    """A classic group. Implements `Group`.
 
     Attributes:
-        members: by member id, in the order they came.
+        members: by member id, in join order.
         static_members: group instance id -> member id.
-        pending_join: ids that were given out and not used yet (KIP-394).
-        pending_sync: members of this generation that have not asked for their assignment.
-        generation_id: counts completed joins; 0 when there was none.
-        protocol_type: empty while nobody ever joined.
-        protocol_name: what was selected for this generation.
-        previous_state: an initial rebalance is one that began when the group was empty.
+        pending_join: member ids that were issued but have not joined yet (KIP-394).
+        pending_sync: members of this generation that have not sent SyncGroup.
+        generation_id: the number of completed join phases.
+        protocol_type: empty until the first member joins.
+        protocol_name: the protocol selected for this generation.
+        previous_state: EMPTY identifies an initial rebalance.
         state_since_ms: wall time of the last transition; -1 when that is unknown.
-        new_member_added: one joined since the initial rebalance last looked.
-        subscribed: topics of this generation; None when members do not speak of topics.
+        new_member_added: a member joined during the current initial rebalance delay.
+        subscribed: the topics of this generation; None if unknown, as for non-consumer protocols.
     """
 
     __slots__ = (
@@ -164,7 +162,7 @@ class ClassicGroup:
         self.static_members: dict[str, str] = {}
         self.subscribed: frozenset[str] | None = None
 
-    # What a `Group` answers.
+    # The `Group` interface
 
     @property
     def type(self) -> GroupType:
@@ -184,7 +182,7 @@ class ClassicGroup:
 
     @property
     def is_simple(self) -> bool:
-        """Whether it only ever held offsets, of consumers that assign partitions themselves."""
+        """Whether the group only stores offsets for consumers that assign partitions manually."""
         return not self.protocol_type and self.is_empty and not self.pending_join
 
     @property
@@ -200,7 +198,7 @@ class ClassicGroup:
         is_transactional: bool,
         api_version: int,  # noqa: ARG002 - the same in every version
     ) -> None:
-        """Let a member commit, or whoever does not pretend to be one while the group is empty.
+        """Validate an offset commit. Non-members may commit only to an empty group or in a transaction.
 
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION, FENCED_INSTANCE_ID, REBALANCE_IN_PROGRESS,
@@ -220,7 +218,7 @@ class ClassicGroup:
             raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
 
     def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:  # noqa: ARG002
-        """Let anybody read offsets.
+        """Validate an offset fetch, which needs no membership.
 
         Raises:
             ApiError: GROUP_ID_NOT_FOUND.
@@ -229,7 +227,7 @@ class ClassicGroup:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
 
     def check_offset_delete(self) -> None:
-        """Let offsets be deleted, in a group with members only when their topics are known.
+        """Validate an offset deletion. A non-empty group must use the consumer protocol type.
 
         Raises:
             ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
@@ -240,7 +238,7 @@ class ClassicGroup:
             raise ApiError(ErrorCode.NON_EMPTY_GROUP)
 
     def check_delete(self) -> None:
-        """Let an empty group be deleted.
+        """Check that the group is empty and can be deleted.
 
         Raises:
             ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
@@ -251,7 +249,7 @@ class ClassicGroup:
             raise ApiError(ErrorCode.NON_EMPTY_GROUP)
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Whether a member may read the topic; where that is unknown a consumer group may read any."""
+        """Whether a member subscribes to the topic; assumed true for consumers with unknown topics."""
         if self.subscribed is None:
             return self.speaks_consumer_protocol
         return topic in self.subscribed
@@ -267,19 +265,19 @@ class ClassicGroup:
         return None
 
     def tombstones(self) -> list[CoordinatorRecord]:
-        """Return the record that makes a restart forget the group."""
+        """Return the tombstone that deletes the group."""
         return [CoordinatorRecord(key=messages.GroupMetadataKey(group=self.group_id), value=None)]
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Restart the session of a member that committed; its timer looks at the deadline when it fires."""
+        """Extend the session of a member that committed. Its timer rechecks the deadline on firing."""
         member = self.members.get(member_id)
         if member is not None and self.state in (_STABLE, _PREPARING):
             member.session_deadline_ms = self._clock.monotonic_ms() + member.session_timeout_ms
 
-    # Who is in it.
+    # Membership
 
     def check_member(self, member_id: str, group_instance_id: str | None) -> None:
-        """Let a request of a member in.
+        """Check that a request comes from a current member.
 
         Raises:
             ApiError: UNKNOWN_MEMBER_ID; FENCED_INSTANCE_ID when another member took the instance over.
@@ -297,7 +295,7 @@ class ClassicGroup:
         return member_id == self.leader_id
 
     def supports(self, protocol_type: str, protocol_names: Iterable[str]) -> bool:
-        """Whether who joins with these speaks what all members speak."""
+        """Whether a joining member has the group's protocol type and a protocol that all members share."""
         if not self.members:
             return bool(protocol_type) and any(True for _ in protocol_names)
         everybody = len(self.members)
@@ -306,7 +304,7 @@ class ClassicGroup:
         )
 
     def add(self, member: ClassicMember) -> None:
-        """Let in a member that `supports` agrees with; the first one leads."""
+        """Add a member that `supports` has accepted. The first member becomes the leader."""
         if not self.members:
             self.protocol_type = member.protocol_type
         if member.group_instance_id is not None:
@@ -320,7 +318,7 @@ class ClassicGroup:
         self.pending_join.discard(member.member_id)
 
     def remove(self, member_id: str) -> None:
-        """Forget a member, or an id that was given out. Its timer and waiting requests are the caller's."""
+        """Remove a member or a pending member id. The caller handles its timer and pending requests."""
         member = self.members.pop(member_id, None)
         if member is not None:
             self._count_protocols(member, -1)
@@ -340,7 +338,7 @@ class ClassicGroup:
         rebalance_timeout_ms: int,
         session_timeout_ms: int,
     ) -> None:
-        """Take over what a member says when it joins again."""
+        """Update the protocols and timeouts of a rejoining member."""
         self._count_protocols(member, -1)
         member.protocols = protocols
         self._count_protocols(member, 1)
@@ -348,7 +346,7 @@ class ClassicGroup:
         member.session_timeout_ms = session_timeout_ms
 
     def replace_static(self, old_member_id: str, member_id: str) -> ClassicMember:
-        """Give a static member's place to its new incarnation. Waiting requests are the caller's."""
+        """Give a static member a new member id. The caller handles its pending requests."""
         member = self.members.pop(old_member_id)
         assert member.group_instance_id is not None
         member.member_id = member_id
@@ -364,7 +362,7 @@ class ClassicGroup:
     def await_join(
         self, member: ClassicMember, reply: Reply[messages.JoinGroupResponse] | None
     ) -> Reply[messages.JoinGroupResponse] | None:
-        """Keep what answers a member's JoinGroup, or None; return what was kept before."""
+        """Set or clear a member's pending JoinGroup callback; return the previous one."""
         before = member.join_reply
         self.awaiting_join += (reply is not None) - (before is not None)
         member.join_reply = reply
@@ -372,15 +370,15 @@ class ClassicGroup:
 
     @property
     def all_joined(self) -> bool:
-        """Whether every member waits for this rebalance to end, and no id is still out."""
+        """Whether every member has rejoined and no member id is pending."""
         return self.awaiting_join == len(self.members) and not self.pending_join
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """The longest of any member; 0 when there is none."""
+        """The longest rebalance timeout of any member; 0 without members."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
-    # How it moves on.
+    # State transitions
 
     def transition_to(self, state: ClassicGroupState, now_ms: int) -> None:
         """Change the state.
@@ -394,7 +392,7 @@ class ClassicGroup:
         self.state_since_ms = now_ms
 
     def become_empty(self, generation_id: int, now_ms: int) -> None:
-        """End a rebalance that left nobody; `now_ms` is wall time, from which offsets expire."""
+        """Complete a rebalance with no members. Offset retention starts at wall time `now_ms`."""
         self.generation_id = generation_id
         self.protocol_name = None
         self.leader_id = None
@@ -403,7 +401,7 @@ class ClassicGroup:
         self.transition_to(_EMPTY, now_ms)
 
     def elect_joined_leader(self) -> bool:
-        """Make sure that the leader is one who joined; False when nobody did."""
+        """Ensure that the leader is a member that has rejoined; return False if none has."""
         if self.leader_id is None:
             return False
         if self.members[self.leader_id].join_reply is not None:
@@ -416,13 +414,13 @@ class ClassicGroup:
         return True
 
     def select_protocol(self) -> str:
-        """Return the protocol that all members know and most prefer; there must be members."""
+        """Return the protocol that wins the members' vote. The group must not be empty."""
         everybody = len(self.members)
         candidates = {name for name, count in self._protocol_counts.items() if count == everybody}
         return select_protocol(candidates, (member.protocols for member in self.members.values()))
 
     def note_subscriptions(self) -> None:
-        """Remember the topics of the members as they are now."""
+        """Recompute `subscribed` from the members' metadata."""
         if not self.speaks_consumer_protocol or (self.members and self.protocol_name is None):
             self.subscribed = None
             return
@@ -437,7 +435,7 @@ class ClassicGroup:
 
 
 def told_ids(member_ids: Sequence[str]) -> str:
-    """Return members for the log: a few by name, and how many more; clients choose how long it would be."""
+    """Format member ids for the log, truncated because clients control their number and length."""
     told = ", ".join(repr(member_id[:_ID_CHARS_TOLD_MAX]) for member_id in member_ids[:_IDS_TOLD_MAX])
     more = len(member_ids) - _IDS_TOLD_MAX
     return f"{told} and {more} more" if more > 0 else told

@@ -1,11 +1,10 @@
-"""The classic groups of one shard: what JoinGroup, SyncGroup, Heartbeat and LeaveGroup do.
+"""The classic groups of one shard: entry points for JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-Requests come in here and go to the file of their own rules. This one finds the group, replays the records
-that classic groups have, and begins and ends with the shard.
+This module finds the group, delegates the request, replays group records, and handles loading and unloading.
 
-A record that was just appended meets a group that knows more than it says: who waits, who joined since. So it
-is laid over that group, and makes a new one only while loading. Rejected: replaying into a second, persisted
-half of each group, which every rule would have to compare with the first.
+A live group has state that its record lacks, such as pending requests and recently joined members. A newly
+appended record is therefore merged into the existing group; only loading rebuilds the group from it. A
+separate persisted copy of each group was rejected, because every rule would have to compare the two.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicGroupStatistics:
-    """What the classic groups of a shard are and did.
+    """Metrics for the classic groups of a shard.
 
     Attributes:
         groups: how many there are in each state.
@@ -49,7 +48,7 @@ class ClassicGroups:
     """Classic groups of one shard.
 
     Args:
-        groups: all groups of the shard by id, those of other types too.
+        groups: all groups of the shard by id, including other group types.
     """
 
     __slots__ = ("_context", "_downgraded", "_groups", "_is_loaded", "_joins", "_rebalances")
@@ -62,7 +61,7 @@ class ClassicGroups:
         self._rebalances = ClassicRebalances(context)
         self._joins = ClassicJoins(context, self._rebalances)
 
-    # Requests. An operation that keeps its `reply` returns an outcome without response.
+    # Requests. An operation that defers its `reply` returns an outcome without a response.
 
     def join(
         self,
@@ -72,10 +71,10 @@ class ClassicGroups:
         now_ms: int,
         reply: Reply[messages.JoinGroupResponse],
     ) -> Outcome[messages.JoinGroupResponse]:
-        """Answer a JoinGroup that reached no group, a classic one, or an empty one of another type.
+        """Handle a JoinGroup for a classic group, a missing group, or an empty group of another type.
 
-        One that waits for a rebalance keeps `reply`. An empty group of another type gives way to a new
-        classic group.
+        `reply` is deferred while the member waits for a rebalance. An empty consumer group is replaced by a
+        new classic group.
         """
         error_code = self.check_join(request)
         if error_code is not ErrorCode.NONE:
@@ -87,12 +86,12 @@ class ClassicGroups:
         if group is not None and (not group.is_empty or group.type is GroupType.SHARE):
             return _join_refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")
         if request.member_id:
-            # Only newcomers make groups: a member of a group that is gone must know that it is none.
+            # Only a new member may create a group. A member of a deleted group must reset its id.
             return _join_refused(ErrorCode.UNKNOWN_MEMBER_ID, request.member_id)
         return self._join_new_group(attempt, request.group_id, group)
 
     def check_join(self, request: messages.JoinGroupRequest) -> ErrorCode:
-        """Return what is wrong with a JoinGroup whatever group it reaches."""
+        """Validate the group id and session timeout of a JoinGroup, for any group type."""
         if not request.group_id:
             return ErrorCode.INVALID_GROUP_ID
         config = self._context.config_of(request.group_id)
@@ -109,7 +108,7 @@ class ClassicGroups:
         now_ms: int,  # noqa: ARG002
         reply: Reply[messages.SyncGroupResponse],
     ) -> Outcome[messages.SyncGroupResponse]:
-        """Answer a SyncGroup, or keep `reply` until the leader's assignment is in the log."""
+        """Handle a SyncGroup, deferring `reply` until the leader's assignment is in the log."""
         if not request.group_id:
             return classic_requests.sync_refused(ErrorCode.INVALID_GROUP_ID)
         group = self._groups.get(request.group_id)
@@ -126,7 +125,7 @@ class ClassicGroups:
         api_version: int,  # noqa: ARG002
         now_ms: int,  # noqa: ARG002
     ) -> Outcome[messages.HeartbeatResponse]:
-        """Restart a member's session and tell it of a rebalance.
+        """Restart a member's session and report whether a rebalance is in progress.
 
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, INVALID_GROUP_ID.
@@ -144,7 +143,7 @@ class ClassicGroups:
         api_version: int,  # noqa: ARG002
         now_ms: int,
     ) -> Outcome[messages.LeaveGroupResponse]:
-        """Remove members; `request.members` holds the one of versions 0 to 2 as well."""
+        """Remove `request.members`, which also holds the single member of versions 0 to 2."""
         if not request.group_id:
             return Outcome(response=messages.LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID))
         group = self._groups.get(request.group_id)
@@ -152,30 +151,30 @@ class ClassicGroups:
             return Outcome(response=classic_requests.all_unknown(request))
         return classic_requests.leave(group, self._rebalances, request, now_ms)
 
-    # For those who keep other things of groups.
+    # Called by offset management and consumer groups
 
     def make_empty(self, group_id: str) -> Group:
-        """Make a group that only holds offsets; nothing is written for it but those."""
+        """Create a simple group that only holds offsets. No group record is written."""
         group = ClassicGroup(group_id, self._context.clock)
         self._groups[group_id] = group
         return group
 
     def resume(self, group: ClassicGroup) -> None:
-        """Let a group live that a record has just made: arm the sessions of its members.
+        """Start the member sessions of a group that was just built from a record.
 
-        For consumer groups that became classic, once their records are replayed (`Outcome.replayed`).
+        Used for a downgraded consumer group once its records are replayed (`Outcome.replayed`).
         """
         for member in group.members.values():
             self._rebalances.sessions.restart(group, member)
 
     def prepare_rebalance(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
-        """Have all members join again; nothing more than that when it is under way.
+        """Start a rebalance, unless one is already in progress.
 
         The outcome has records only when the group has no members.
         """
         return self._rebalances.prepare_or_complete(group, reason, now_ms)
 
-    # The shard's life.
+    # Shard lifecycle
 
     def replay_group_metadata(
         self,
@@ -184,17 +183,17 @@ class ClassicGroups:
         *,
         is_downgrade: bool = False,
     ) -> None:
-        """Take over a record, when loading or when it was just appended.
+        """Apply a GroupMetadata record, during loading or right after its append.
 
-        A tombstone ends the group if it is a classic one: timers are cancelled and who waits is told to
-        join again (REBALANCE_IN_PROGRESS), to find the consumer group in its place. A value whose group
-        is no classic one makes a new group, which `resume` then lets live.
+        A tombstone deletes a classic group: its timers are cancelled and pending requests fail with
+        REBALANCE_IN_PROGRESS, so that members rejoin and find the consumer group that replaced it. A value
+        with no matching classic group creates one, which `resume` then activates.
 
         Args:
-            is_downgrade: it is of the batch that ends a consumer group of this id.
+            is_downgrade: the record is in the batch that deletes a consumer group with this id.
         """
         if not self._is_loaded:
-            # When that is the last that is known, its members have not agreed on anything since.
+            # If a downgrade is the group's last record, the group has not rebalanced since.
             if is_downgrade and value is not None and value.members:
                 self._downgraded.add(key.group)
             else:
@@ -210,10 +209,10 @@ class ClassicGroups:
             self._groups[key.group] = group_of_record(key.group, value, self._context.clock)
 
     def loaded(self, now_ms: int) -> None:
-        """Begin: every member gets a full session.
+        """Start a full session for every member after loading.
 
-        Groups above group.max.size rebalance, and those that have become classic ones and did not since:
-        what the consumers had that are gone would be read by nobody.
+        Groups above group.max.size rebalance. So do downgraded groups that have not rebalanced since, or the
+        partitions of their departed consumers would stay unassigned.
         """
         self._is_loaded = True
         for group in self._classic():
@@ -225,12 +224,12 @@ class ClassicGroups:
             elif group.group_id in self._downgraded and group.members:
                 reason = "downgraded from a consumer group"
             if reason is not None:
-                # None of them waits to join yet, so this only begins to wait: there is nothing to append.
+                # No member has rejoined yet, so this only starts a timer and produces no records.
                 self._rebalances.prepare(group, reason, now_ms)
         self._downgraded.clear()
 
     def unloaded(self) -> None:
-        """End: whoever waits is answered NOT_COORDINATOR."""
+        """Fail all pending requests with NOT_COORDINATOR and mark the groups dead."""
         now_ms = self._context.clock.wall_ms()
         for group in self._classic():
             self._rebalances.forget(group, ErrorCode.NOT_COORDINATOR)
@@ -242,7 +241,6 @@ class ClassicGroups:
         return self._rebalances.completed
 
     def statistics(self) -> ClassicGroupStatistics:
-        """Return gauges and counts."""
         groups = dict.fromkeys(ClassicGroupState, 0)
         members = 0
         for group in self._classic():
@@ -282,7 +280,7 @@ class ClassicGroups:
         return replace(outcome, records=[*tombstones, new_group_record(group)], appended=appended)
 
     def _take_back(self, group: ClassicGroup, attempt: JoinAttempt, error: ApiError) -> None:
-        """Undo a group that could not be written; its first request is answered by who ran it."""
+        """Roll back a new group whose record failed to append. The runtime fails its first request."""
         del self._groups[group.group_id]
         for member in group.members.values():
             if member.join_reply is attempt.reply:
@@ -291,7 +289,7 @@ class ClassicGroups:
 
     def _lay_over(self, group: ClassicGroup, value: messages.GroupMetadataValue) -> None:
         if not value.members:
-            # A new group's record: its members are not agreed on. Else: nobody was left.
+            # No members: the record either creates the group or marks it empty.
             if not group.members and group.state is ClassicGroupState.PREPARING_REBALANCE:
                 group.become_empty(value.generation, value.current_state_timestamp)
             return

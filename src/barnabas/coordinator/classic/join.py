@@ -1,11 +1,10 @@
-"""JoinGroup: who becomes a member of a classic group, and who has to wait for a rebalance.
+"""JoinGroup for classic groups: admits members and decides when to rebalance.
 
-A newcomer is first given an id and sent back for it (KIP-394), so that a client which gives up and tries
-again does not leave a member behind each time. A static member is known by its group instance id and takes
-its own place again (KIP-345); when that changes nothing for the others they are left alone.
+A new member first gets MEMBER_ID_REQUIRED with an id to rejoin with (KIP-394), so that a client that times
+out and retries does not leave a stale member behind each time. A static member is identified by its group
+instance id (KIP-345), and rejoins a stable group without a rebalance if the selected protocol is unchanged.
 
-Operations change soft state at once and say what must be written; see `classic/records.py` for how little
-that is.
+Operations change in-memory state immediately and return the records to append (`classic/records.py`).
 """
 
 from __future__ import annotations
@@ -42,11 +41,11 @@ _Outcome = Outcome[messages.JoinGroupResponse]
 
 
 class JoinAttempt:
-    """One JoinGroup and who sent it.
+    """A JoinGroup request and its sender.
 
     Attributes:
         protocols: copied out of the request's frame.
-        rebalance_timeout_ms: version 0 has none and means the session's.
+        rebalance_timeout_ms: the session timeout in version 0, which lacks this field.
     """
 
     __slots__ = (
@@ -88,12 +87,12 @@ class JoinAttempt:
         self.session_timeout_ms = request.session_timeout_ms
 
     def why(self, what: str) -> str:
-        """Return a rebalance's reason for the log: what happened, and what the client said of it."""
+        """Return the rebalance reason to log, with the client's own reason appended."""
         return f"{what}; client's reason: {self.reason!r}" if self.reason else what
 
 
 class ClassicJoins:
-    """JoinGroup of the classic groups of a shard."""
+    """Handles JoinGroup for the classic groups of a shard."""
 
     __slots__ = ("_context", "_rebalances")
 
@@ -102,7 +101,7 @@ class ClassicJoins:
         self._rebalances = rebalances
 
     def join(self, group: ClassicGroup, attempt: JoinAttempt) -> _Outcome:
-        """Answer, or keep the attempt's reply in a member."""
+        """Respond immediately, or store the reply callback in the member until the join completes."""
         if not self._has_room(group, attempt.member_id):
             member = group.members.get(attempt.member_id)
             if member is not None:
@@ -130,7 +129,7 @@ class ClassicJoins:
         return _refused(ErrorCode.MEMBER_ID_REQUIRED, member_id)
 
     def _admit(self, group: ClassicGroup, attempt: JoinAttempt) -> None:
-        """Raise ApiError if there is no memory for the join. One that changes nothing needs none."""
+        """Raise ApiError if the join exceeds the member memory limit. An unchanged rejoin is exempt."""
         instance_id, client_id = attempt.group_instance_id, attempt.client.client_id
         member = group.members.get(attempt.member_id)
         if member is None or member.protocols != attempt.protocols:
@@ -139,7 +138,7 @@ class ClassicJoins:
             self._context.admit_member(names, attempt.protocols, not (group.members or attempt.member_id))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """Whether group.max.size lets this one in. During a rebalance it is first come, first served."""
+        """Whether group.max.size admits this member. During a rebalance, the first to join are kept."""
         size_max = self._context.config_of(group.group_id).group_max_size
         member = group.members.get(member_id)
         if group.state is _PREPARING:
@@ -148,7 +147,7 @@ class ClassicJoins:
             return member is not None or len(group.members) < size_max
         return True
 
-    # Members that are new
+    # New members
 
     def _join_static(self, group: ClassicGroup, attempt: JoinAttempt, group_instance_id: str) -> _Outcome:
         member_id = new_member_id(group_instance_id, self._context.entropy)
@@ -183,7 +182,7 @@ class ClassicJoins:
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
 
     def _selects_the_same(self, group: ClassicGroup, member: ClassicMember, attempt: JoinAttempt) -> bool:
-        """Whether the group would select its present protocol with what this one says now."""
+        """Whether the group's selected protocol stays the same with this member's new protocols."""
         before = member.protocols, member.rebalance_timeout_ms, member.session_timeout_ms
         group.update(member, attempt.protocols, *before[1:])
         selected = group.select_protocol()
@@ -193,8 +192,8 @@ class ClassicJoins:
     def _replace(
         self, group: ClassicGroup, member: ClassicMember, member_id: str, attempt: JoinAttempt
     ) -> ClassicMember:
-        """Let a new incarnation take a static member's place; the old one's requests are fenced."""
-        self._rebalances.sessions.stop(group, member)  # it waits to join now, which has no deadline
+        """Replace a static member's id and fence the pending requests of the old id."""
+        self._rebalances.sessions.stop(group, member)  # no session timeout while its join is pending
         fence(group, member)
         member = group.replace_static(member.member_id, member_id)
         self._update(group, member, attempt)
@@ -203,7 +202,7 @@ class ClassicJoins:
     def _replace_quietly(
         self, group: ClassicGroup, old: ClassicMember, member_id: str, attempt: JoinAttempt
     ) -> _Outcome:
-        """Have the new id written, which the replay makes the member's; nobody else takes notice."""
+        """Store the member's new id without starting a rebalance."""
         old_leader = group.leader_id
         is_leader = group.is_leader(old.member_id)
         told = {name: member.assignment for name, member in group.members.items()}
@@ -224,7 +223,7 @@ class ClassicJoins:
             appended=appended,
         )
 
-    # Members that are known
+    # Existing members
 
     def _join_known(self, group: ClassicGroup, attempt: JoinAttempt) -> _Outcome:
         member_id = attempt.member_id
@@ -244,13 +243,13 @@ class ClassicJoins:
         is_leader = group.is_leader(member_id)
         has_changed = member.protocols != attempt.protocols
         if group.state is _COMPLETING and not has_changed:
-            # Its answer got lost, or the client restarts the join: it is told the same again.
+            # The response was lost or the client retried, so repeat it.
             members = described_members(group) if is_leader else []
             return Outcome(response=joined_response(group, member_id, members=members))
         if group.state is _COMPLETING or (group.state is _STABLE and has_changed):
             return self._rejoin(group, member, attempt, "rejoined with changed metadata")
         if group.state is _STABLE and is_leader:
-            # The leader saw something that members do not tell, a topic's new partitions for example.
+            # The leader may have seen a change that is not in member metadata, such as new partitions.
             return self._rejoin(group, member, attempt, "rejoined as the leader")
         if group.state is _STABLE:
             return Outcome(response=joined_response(group, member_id, members=[]))
@@ -267,15 +266,15 @@ class ClassicJoins:
         group.update(member, attempt.protocols, attempt.rebalance_timeout_ms, attempt.session_timeout_ms)
         before = group.await_join(member, attempt.reply)
         if before is not None:
-            # The same member over another connection: whoever still reads the old one need not wait for ever.
+            # The member retried on another connection. Complete the old request so that it does not hang.
             before(_error(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
 
 
 def new_member_id(prefix: str, entropy: Entropy) -> str:
-    """Return an id nobody has: the client's or instance's own, and a random uuid.
+    """Return a unique member id: the client id or instance id, followed by a random UUID.
 
-    What is too long to be told with a uuid behind it is cut: an id that fits no answer would keep the
-    leader of its group from hearing of any member.
+    The prefix is truncated so that the id fits a protocol string. A longer id would make the leader's
+    JoinGroup response, which lists all members, impossible to encode.
     """
     encoded = prefix.encode()
     if len(encoded) > _PREFIX_BYTES_MAX:
@@ -288,7 +287,7 @@ def new_member_id(prefix: str, entropy: Entropy) -> str:
 
 
 def fence(group: ClassicGroup, member: ClassicMember) -> None:
-    """Answer what a static member waits for whose place is taken."""
+    """Fail the pending requests of a replaced static member with FENCED_INSTANCE_ID."""
     reply = group.await_join(member, None)
     sync_reply, member.sync_reply = member.sync_reply, None
     if reply is not None:
@@ -318,10 +317,10 @@ def _successor(
 def _quiet_response(
     group: ClassicGroup, member_id: str, api_version: int, is_leader: bool, old_leader: str | None
 ) -> messages.JoinGroupResponse:
-    """Return the answer to a static member that is back in a generation which goes on.
+    """Return the response for a static member that rejoined without a rebalance.
 
-    It must not assign anew. Clients that can be told so are (KIP-814); others are told that their former id
-    leads, which they do not know for theirs.
+    The member must not compute a new assignment. A leader that supports it gets SkipAssignment (KIP-814).
+    Older clients are given the previous leader id, so that they do not consider themselves the leader.
     """
     if api_version >= _FIRST_WITH_SKIP_ASSIGNMENT:
         members = described_members(group) if is_leader else []

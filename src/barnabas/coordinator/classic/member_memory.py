@@ -1,7 +1,7 @@
 """Bounds the memory of classic members, which exist before any record of theirs is written.
 
-Joins add to an estimate that errs on the high side, and nothing subtracts from it. When it reaches the limit,
-the groups are measured. The many ways in which a member can go thus need no bookkeeping.
+Each join adds to an overestimate, and nothing subtracts from it. When the estimate reaches the limit, the
+groups are measured again. Removing a member therefore needs no bookkeeping.
 """
 
 from collections.abc import Callable, Iterable
@@ -19,7 +19,7 @@ _MEASURE_INTERVAL_MS: Final = 1000
 
 
 class MemberMemory:
-    """The members of all shards. `groups` yields the groups of every type."""
+    """Tracks the memory of classic members across all shards. `groups` yields groups of every type."""
 
     def __init__(self, limit: StateLimit, groups: Callable[[], Iterable[object]], clock: Clock) -> None:
         self._limit = limit
@@ -28,7 +28,7 @@ class MemberMemory:
         self._measure_from_ms = 0
 
     def admit(self, names: Iterable[str | None], protocols: GroupProtocols, is_new: bool) -> None:
-        """Count what a member joins with, or raise POLICY_VIOLATION."""
+        """Count the memory of a joining member, or raise POLICY_VIOLATION."""
         limit, now_ms = self._limit, self._clock.monotonic_ms()
         if limit.used_bytes >= limit.bytes_max and now_ms >= self._measure_from_ms:
             limit.used_bytes = sum(_measure(one) for one in self._groups() if isinstance(one, ClassicGroup))

@@ -1,11 +1,10 @@
-"""What members of a classic group speak: the vote on a protocol, and the topics inside a subscription.
+"""Protocol selection and subscription parsing for classic groups.
 
-Metadata is opaque to the broker but for one case: consumers say which topics they read, and offsets of topics
-that somebody reads must not expire.
+Member metadata is opaque to the broker, except for consumer subscriptions: offsets of subscribed topics must
+not expire.
 
-A tied vote is decided as Apache Kafka decides it, by the order of a Java hash table, so that a group that
-moves between the two brokers selects the same protocol. Rejected: the order of the first member's wishes,
-which looks fairer and would differ.
+Tied votes are broken in Java hash table order, as in Apache Kafka, so that a group that moves between the two
+brokers selects the same protocol. Using the first member's preference would give different results.
 """
 
 from __future__ import annotations
@@ -22,11 +21,11 @@ _TABLE_LOAD: Final = 0.75
 
 
 def select_protocol(candidates: Collection[str], wishes: Iterable[Sequence[tuple[str, bytes]]]) -> str:
-    """Return the candidate with the most votes; each member votes for the first candidate it wishes.
+    """Return the candidate with the most votes; each member votes for the first candidate in its list.
 
     Args:
-        candidates: protocols that every member knows; not empty.
-        wishes: of each member its protocols, the dearest first.
+        candidates: protocols that every member supports; not empty.
+        wishes: each member's protocols, in order of preference.
     """
     votes: dict[str, int] = {}
     for protocols in wishes:
@@ -37,12 +36,12 @@ def select_protocol(candidates: Collection[str], wishes: Iterable[Sequence[tuple
 
 
 def subscribed_topics(subscriptions: Iterable[bytes]) -> frozenset[str] | None:
-    """Return all topics of consumers' metadata (ConsumerProtocolSubscription behind its version).
+    """Return the union of the topics in version-prefixed ConsumerProtocolSubscription messages.
 
-    Versions that are not known yet are read as the newest known one, as clients do.
+    Newer versions are read as the newest known one, as clients do.
 
     Returns:
-        None when one is no such thing: who subscribes to what is not known then.
+        None if a subscription cannot be decoded, because the topics are then unknown.
     """
     topics: set[str] = set()
     for subscription in set(map(bytes, subscriptions)):
@@ -54,7 +53,7 @@ def subscribed_topics(subscriptions: Iterable[bytes]) -> frozenset[str] | None:
 
 
 def _in_java_order(names: Collection[str]) -> list[str]:
-    """Sort as a java.util.HashMap lists its keys: by bucket, within one by age."""
+    """Sort in java.util.HashMap iteration order: by bucket, then by insertion."""
     size = _TABLE_SIZE
     while len(names) > size * _TABLE_LOAD:
         size *= 2

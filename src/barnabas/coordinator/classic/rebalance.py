@@ -1,12 +1,12 @@
-"""How a classic group moves from one generation to the next.
+"""The rebalance state machine of classic groups.
 
-    prepare        all members are to join again: heartbeats tell them, who joins waits
-    complete_join  all have, or the rebalance timeout is over: who has not is out, all are answered
-    assigned       the leader's assignment is in the log: all who fetch theirs are answered
+    prepare        members must rejoin; heartbeats report this and JoinGroup requests wait
+    complete_join  all rejoined or the rebalance timed out: remove absent members, respond to the rest
+    assigned       the leader's assignment is in the log: respond to pending SyncGroup requests
 
-A group that was empty waits group.initial.rebalance.delay.ms for others, and again as long as more come, up
-to the rebalance timeout. Members that were answered but do not fetch their assignment within the rebalance
-timeout are out as well.
+A group that was empty waits group.initial.rebalance.delay.ms for more members, and repeats the delay while
+members keep joining, up to the rebalance timeout. Members that do not send SyncGroup within the rebalance
+timeout are removed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _COMPLETING: Final = ClassicGroupState.COMPLETING_REBALANCE
 _STABLE: Final = ClassicGroupState.STABLE
 
 _RETRY_MS: Final = 500
-"""When a group that could not be written as empty tries again."""
+"""Backoff before retrying a failed append of an empty group's record."""
 
 
 class ClassicRebalances:
@@ -49,16 +49,16 @@ class ClassicRebalances:
         self.completed = 0
         self.sessions = ClassicSessions(context, self.session_expired)
 
-    # From any state to PreparingRebalance, and from there on.
+    # Join phase
 
     def prepare_or_complete(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
-        """Begin a rebalance, or end the one under way when this was what it waited for."""
+        """Start a rebalance, or complete the current join phase if all members have joined."""
         if group.state in (_STABLE, _COMPLETING, _EMPTY):
             return self.prepare(group, reason, now_ms)
         return self.complete_if_all_joined(group, now_ms)
 
     def prepare(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
-        """Begin a rebalance."""
+        """Move to PreparingRebalance and fail pending SyncGroup requests."""
         if group.state is _COMPLETING:
             for member in group.members.values():
                 member.assignment = b""
@@ -85,15 +85,15 @@ class ClassicRebalances:
         return NOTHING
 
     def complete_if_all_joined(self, group: ClassicGroup, now_ms: int) -> Outcome[Any]:
-        """End the first step when nobody is missing. A group that was empty waits for its delay anyhow."""
+        """Complete the join phase if all members have joined. An initial rebalance waits for its delay."""
         if group.state is _PREPARING and group.previous_state is not _EMPTY and group.all_joined:
             return self.complete_join(group, now_ms)
         return NOTHING
 
     def complete_join(self, group: ClassicGroup, now_ms: int) -> Outcome[Any]:
-        """End the first step: dynamic members that did not join are out, all others are answered.
+        """Complete the join phase: remove dynamic members that did not rejoin, and respond to the rest.
 
-        The outcome has a record when nobody is left.
+        The outcome has a record only if the group is now empty.
         """
         if group.state is not _PREPARING:
             return NOTHING
@@ -106,7 +106,7 @@ class ClassicRebalances:
                 is_required=True,
             )
         if not group.elect_joined_leader():
-            # Only static members are left, and away: they may be back any time.
+            # Only static members remain and none has rejoined. Keep waiting for them.
             self._wait_for_joins(group)
             return NOTHING
         group.generation_id += 1
@@ -128,7 +128,7 @@ class ClassicRebalances:
         return self._context.config_of(group.group_id).group_initial_rebalance_delay_ms
 
     def _wait_for_first(self, group: ClassicGroup, delay_ms: int, remaining_ms: int) -> None:
-        """Wait for more members; `remaining_ms` is what may be added to this delay."""
+        """Wait out the initial rebalance delay, which may be extended by up to `remaining_ms`."""
 
         def look(now_ms: int) -> Outcome[None]:
             if not group.new_member_added or remaining_ms == 0:
@@ -191,32 +191,32 @@ class ClassicRebalances:
             _join_key(group), _RETRY_MS, lambda now_ms: self.complete_join(group, now_ms)
         )
 
-    # From CompletingRebalance to Stable.
+    # Sync phase
 
     def sync_received(self, group: ClassicGroup, member_id: str) -> None:
-        """A member fetches its assignment: it need not be waited for any more."""
+        """Record a member's SyncGroup, and cancel the sync timeout once all members have sent one."""
         group.pending_sync.discard(member_id)
         if not group.pending_sync:
             self._context.timers.cancel(_sync_key(group))
 
     def assigned(self, group: ClassicGroup, generation_id: int) -> None:
-        """The leader's assignment is in the log and committed: answer all who wait for theirs."""
+        """Complete pending SyncGroup requests now that the leader's assignment is committed."""
         if group.state is _STABLE and group.generation_id == generation_id:
             self.completed += 1
             self.answer_syncs(group, ErrorCode.NONE)
 
     def not_assigned(self, group: ClassicGroup, generation_id: int, error: ApiError) -> None:
-        """The leader's assignment could not be written: tell all who wait, and try from the beginning."""
+        """Fail pending SyncGroup requests and rebalance again after the assignment failed to append."""
         if group.state is not _COMPLETING or group.generation_id != generation_id:
             return
         for member in group.members.values():
             member.assignment = b""
         self.answer_syncs(group, error.code)
-        # Nobody waits to join, so this only begins to wait: there is no record to append.
+        # No member has rejoined yet, so this only starts a timer and produces no records.
         self.prepare(group, f"the assignment could not be written: {error}", self._context.clock.wall_ms())
 
     def answer_syncs(self, group: ClassicGroup, error_code: ErrorCode) -> None:
-        """Answer every SyncGroup that waits: with the assignment, or an error and nothing else."""
+        """Complete every pending SyncGroup with the member's assignment or with the error."""
         is_good = error_code is ErrorCode.NONE
         for member in list(group.members.values()):
             reply = member.sync_reply
@@ -243,10 +243,10 @@ class ClassicRebalances:
                 self.remove(group, member)
         return self.prepare(group, f"no SyncGroup from {told_ids(late)}", now_ms)
 
-    # Members that go.
+    # Member removal
 
     def remove(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Take a member out; should it wait for something, it hears that it is no member."""
+        """Remove a member and fail its pending requests with UNKNOWN_MEMBER_ID."""
         self.sessions.stop(group, member)
         reply = group.await_join(member, None)
         sync_reply, member.sync_reply = member.sync_reply, None
@@ -257,7 +257,7 @@ class ClassicRebalances:
             sync_reply(messages.SyncGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID))
 
     def session_expired(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> Outcome[Any]:
-        """A member did not show up in time. One that waits for us is not to blame, unless it is new."""
+        """Remove a member whose session expired. A pending request exempts it, unless it is new."""
         is_waiting = member.join_reply is not None or member.sync_reply is not None
         if is_waiting and not member.is_new:
             return NOTHING
@@ -268,7 +268,7 @@ class ClassicRebalances:
         return self._complete_without(group, now_ms)
 
     def pending_expired(self, group: ClassicGroup, member_id: str, now_ms: int) -> Outcome[Any]:
-        """An id that was given out was not used in time."""
+        """Drop a pending member id that was not used in time."""
         if member_id not in group.pending_join:
             return NOTHING
         group.remove(member_id)
@@ -280,7 +280,7 @@ class ClassicRebalances:
         return NOTHING
 
     def forget(self, group: ClassicGroup, error_code: ErrorCode) -> None:
-        """End a group: its timers, and with an error whoever waits."""
+        """Cancel a group's timers and fail its pending requests with `error_code`."""
         timers = self._context.timers
         timers.cancel(_join_key(group))
         timers.cancel(_sync_key(group))
@@ -297,7 +297,7 @@ class ClassicRebalances:
 
 
 def described_members(group: ClassicGroup) -> list[messages.JoinGroupResponseJoinGroupResponseMember]:
-    """Return what the leader is told of all members."""
+    """Return the member list for the leader's JoinGroup response."""
     name = group.protocol_name or ""
     return [
         messages.JoinGroupResponseJoinGroupResponseMember(
@@ -317,10 +317,10 @@ def joined_response(
     leader: str | None = None,
     skip_assignment: bool = False,
 ) -> messages.JoinGroupResponse:
-    """Return the good answer to a JoinGroup in the present generation.
+    """Return a successful JoinGroup response for the current generation.
 
     Args:
-        leader: another than the group's.
+        leader: overrides the group's leader id.
     """
     return messages.JoinGroupResponse(
         generation_id=group.generation_id,
@@ -334,7 +334,7 @@ def joined_response(
 
 
 def assignment_response(group: ClassicGroup, member: ClassicMember) -> messages.SyncGroupResponse:
-    """Return the good answer to a SyncGroup."""
+    """Return a successful SyncGroup response."""
     return messages.SyncGroupResponse(
         protocol_type=group.protocol_type or None,
         protocol_name=group.protocol_name,

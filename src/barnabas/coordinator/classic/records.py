@@ -1,8 +1,8 @@
-"""The one record that classic groups have, GroupMetadata: made of a group, and turned back into one.
+"""Conversion between a classic group and its GroupMetadata record.
 
-It is written when a group is made, when the leader's assignment comes in, when a static member comes back
-under a new id, and when nobody is left. Members that join or leave in between are not in it: after a restart
-the sessions of those that are gone run out, and newcomers find the coordinator and join again.
+The record is written when the group is created, when the leader's assignment arrives, when a static member
+rejoins with a new id, and when the group becomes empty. Joins and leaves in between are not persisted: after
+a restart, the sessions of departed members expire and new members rejoin.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.protocol import messages
 
 VALUE_VERSION: Final = 3
-"""What Apache Kafka 4.4 writes; 4 only makes the record flexible."""
+"""The version that Apache Kafka 4.4 writes; version 4 only adds flexible encoding."""
 
 
 def new_group_record(group: ClassicGroup) -> CoordinatorRecord:
-    """Return what says that a group exists; its first members are not agreed on anything yet."""
+    """Return the record of a new group, which has no generation or members yet."""
     return _record(
         group.group_id,
         messages.GroupMetadataValue(
@@ -35,7 +35,7 @@ def new_group_record(group: ClassicGroup) -> CoordinatorRecord:
 
 
 def empty_group_record(group: ClassicGroup, now_ms: int) -> CoordinatorRecord:
-    """Return what says that nobody is left, which is a generation of its own; offsets expire from now on."""
+    """Return the record of an emptied group. It bumps the generation and starts offset retention."""
     return _record(
         group.group_id,
         messages.GroupMetadataValue(
@@ -52,7 +52,7 @@ def empty_group_record(group: ClassicGroup, now_ms: int) -> CoordinatorRecord:
 def generation_record(
     group: ClassicGroup, members: Sequence[messages.GroupMetadataValueMemberMetadata], leader: str | None
 ) -> CoordinatorRecord:
-    """Return what says who got what in the present generation."""
+    """Return the record of the current generation's members and assignments."""
     return _record(
         group.group_id,
         messages.GroupMetadataValue(
@@ -69,7 +69,7 @@ def generation_record(
 def assigned_members(
     group: ClassicGroup, assignments: Mapping[str, bytes]
 ) -> list[messages.GroupMetadataValueMemberMetadata]:
-    """Return all members with what each is assigned by its id; nothing when that is missing."""
+    """Return the record entries of all members. One missing from `assignments` gets an empty assignment."""
     return [
         member_metadata(group, member, assignments.get(name, b"")) for name, member in group.members.items()
     ]
@@ -78,7 +78,7 @@ def assigned_members(
 def member_metadata(
     group: ClassicGroup, member: ClassicMember, assignment: bytes
 ) -> messages.GroupMetadataValueMemberMetadata:
-    """Return a member as records know it: of its protocols only the selected one."""
+    """Return a member's record entry, which holds metadata for the selected protocol only."""
     return messages.GroupMetadataValueMemberMetadata(
         member_id=member.member_id,
         group_instance_id=member.group_instance_id,
@@ -92,7 +92,7 @@ def member_metadata(
 
 
 def group_of_record(group_id: str, value: messages.GroupMetadataValue, clock: Clock) -> ClassicGroup:
-    """Return the group that a record tells of: Stable, or Empty without members."""
+    """Build a group from its record: Stable, or Empty if it has no members."""
     state = ClassicGroupState.STABLE if value.members else ClassicGroupState.EMPTY
     group = ClassicGroup(group_id, clock, state=state)
     group.generation_id = value.generation
@@ -110,7 +110,7 @@ def group_of_record(group_id: str, value: messages.GroupMetadataValue, clock: Cl
 def _member_of_record(
     told: messages.GroupMetadataValueMemberMetadata, value: messages.GroupMetadataValue
 ) -> ClassicMember:
-    # Records before version 1 have no rebalance timeout: it was the session's then.
+    # Version 0 records have no rebalance timeout and use the session timeout.
     rebalance_timeout_ms = told.session_timeout if told.rebalance_timeout < 0 else told.rebalance_timeout
     return ClassicMember(
         member_id=told.member_id,

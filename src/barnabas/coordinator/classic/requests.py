@@ -1,4 +1,4 @@
-"""SyncGroup, Heartbeat and LeaveGroup: what members of a classic group do once they have joined."""
+"""SyncGroup, Heartbeat and LeaveGroup for classic groups."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def sync(
     api_version: int,
     reply: Reply[messages.SyncGroupResponse],
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Give a member its assignment, at once or when the leader's is in the log; take the leader's."""
+    """Return a member's assignment once the leader's is stored. The leader's request stores it."""
     error_code = _check_sync(group, request, api_version)
     if error_code is ErrorCode.NONE and group.state is _PREPARING:
         error_code = ErrorCode.REBALANCE_IN_PROGRESS
@@ -43,7 +43,7 @@ def sync(
         return Outcome(response=assignment_response(group, member))
     before, member.sync_reply = member.sync_reply, reply
     if before is not None:
-        # The same member over another connection: whoever reads the old one need not wait for ever.
+        # The member retried on another connection. Complete the old request so that it does not hang.
         before(messages.SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS))
     if group.is_leader(request.member_id):
         return _assign(group, rebalances, member, request)
@@ -51,7 +51,7 @@ def sync(
 
 
 def sync_refused(error_code: ErrorCode) -> Outcome[messages.SyncGroupResponse]:
-    """Return the outcome of a SyncGroup that changes nothing."""
+    """Return the outcome of a rejected SyncGroup."""
     return Outcome(response=messages.SyncGroupResponse(error_code=error_code))
 
 
@@ -83,7 +83,7 @@ def _assign(
     leader: ClassicMember,
     request: messages.SyncGroupRequest,
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Have the leader's assignment written; the replay makes the group stable, then all are answered."""
+    """Append the leader's assignment. Replay makes the group stable; the commit completes the syncs."""
     assignments = {told.member_id: bytes(told.assignment) for told in request.assignments}
     left_out = [name for name in group.members if name not in assignments]
     if left_out:
@@ -94,7 +94,7 @@ def _assign(
         if error is None:
             rebalances.assigned(group, generation_id)
             return
-        leader.sync_reply = None  # a request whose records cannot be appended is answered by who ran it
+        leader.sync_reply = None  # the runtime fails the request whose append failed
         rebalances.not_assigned(group, generation_id, error)
 
     return Outcome(
@@ -106,7 +106,7 @@ def _assign(
 def heartbeat(
     group: ClassicGroup, rebalances: ClassicRebalances, request: messages.HeartbeatRequest
 ) -> Outcome[messages.HeartbeatResponse]:
-    """Restart a member's session and tell it when to join again.
+    """Restart a member's session. Responds with REBALANCE_IN_PROGRESS if it must rejoin.
 
     Raises:
         ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, COORDINATOR_NOT_AVAILABLE.
@@ -128,7 +128,7 @@ def leave(
     request: messages.LeaveGroupRequest,
     now_ms: int,
 ) -> Outcome[messages.LeaveGroupResponse]:
-    """Remove members, each with its own answer; then the others share what these had."""
+    """Remove members, with an error code for each, and rebalance the rest."""
     if group.state is _DEAD:
         return Outcome(response=messages.LeaveGroupResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
     answers = []
@@ -151,7 +151,7 @@ def leave(
 
 
 def all_unknown(request: messages.LeaveGroupRequest) -> messages.LeaveGroupResponse:
-    """Return the answer to a LeaveGroup that found no group."""
+    """Return the LeaveGroup response for an unknown group."""
     return messages.LeaveGroupResponse(
         members=[_left(identity, ErrorCode.UNKNOWN_MEMBER_ID) for identity in request.members]
     )
@@ -164,7 +164,7 @@ def _leave_one(
 ) -> ErrorCode:
     member_id = identity.member_id
     if not member_id:
-        # A tool that removes a static member knows only its instance id.
+        # Admin tools remove a static member by instance id alone.
         owner = group.static_members.get(identity.group_instance_id or "")
         if identity.group_instance_id is None or owner is None:
             return ErrorCode.UNKNOWN_MEMBER_ID

@@ -1,15 +1,14 @@
-"""Sessions of classic members: who does not show up in time is gone.
+"""Session timeouts of classic members.
 
-Heartbeats are what a coordinator hears most, so one costs a clock reading and an assignment: it moves the
-member's deadline and leaves the timer be. A timer that fires before the deadline goes on to it. So a timer
-fires about once a session timeout for each member, and never late: it is moved at once when a deadline comes
-nearer.
+Heartbeats are the most frequent request, so a heartbeat only moves the member's deadline and leaves its timer
+alone. A timer that fires before the deadline is rescheduled, so it fires about once per session timeout. It
+is rescheduled immediately only when the deadline moves earlier.
 
-A timer that fires late tells that the broker itself stood still, by a pause of its machine or its disk.
-Heartbeats sent meanwhile may lie unread, so silence proves nothing then, and members get a little longer.
+A timer that fires late means that the broker itself stalled, for example on a machine pause or a slow disk.
+Heartbeats may then be waiting unread, so members get a grace period.
 
-Rejected: a timer replaced by each heartbeat, several times the work, and a scan of all members every so
-often, which is late by up to its interval.
+Replacing the timer on each heartbeat would cost several times as much, and a periodic scan of all members
+would be late by up to its interval.
 """
 
 from __future__ import annotations
@@ -22,13 +21,13 @@ from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome
 
 NEW_MEMBER_JOIN_TIMEOUT_MS: Final = 300_000
-"""How long a member that never got an answer is kept: its client may wait for the rebalance or be gone."""
+"""Timeout for a new member that awaits its first JoinGroup response; its client may be gone."""
 
 HELD_UP_FROM_MS: Final = 1_000
-"""A timer that fires so late, or later, was held up."""
+"""A timer that fires at least this late indicates a broker stall."""
 
 HELD_UP_GRACE_MS: Final = 3_000
-"""What members get then: the interval of most clients' heartbeats, and time to read those that are there."""
+"""Grace period after a stall: the usual heartbeat interval, and time to read queued heartbeats."""
 
 NOTHING: Final[Outcome[None]] = Outcome()
 
@@ -37,7 +36,7 @@ class ClassicSessions:
     """Sessions of the classic members of a shard.
 
     Args:
-        expired: (group, member, wall time in ms) of a member whose deadline has passed.
+        expired: called with (group, member, wall time in ms) when a member's deadline has passed.
     """
 
     __slots__ = ("_clock", "_expired", "_timers")
@@ -52,11 +51,11 @@ class ClassicSessions:
         self._timers = context.timers
 
     def restart(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Give a member its whole session timeout from now."""
+        """Reset a member's deadline to its session timeout from now."""
         self.restart_for(group, member, member.session_timeout_ms)
 
     def restart_for(self, group: ClassicGroup, member: ClassicMember, timeout_ms: int) -> None:
-        """Give a member another time from now."""
+        """Reset a member's deadline to `timeout_ms` from now."""
         now_ms = self._clock.monotonic_ms()
         deadline_ms = now_ms + timeout_ms
         member.session_deadline_ms = deadline_ms
@@ -64,18 +63,18 @@ class ClassicSessions:
             self._arm(group, member, now_ms)
 
     def stop(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Forget a member that is gone, or about to change its id."""
+        """Cancel the timer of a member that is removed or about to change its id."""
         self._timers.cancel(_key(group.group_id, member.member_id))
         member.session_timer_ms = -1
 
     def start_pending(
         self, group_id: str, member_id: str, timeout_ms: int, expired: Callable[[int], Outcome[None]]
     ) -> None:
-        """Keep an id that was given out for a while; its member's session takes the timer over."""
+        """Start the timeout of a pending member id. The session timer replaces it when the member joins."""
         self._timers.schedule(_key(group_id, member_id), timeout_ms, expired)
 
     def stop_pending(self, group_id: str, member_id: str) -> None:
-        """Forget an id that was given out."""
+        """Cancel the timeout of a pending member id."""
         self._timers.cancel(_key(group_id, member_id))
 
     def _arm(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> None:
@@ -89,7 +88,7 @@ class ClassicSessions:
     def _fired(self, group: ClassicGroup, member: ClassicMember, wall_ms: int) -> Outcome[None]:
         timer_ms, member.session_timer_ms = member.session_timer_ms, -1
         if group.members.get(member.member_id) is not member:
-            return NOTHING  # tried again after its removal could not be appended
+            return NOTHING  # a retry after the member's removal failed to append
         now_ms = self._clock.monotonic_ms()
         if now_ms - timer_ms >= HELD_UP_FROM_MS:
             member.session_deadline_ms = max(member.session_deadline_ms, now_ms + HELD_UP_GRACE_MS)

@@ -1,7 +1,7 @@
-"""Runs a consumer group's assignor: at once, or on a worker thread for a large group.
+"""Runs a consumer group's assignor: inline, or on a worker thread for a large group.
 
-Until a thread's result is there the old targets hold, as they do within the assignment interval (KIP-1263).
-The next heartbeat of any member takes the result if the assignor's input is still the same.
+The old target assignment stays in effect until the thread finishes, as it does within the assignment interval
+(KIP-1263). The next heartbeat of any member uses the result if the assignor's input is unchanged.
 """
 
 from collections.abc import Mapping
@@ -17,10 +17,10 @@ from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.timing.steps import Steps, in_thread
 
 _KEEP_MS: Final = 600_000
-"""A result that no member has come for is dropped."""
+"""How long an unused result is kept."""
 
 _KEEP_MS_MIN: Final = 15_000
-"""The same when its memory is needed: the longest heartbeat interval by default."""
+"""How long it is kept when memory is needed: the default maximum heartbeat interval."""
 
 
 @dataclass(slots=True)
@@ -81,7 +81,7 @@ class Assigner:
             run = runs[group_id] = _Run(given, size, self._context.clock.monotonic_ms())
             self._context.timers.schedule(("consumer assignment", group_id), _KEEP_MS, forget)
             self._context.steps.run(compute(run))
-            if not run.is_running:  # a runner without threads is done
+            if not run.is_running:  # a runner without threads finishes synchronously
                 del runs[group_id]
         return run.targets
 

@@ -1,7 +1,4 @@
-"""What is wrong with a ConsumerGroupHeartbeat, before and after its member is known.
-
-Texts are Apache Kafka's: they reach the logs of clients, where people search for them.
-"""
+"""Validation of ConsumerGroupHeartbeat requests, alone and against the member's state."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ _FIRST_VERSION_WITH_CLIENTS_MEMBER_ID: Final = 1
 def check_heartbeat(
     request: messages.ConsumerGroupHeartbeatRequest, api_version: int, assignors: Sequence[str]
 ) -> None:
-    """Let a request pass that makes sense whoever sent it.
+    """Validate the fields of a heartbeat, independently of group state.
 
     Raises:
         ApiError: INVALID_REQUEST, UNSUPPORTED_ASSIGNOR.
@@ -67,7 +64,7 @@ def _invalid(message: str) -> ApiError:
 
 
 def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instance_id: str | None) -> None:
-    """Let a member in that is in already, or for whom there is room.
+    """Check that the member is already in the group or that the group has room for it.
 
     Raises:
         ApiError: GROUP_MAX_SIZE_REACHED.
@@ -82,9 +79,9 @@ def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instan
 
 
 def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions | None) -> None:
-    """Let a member go on that is in its epoch, or in the one before when the last answer was lost.
+    """Accept a join, the member's current epoch, or its previous epoch in case a response was lost.
 
-    The latter must not own more than it has been given, or it is an old client that lives on.
+    With the previous epoch, the client must own only assigned partitions; otherwise it is a zombie.
 
     Raises:
         ApiError: FENCED_MEMBER_EPOCH.
@@ -110,7 +107,7 @@ def _is_within(owned: OwnedPartitions | None, assigned: PartitionEpochs) -> bool
 
 
 def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: str) -> None:
-    """Let a new client take an instance id over when the one before has left.
+    """Check that the previous holder of an instance id has left.
 
     Raises:
         ApiError: UNRELEASED_INSTANCE_ID.
@@ -124,7 +121,7 @@ def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: s
 
 
 def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) -> ConsumerGroupMember:
-    """Return the static member that this client is.
+    """Return the static member with this instance id, checking that the member id matches.
 
     Raises:
         ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
@@ -137,7 +134,7 @@ def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) 
 
 
 def check_not_fenced(member: ConsumerGroupMember, member_id: str, instance_id: str) -> None:
-    """Let a client go on that is the one which has its instance id.
+    """Check that the instance id still belongs to this member id.
 
     Raises:
         ApiError: FENCED_INSTANCE_ID.

@@ -1,9 +1,9 @@
-"""Members of the classic protocol in a consumer group: their JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+"""JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic-protocol members of a consumer group.
 
-To such a client the group looks like a classic one in which it never leads. A heartbeat that answers
-REBALANCE_IN_PROGRESS makes it give up what it must and join again; JoinGroup takes the step that a heartbeat
-of the new protocol would take, at once and without waiting for others; SyncGroup tells its partitions. Its
-generation is its member epoch. So consumers of both protocols share a group while it is being upgraded.
+To such a client the group looks like a classic group in which it is never the leader. REBALANCE_IN_PROGRESS
+in a heartbeat response makes it revoke partitions and rejoin. JoinGroup reconciles it as a
+ConsumerGroupHeartbeat would, without waiting for other members, and SyncGroup returns its partitions. Its
+generation is its member epoch. Both protocols can thus share a group during an upgrade.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def join(
     api_version: int,
     now_ms: int,
 ) -> Outcome[messages.JoinGroupResponse]:
-    """Answer a JoinGroup to a consumer group that has members.
+    """Handle a JoinGroup for a non-empty consumer group.
 
     Raises:
         ApiError: INCONSISTENT_GROUP_PROTOCOL, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
@@ -114,7 +114,7 @@ def _join_downgraded(  # noqa: PLR0917
     owned: dict[bytes, list[int]],
     now_ms: int,
 ) -> Outcome[messages.JoinGroupResponse]:
-    """A static member was the last of the new protocol, and comes back with the classic one."""
+    """Downgrade the group because its last consumer-protocol member, a static one, rejoined as classic."""
     group = update.group
     epoch = group.assignment_epoch
     reason = None
@@ -145,7 +145,7 @@ def _inconsistent(message: str) -> ApiError:
 
 
 def _check_protocols(group: ConsumerGroup, member_id: str, request: messages.JoinGroupRequest) -> None:
-    """Let in who speaks a protocol that all classic members speak, and that of consumers."""
+    """Require the `consumer` protocol type and a protocol that all classic members support."""
     everybody = group.classic_member_count
     fits = request.protocol_type == CONSUMER_PROTOCOL_TYPE and any(
         group.classic_protocols.get(protocol.name) == everybody for protocol in request.protocols
@@ -182,7 +182,7 @@ def _joined(
     request: messages.JoinGroupRequest,
     subscription: messages.ConsumerProtocolSubscription,
 ) -> ConsumerGroupMember:
-    """Return the member with what its JoinGroup says."""
+    """Return the member updated from its JoinGroup request."""
     timeout_ms = request.rebalance_timeout_ms
     return replace(
         before,
@@ -213,10 +213,10 @@ def _response(member: ConsumerGroupMember) -> messages.JoinGroupResponse:
 
 
 def _classic(member: ConsumerGroupMember) -> ClassicMetadata:
-    """Return what a member of the classic protocol has.
+    """Return a member's classic protocol metadata.
 
     Raises:
-        ApiError: UNKNOWN_MEMBER_ID, it uses the new one.
+        ApiError: UNKNOWN_MEMBER_ID, it uses the consumer protocol.
     """
     if member.classic is None:
         raise ApiError(
@@ -229,7 +229,7 @@ def _classic(member: ConsumerGroupMember) -> ClassicMetadata:
 def _start_sync(
     core: ConsumerGroupCore, group_id: str, member: ConsumerGroupMember, error: ApiError | None
 ) -> None:
-    """The member has joined: it lives, and has its rebalance timeout to fetch its assignment in."""
+    """After a successful join, start the member's session and its SyncGroup deadline."""
     if error is not None:
         return
     member_id = member.member_id
@@ -238,13 +238,13 @@ def _start_sync(
     core.fence_after(SYNC, group_id, member_id, member.rebalance_timeout_ms, "it did not sync in time")
 
 
-# Members that are in
+# Requests from existing members
 
 
 def _known_member(
     group: ConsumerGroup, member_id: str, instance_id: str | None, generation_id: int
 ) -> ConsumerGroupMember:
-    """Return the classic member that a request is of.
+    """Return the classic member that sent a request.
 
     Raises:
         ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION.
@@ -271,7 +271,7 @@ def _known_member(
 
 
 def sync(core: ConsumerGroupCore, request: messages.SyncGroupRequest) -> Outcome[messages.SyncGroupResponse]:
-    """Tell a classic member its partitions.
+    """Return a classic member's assignment.
 
     Raises:
         ApiError: as `_known_member`, INCONSISTENT_GROUP_PROTOCOL, REBALANCE_IN_PROGRESS.
@@ -312,7 +312,7 @@ def _assignment(member: ConsumerGroupMember, image: MetadataImage) -> bytes:
 
 
 def _expect_join(core: ConsumerGroupCore, group_id: str, member: ConsumerGroupMember) -> None:
-    """Give a member its rebalance timeout to join again, from the first time it is told to."""
+    """Start the member's rejoin deadline (its rebalance timeout), unless it is already running."""
     if not core.context.timers.is_scheduled((JOIN, group_id, member.member_id)):
         core.fence_after(
             JOIN, group_id, member.member_id, member.rebalance_timeout_ms, "it did not rejoin in time"
@@ -322,7 +322,7 @@ def _expect_join(core: ConsumerGroupCore, group_id: str, member: ConsumerGroupMe
 def heartbeat(
     core: ConsumerGroupCore, request: messages.HeartbeatRequest
 ) -> Outcome[messages.HeartbeatResponse]:
-    """Keep a classic member alive, and tell it when there is a step for it to take.
+    """Restart a classic member's session. Responds with REBALANCE_IN_PROGRESS if it must rejoin.
 
     Raises:
         ApiError: as `_known_member`.
@@ -344,7 +344,7 @@ def heartbeat(
 def leave(
     core: ConsumerGroupCore, request: messages.LeaveGroupRequest, now_ms: int
 ) -> Outcome[messages.LeaveGroupResponse]:
-    """Remove members of either protocol, each with its own answer; so do tools."""
+    """Remove members of either protocol, with an error code for each. Admin tools also use this."""
     group = core.group(request.group_id)
     leaving: dict[str, ConsumerGroupMember] = {}
     responses = []

@@ -1,8 +1,8 @@
-"""Whether a member of a consumer group may commit offsets, and for which partitions.
+"""Validation of offset commits by consumer group members.
 
-A commit carries the member's epoch. The client may be an epoch behind when it commits, since the coordinator
-moves it on with the answer to a heartbeat that is on its way. So an older epoch is good for those partitions
-that the member has had since that epoch or before (KIP-1251): nobody else can have committed for them.
+A commit carries the member epoch, which may be stale while a heartbeat response with the next epoch is in
+flight. An older epoch is therefore accepted for partitions that the member has owned since that epoch or
+earlier (KIP-1251), because no other member can have committed for them.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ def check_commit(
     is_transactional: bool,
     api_version: int,
 ) -> OffsetCommitCheck | None:
-    """Let a member commit; see `Group.check_offset_commit`."""
+    """Validate an offset commit; see `Group.check_offset_commit`."""
     if epoch < 0 and not members:
         return None  # the admin client, or a consumer that assigns partitions itself
     if is_transactional and epoch == -1 and not member_id and instance_id is None:
-        return None  # a producer that does not tell the group's metadata
+        return None  # a producer that sends no group metadata
     member = members.get(member_id)
     if member is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {group_id} has no member {member_id}.")

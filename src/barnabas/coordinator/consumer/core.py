@@ -1,8 +1,8 @@
-"""What all operations on consumer groups share: finding groups, deadlines of members, and removing members.
+"""Shared consumer group operations: group lookup, member timeouts and member removal.
 
-Deadlines are those of KIP-848: a session that heartbeats keep alive, a time to give partitions up in, and for
-members of the classic protocol a time to join again and one to sync. Whoever misses one is fenced: it is out
-of the group, and its next heartbeat tells it so.
+The timeouts are those of KIP-848: the session timeout, the rebalance timeout for revoking partitions, and the
+join and sync timeouts of classic members. A member that misses one is fenced: it is removed, and its next
+heartbeat fails.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -37,11 +37,10 @@ _MEMBER_TIMERS: Final = (SESSION, REBALANCE, JOIN, SYNC)
 
 
 class ConsumerGroupCore:
-    """Groups of one shard, and what operations do to them.
+    """The groups of one shard and the services that their operations share.
 
     Attributes:
-        topics_created: how many topics were created since the shard was made; tells regular expressions
-            that were resolved since from those that were not.
+        topics_created: counts topic creations during the shard's life, to detect stale regex resolutions.
     """
 
     __slots__ = ("assigner", "classic", "context", "groups", "topics", "topics_created")
@@ -58,7 +57,7 @@ class ConsumerGroupCore:
         """Return a consumer group.
 
         Args:
-            kind: what the message calls it when it is not there.
+            kind: the noun for the group in the error message.
         Raises:
             ApiError: GROUP_ID_NOT_FOUND.
         """
@@ -72,20 +71,20 @@ class ConsumerGroupCore:
     def config(self, group_id: str) -> GroupConfig:
         return self.context.config_of(group_id)
 
-    # Deadlines
+    # Timeouts
 
     def start_session(self, group_id: str, member_id: str, timeout_ms: int | None = None) -> None:
-        """Begin a member's session anew.
+        """Restart a member's session timeout.
 
         Args:
-            timeout_ms: of a member of the classic protocol, which chooses it; else the group's.
+            timeout_ms: a classic member's own session timeout; None for the group's.
         """
         if timeout_ms is None:
             timeout_ms = self.config(group_id).consumer_session_timeout_ms
         self.fence_after(SESSION, group_id, member_id, timeout_ms, "its session expired")
 
     def start_rebalance(self, group_id: str, member: ConsumerGroupMember) -> None:
-        """Give a member its rebalance timeout to give partitions up in."""
+        """Fence the member unless it revokes its partitions within its rebalance timeout."""
         epoch = member.member_epoch
         timeout_ms = member.rebalance_timeout_ms
 
@@ -103,7 +102,7 @@ class ConsumerGroupCore:
         self.context.timers.cancel((REBALANCE, group_id, member_id))
 
     def fence_after(self, timer: str, group_id: str, member_id: str, timeout_ms: int, reason: str) -> None:
-        """Remove a member after a while, unless the timer is set again or cancelled before."""
+        """Fence a member after `timeout_ms`, unless the timer is rescheduled or cancelled first."""
         self.context.timers.schedule(
             (timer, group_id, member_id),
             timeout_ms,
@@ -111,11 +110,11 @@ class ConsumerGroupCore:
         )
 
     def cancel_timers(self, group_id: str, member_id: str) -> None:
-        """Forget all deadlines of a member."""
+        """Cancel all timers of a member."""
         for timer in _MEMBER_TIMERS:
             self.context.timers.cancel((timer, group_id, member_id))
 
-    # Members that go
+    # Member removal
 
     def _fence(self, group_id: str, member_id: str, reason: str, now_ms: int) -> Outcome[None]:
         group = self.groups.get(group_id)
@@ -128,9 +127,9 @@ class ConsumerGroupCore:
     def remove_members(
         self, group: ConsumerGroup, members: Collection[ConsumerGroupMember], now_ms: int
     ) -> Outcome[Any]:
-        """Return what removes some members, with a new epoch for those that stay.
+        """Return the outcome that removes members and bumps the group epoch.
 
-        When only members of the classic protocol stay, the group becomes a classic one if that is allowed.
+        If only classic members remain, the group is downgraded where allowed.
         """
         if not members:
             return Outcome()
@@ -156,13 +155,13 @@ class ConsumerGroupCore:
         epoch = group.group_epoch + 1
         made.append(records.group_epoch_record(group_id, epoch, self.topics.metadata_hash(after.topics)))
         if len(members) == len(group.members):
-            # Nobody is left to compute targets for; whoever comes next need not wait for them either.
+            # The group is empty: nothing needs assigning, and the next member need not wait.
             made.append(records.target_epoch_record(group_id, epoch, 0))
         _log.debug("group %r: epoch %d, %d members removed", group_id, epoch, len(members))
 
         def appended(error: ApiError | None) -> None:
             for member in members:
-                # One of the same id may be back already, by a request that came after this one.
+                # A later request may already have rejoined with the same member id.
                 if error is None and member.member_id not in group.members:
                     self.cancel_timers(group_id, member.member_id)
 

@@ -1,4 +1,4 @@
-"""What ConsumerGroupDescribe tells of a group."""
+"""Builds ConsumerGroupDescribe responses."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _CONSUMER_MEMBER: Final = 1
 def describe(
     core: ConsumerGroupCore, group_ids: Iterable[str]
 ) -> list[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-    """Describe groups; those that are not consumer groups by what is wrong."""
+    """Describe groups, with an error entry for each id that is not a consumer group."""
     described = []
     for group_id in group_ids:
         try:
@@ -98,7 +98,7 @@ def _member(
 def _assignment(
     several: Sequence[PartitionEpochs | Partitions], image: MetadataImage
 ) -> messages.ConsumerGroupDescribeResponseAssignment:
-    """Return partitions as one list, without those of topics that are gone."""
+    """Merge partition sets into one assignment, omitting deleted topics."""
     numbers: dict[bytes, set[int]] = {}
     for partitions in several:
         for topic_id, some in partitions.items():

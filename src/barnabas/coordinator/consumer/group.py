@@ -1,11 +1,11 @@
-"""One KIP-848 group: its members, their targets, and all that follows from these.
+"""The state of one KIP-848 group: members, target assignments and derived indexes.
 
-State changes by replay alone: `update_member`, `set_target` and their like are called for records, and keep
-the counts that operations ask for (who subscribes to what, who has which partition). Operations compute what
-would be from those counts and a changed member, without changing anything; see `consumer/update.py`.
+State changes only through replay. `update_member`, `set_target` and similar methods apply records and
+maintain the subscription counts and partition owners. Operations compute the next state from these without
+changing anything; see `consumer/update.py`.
 
-Keeping the counts costs a little at each record and makes a heartbeat that changes nothing independent of the
-size of the group, which is the case that matters: 10,000 members heartbeat every few seconds.
+The indexes cost a little per record, but make the cost of an unchanged heartbeat independent of group size.
+That matters when 10,000 members heartbeat every few seconds.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from barnabas.coordinator.model.group import GroupType, OffsetCommitCheck
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 
 FIRST_EPOCH: Final = 1
-"""Of a group without records; the first member makes it 2."""
+"""The epoch of a group without records; the first member bumps it to 2."""
 
 NO_EPOCH: Final = -1
 
@@ -35,37 +35,34 @@ _NO_TARGET: Final[Partitions] = {}
 
 
 class ConsumerGroupState(Enum):
-    """What a group is about; the values are what ListGroups and ConsumerGroupDescribe tell.
-
-    It is not kept but seen: see `ConsumerGroup.state`.
-    """
+    """Group states, named as in ListGroups and ConsumerGroupDescribe. Derived, not stored."""
 
     EMPTY = "Empty"
     """No members."""
     ASSIGNING = "Assigning"
-    """The group's epoch is ahead of its targets'."""
+    """The group epoch is ahead of the assignment epoch."""
     RECONCILING = "Reconciling"
-    """Some members are not where their targets are."""
+    """Some members have not reached their target assignment."""
     STABLE = "Stable"
     DEAD = "Dead"
 
 
 class ConsumerGroup:
-    """A consumer group; a `Group` for those who do not care how it rebalances.
+    """A consumer group. Implements `Group`.
 
     Attributes:
-        group_epoch: raised when members or topics change.
-        metadata_hash: of the topics when it was raised.
-        assignment_epoch: the group epoch that the targets are for; -1 once their record is gone.
-        assigned_at_ms: wall time when the targets were computed; 0 when the next may come at once.
+        group_epoch: bumped when members or topics change.
+        metadata_hash: of the subscribed topics at the last bump.
+        assignment_epoch: the group epoch that the targets are for; -1 after its tombstone.
+        assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
         static_members: member id by instance id.
-        targets: what each member is to have; of members without any there may be no entry.
+        targets: target assignment by member id; an empty one may be missing.
         subscriptions: counts over all members.
         resolved_regexes: topics by expression.
-        has_partition_metadata_record: of a broker before 4.1; to be deleted at the next change.
-        checked_at_epoch: the epoch at which the topics were last looked at; None to look again. Not kept.
-        resolved_topics_created: how many topics had ever been created when expressions were last resolved,
-            as ConsumerGroups counts; None to resolve again. Not kept.
+        has_partition_metadata_record: a broker before 4.1 wrote one; it is deleted at the next change.
+        checked_at_epoch: the epoch of the last topic metadata check; None forces one. Not stored.
+        resolved_topics_created: `ConsumerGroupCore.topics_created` at the last regex resolution; None forces
+            one. Not stored.
     """
 
     __slots__ = (
@@ -108,7 +105,7 @@ class ConsumerGroup:
         self._partition_epochs: dict[bytes, dict[int, int]] = {}
         self._state: ConsumerGroupState | None = None
 
-    # What it is asked
+    # Queries
 
     @property
     def type(self) -> GroupType:
@@ -116,7 +113,7 @@ class ConsumerGroup:
 
     @property
     def state(self) -> ConsumerGroupState:
-        """What it is about. Found again only after a change: it takes a look at every member."""
+        """The group state, cached until the next change because computing it scans all members."""
         if self._state is None:
             self._state = self._find_state()
         return self._state
@@ -163,26 +160,26 @@ class ConsumerGroup:
         return found
 
     def static_member(self, instance_id: str | None) -> ConsumerGroupMember | None:
-        """Return the member that has an instance id; None when nobody has."""
+        """Return the member with this instance id, or None."""
         member_id = None if instance_id is None else self.static_members.get(instance_id)
         return None if member_id is None else self.members[member_id]
 
     def target(self, member_id: str) -> Partitions:
-        """Return what a member is to have."""
+        """Return a member's target assignment."""
         return self.targets.get(member_id, _NO_TARGET)
 
     def target_for(self, member_id: str, instance_id: str | None) -> Partitions:
-        """Return what a member, or the static member it is about to replace, is to have."""
+        """Return the target assignment of a member, or of the static member it is about to replace."""
         if instance_id is None:
             return self.target(member_id)
         return self.target(self.static_members.get(instance_id, ""))
 
     def partition_epoch(self, topic_id: bytes, partition: int) -> int:
-        """Return the epoch of the member that has a partition, or gives it up; -1 when nobody does."""
+        """Return the epoch of the member that owns or is revoking a partition; -1 if there is none."""
         return self._partition_epochs.get(topic_id, {}).get(partition, NO_EPOCH)
 
     def waits_for_others(self, member: ConsumerGroupMember) -> bool:
-        """Whether some of a member's target is still with another member."""
+        """Whether another member still owns a partition of this member's target assignment."""
         return any(
             partition not in member.assigned.get(topic_id, ())
             and self.partition_epoch(topic_id, partition) != NO_EPOCH
@@ -190,7 +187,7 @@ class ConsumerGroup:
             for partition in partitions
         )
 
-    # What offsets and admin ask (Group)
+    # The `Group` interface
 
     def check_offset_commit(
         self,
@@ -228,7 +225,7 @@ class ConsumerGroup:
         )
 
     def check_offset_delete(self) -> None:
-        """Offsets of topics that nobody subscribes to may go at any time."""
+        """Offsets of unsubscribed topics can be deleted at any time."""
 
     def check_delete(self) -> None:
         if self.members:
@@ -238,14 +235,14 @@ class ConsumerGroup:
         return topic in self.subscriptions.topics
 
     def offsets_expire_since_ms(self, commit_ms: int) -> int | None:
-        """From the commit, of a topic that nobody subscribes to; the others are not asked about."""
+        """Retention counts from the commit. Only called for topics without subscribers."""
         return commit_ms
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return self.tombstones_for(self.members)
 
     def tombstones_for(self, member_ids: Collection[str]) -> list[CoordinatorRecord]:
-        """Return what ends the group when these are its members by then."""
+        """Return the tombstones that delete the group, assuming that it has these members."""
         group_id = self.group_id
         return [
             *(records.current_assignment_tombstone(group_id, member_id) for member_id in member_ids),
@@ -258,9 +255,9 @@ class ConsumerGroup:
         ]
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """A commit is no sign of life in this protocol: heartbeats come from a thread of their own."""
+        """A commit does not extend the session: this protocol heartbeats from a background thread."""
 
-    # What replay changes
+    # Mutators, called by replay
 
     def set_group_epoch(self, epoch: int, metadata_hash: int) -> None:
         self.group_epoch = epoch
@@ -279,7 +276,7 @@ class ConsumerGroup:
         self.targets.pop(member_id, None)
 
     def set_regex(self, regex: str, resolved: ResolvedRegex | None) -> None:
-        """Note what an expression came to; None when nobody uses it any more."""
+        """Store the topics that a regex resolved to, or remove the regex if `resolved` is None."""
         before = self.resolved_regexes.pop(regex, None)
         if resolved is not None:
             self.resolved_regexes[regex] = resolved
@@ -289,7 +286,7 @@ class ConsumerGroup:
         )
 
     def update_member(self, member: ConsumerGroupMember) -> None:
-        """Put a member, or its next state, in."""
+        """Add or replace a member."""
         before = self.members.get(member.member_id)
         self.members[member.member_id] = member
         if before is not None and before.instance_id is not None:
@@ -330,7 +327,7 @@ class ConsumerGroup:
             if held is None:
                 continue
             for partition in epochs:
-                # Someone who took it over may be there already: records of one batch come in any order.
+                # The next owner may be registered already: records in a batch come in any order.
                 if held.get(partition) == epoch:
                     del held[partition]
             if not held:

@@ -1,19 +1,18 @@
-"""The consumer groups of one shard (KIP-848): requests come in here and go to the file of their own rules.
+"""The consumer groups of one shard (KIP-848): entry points for requests and replay.
 
-An operation reads the state, says which records would bring it on, and changes nothing but timers; `replay`
-alone changes groups, so that a live coordinator and one that loads take one path. The files, in the order to
-read them:
+An operation reads the state and returns records, changing only timers. Only `replay` changes groups, so a
+live coordinator and a loading one share one code path. The main modules, in reading order:
 
-    consumer_group_member.py      a member, a value
-    consumer_group.py             the group, and counts over its members
-    consumer_group_heartbeat.py   the request
-    consumer_group_update.py      what it makes of the group: epoch, targets, the member's next step
-    consumer_group_reconcile.py   that step
-    consumer_group_core.py        deadlines, and members that go
-    consumer_group_resolution.py  regular expressions
-    consumer_group_classic.py     members of the classic protocol
-    consumer_group_migration.py   groups that change their protocol
-    consumer_group_replay.py      records back into state
+    member.py      the immutable member
+    group.py       the group and its indexes
+    heartbeat.py   ConsumerGroupHeartbeat
+    update.py      group epoch, target assignment and reconciliation for one request
+    reconcile.py   one reconciliation step
+    core.py        timeouts and member removal
+    resolution.py  regex subscriptions
+    classic.py     classic-protocol members
+    migration.py   upgrade and downgrade
+    replay.py      applying records
 """
 
 from __future__ import annotations
@@ -42,12 +41,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsumerGroupStatistics:
-    """What the consumer groups of a shard are and did.
+    """Metrics for the consumer groups of a shard.
 
     Attributes:
         groups: how many there are in each state.
         members: in all of them.
-        rebalances: new epochs of groups since the shard was loaded.
+        rebalances: group epoch bumps since the shard was loaded.
     """
 
     groups: dict[ConsumerGroupState, int]
@@ -56,11 +55,11 @@ class ConsumerGroupStatistics:
 
 
 class ConsumerGroups:
-    """The consumer groups of a shard, and the classic members among them.
+    """The consumer groups of a shard, including their classic-protocol members.
 
     Args:
-        groups: all groups of the shard by id, those of other types too.
-        classic: brings groups to life that become classic ones.
+        groups: all groups of the shard by id, including other group types.
+        classic: takes over downgraded groups.
     """
 
     __slots__ = ("_core", "_is_loaded", "_rebalances")
@@ -70,7 +69,7 @@ class ConsumerGroups:
         self._is_loaded = False
         self._rebalances = 0
 
-    # Requests. What is wrong with one is raised, as an ApiError with the message for the response.
+    # Requests. Errors are raised as an ApiError with the message for the response.
 
     def heartbeat(
         self,
@@ -79,7 +78,7 @@ class ConsumerGroups:
         api_version: int,
         now_ms: int,
     ) -> Outcome[messages.ConsumerGroupHeartbeatResponse]:
-        """Join (epoch 0), go on, or leave (-1; -2 for a static member that will be back); KIP-848.
+        """Join (epoch 0), heartbeat, or leave (-1; -2 for a static member that will return); KIP-848.
 
         Raises:
             ApiError: INVALID_REQUEST, UNSUPPORTED_ASSIGNOR, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
@@ -91,7 +90,7 @@ class ConsumerGroups:
     def describe(
         self, group_ids: Sequence[str]
     ) -> list[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-        """Describe consumer groups, in the order asked; GROUP_ID_NOT_FOUND in place of any other."""
+        """Describe consumer groups in request order; any other id gets GROUP_ID_NOT_FOUND."""
         return describe(self._core, group_ids)
 
     def describe_in_steps(self, group_id: str) -> Steps[messages.ConsumerGroupDescribeResponseDescribedGroup]:
@@ -106,7 +105,7 @@ class ConsumerGroups:
         now_ms: int,
         reply: Reply[messages.JoinGroupResponse],  # noqa: ARG002 - classic groups answer later, these do not
     ) -> Outcome[messages.JoinGroupResponse]:
-        """Answer a JoinGroup that reaches a ConsumerGroup: a member of the classic protocol in it.
+        """Handle a JoinGroup from a classic-protocol member of a consumer group.
 
         Raises:
             ApiError: INCONSISTENT_GROUP_PROTOCOL, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID,
@@ -122,7 +121,7 @@ class ConsumerGroups:
         now_ms: int,  # noqa: ARG002
         reply: Reply[messages.SyncGroupResponse],  # noqa: ARG002
     ) -> Outcome[messages.SyncGroupResponse]:
-        """Answer a SyncGroup that reaches a ConsumerGroup.
+        """Handle a SyncGroup from a classic-protocol member of a consumer group.
 
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, INCONSISTENT_GROUP_PROTOCOL,
@@ -137,7 +136,7 @@ class ConsumerGroups:
         api_version: int,  # noqa: ARG002
         now_ms: int,  # noqa: ARG002
     ) -> Outcome[messages.HeartbeatResponse]:
-        """Answer a Heartbeat that reaches a ConsumerGroup.
+        """Handle a Heartbeat from a classic-protocol member of a consumer group.
 
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION.
@@ -151,23 +150,23 @@ class ConsumerGroups:
         api_version: int,  # noqa: ARG002
         now_ms: int,
     ) -> Outcome[messages.LeaveGroupResponse]:
-        """Answer a LeaveGroup that reaches a ConsumerGroup; tools remove members so, of either protocol."""
+        """Handle a LeaveGroup for a consumer group. Admin tools use it for members of either protocol."""
         return consumer_group_classic.leave(self._core, request, now_ms)
 
-    # The shard's life
+    # Shard lifecycle
 
     def replay(self, key: Message, value: Message | None) -> None:
         """Apply a record of api key 3 to 8 or 16, when loading or when it was just appended.
 
         Raises:
-            ValueError: it contradicts what came before.
+            ValueError: the record contradicts earlier ones.
         """
         consumer_group_replay.replay(self._core.groups, key, value)
         if self._is_loaded and isinstance(value, messages.ConsumerGroupMetadataValue):
             self._rebalances += 1
 
     def loaded(self, now_ms: int) -> None:  # noqa: ARG002 - as all parts of a shard
-        """Begin: every member gets a full session, since nobody could heartbeat meanwhile."""
+        """Start a full session for every member, since none could heartbeat during loading."""
         self._is_loaded = True
         for group in self._consumers():
             for member in group.members.values():
@@ -179,7 +178,7 @@ class ConsumerGroups:
                     self._core.start_rebalance(group.group_id, member)
 
     def metadata_changed(self, delta: MetadataDelta, now_ms: int) -> None:  # noqa: ARG002
-        """Have groups look at their topics again at their next heartbeat when these changed."""
+        """Make groups whose topics changed recheck them at their next heartbeat."""
         self._core.topics_created += len(delta.topics_created)
         names = {topic.name for topic in (*delta.topics_created.values(), *delta.topics_deleted.values())}
         for topic in delta.topics_deleted.values():
@@ -195,11 +194,10 @@ class ConsumerGroups:
 
     @property
     def rebalances(self) -> int:
-        """New epochs of groups since the shard was loaded."""
+        """Group epoch bumps since the shard was loaded."""
         return self._rebalances
 
     def statistics(self) -> ConsumerGroupStatistics:
-        """Return gauges and counts."""
         groups = dict.fromkeys(ConsumerGroupState, 0)
         members = 0
         for group in self._consumers():

@@ -1,7 +1,7 @@
-"""ConsumerGroupHeartbeat: the one request of KIP-848 members, to join, to go on and to leave.
+"""ConsumerGroupHeartbeat, with which KIP-848 members join, stay in and leave a group.
 
-What a member sends it means in full; fields that are null have not changed. What it gets is its epoch, and
-its partitions when they changed or when it asked by sending everything.
+A null request field means unchanged; any other value replaces the stored one. The response has the member
+epoch. It includes the assignment if that changed, or if the member joins or sends a full request.
 """
 
 from __future__ import annotations
@@ -48,10 +48,10 @@ Response = messages.ConsumerGroupHeartbeatResponse
 def heartbeat(
     core: ConsumerGroupCore, client: GroupClient, request: Request, api_version: int, now_ms: int
 ) -> Outcome[Response]:
-    """Answer a heartbeat.
+    """Handle a heartbeat.
 
     Raises:
-        ApiError: what goes into the response.
+        ApiError: the error for the response.
     """
     config = core.config(request.group_id)
     check_heartbeat(request, api_version, config.group_consumer_assignors)
@@ -67,7 +67,7 @@ def heartbeat(
     if is_joining and request.member_id not in group.members:
         core.context.check_memory(is_new_group=request.group_id not in core.groups)
     owned = _owned(request)
-    # Before version 1 it was the coordinator that made the id.
+    # In version 0 the coordinator generates the member id.
     member_id = request.member_id or uuid_text(random_uuid(core.context.entropy))
     before = _find_member(group, member_id, request, owned, made)
     update = ConsumerGroupUpdate(core, group, before, _changed(before, client, request), made, now_ms)
@@ -93,12 +93,12 @@ def heartbeat(
 
 
 def group_to_join(core: ConsumerGroupCore, group_id: str, made: list[CoordinatorRecord]) -> ConsumerGroup:
-    """Return the group that a consumer joins: the existing one, one made of a classic one, or a new one.
+    """Return the group to join: an existing consumer group, an upgraded classic group or a new one.
 
     The latter two are not among the shard's groups until their records are replayed.
 
     Args:
-        made: gets the records that make it.
+        made: receives the records that create it.
     Raises:
         ApiError: GROUP_ID_NOT_FOUND, there is a classic group that cannot become a consumer group.
     """
@@ -147,7 +147,7 @@ def _find_member(
 def replace_static_member(
     group: ConsumerGroup, existing: ConsumerGroupMember, member_id: str, made: list[CoordinatorRecord]
 ) -> ConsumerGroupMember:
-    """Give a static member's place, with all that is in it, to its new client; return the new member."""
+    """Transfer a static member's state and assignment to a new member id; return the new member."""
     member = replace(existing, member_id=member_id, member_epoch=JOIN_EPOCH, previous_member_epoch=JOIN_EPOCH)
     group_id = group.group_id
     made.extend(records.member_tombstones(group_id, existing.member_id))
@@ -159,10 +159,10 @@ def replace_static_member(
 
 
 def _changed(before: ConsumerGroupMember, client: GroupClient, request: Request) -> ConsumerGroupMember:
-    """Return the member with what the request says; the same one when that is nothing new."""
+    """Return the member updated from the request, or the same object if nothing changed."""
     names, regex = request.subscribed_topic_names, request.subscribed_topic_regex
     timeout_ms = request.rebalance_timeout_ms
-    # Nearly all heartbeats say nothing: those make no second member to compare.
+    # Nearly all heartbeats change nothing, so avoid building a copy to compare.
     if (
         request.instance_id in (None, before.instance_id)
         and request.rack_id in (None, before.rack_id)

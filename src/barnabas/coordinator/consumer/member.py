@@ -1,8 +1,7 @@
-"""A member of a consumer group, and what its records say of it.
+"""A consumer group member, and how its records update it.
 
-Members are values: an operation makes a changed one, writes the records that say so, and the group takes it
-from their replay. So an operation that is not appended has changed nothing, and "did anything change" is a
-comparison.
+Members are immutable. An operation builds a changed copy and writes its records, and the group changes when
+they are replayed. A failed append therefore changes nothing, and detecting a change is a comparison.
 """
 
 from __future__ import annotations
@@ -17,30 +16,30 @@ from barnabas.protocol import messages
 
 LEAVE_EPOCH: Final = -1
 STATIC_LEAVE_EPOCH: Final = -2
-"""A static member that has left for a while; its partitions wait for it."""
+"""The epoch of a static member that has left temporarily and keeps its partitions."""
 
 PartitionEpochs = Mapping[bytes, Mapping[int, int]]
-"""Topic id -> partition -> the member epoch since which the member has had it. Never changed once made."""
+"""Topic id -> partition -> the member epoch at which it was assigned. Immutable."""
 
 NO_PARTITIONS: Final[PartitionEpochs] = MappingProxyType({})
 
 
 class MemberState(Enum):
-    """How far a member is with its assignment; the values are those of its record 8."""
+    """A member's reconciliation state, numbered as in record type 8."""
 
     STABLE = 0
-    """Has what the target of its epoch says."""
+    """Owns the target assignment of its epoch."""
     UNREVOKED_PARTITIONS = 1
-    """Has been told to give partitions up and has not confirmed it."""
+    """Must revoke partitions and has not acknowledged that yet."""
     UNRELEASED_PARTITIONS = 2
-    """Waits for partitions that others still have."""
+    """Waits for partitions that other members still own."""
     UNKNOWN = 127
-    """Of a version to come; such a member must join again."""
+    """Written by a newer broker; the member must rejoin."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicProtocol:
-    """A protocol that a member which uses JoinGroup supports, with its subscription in it."""
+    """A protocol that a classic member supports, with its subscription as metadata."""
 
     name: str
     metadata: bytes
@@ -48,7 +47,7 @@ class ClassicProtocol:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicMetadata:
-    """What only a member that uses the classic protocol has."""
+    """The fields that only classic-protocol members have."""
 
     session_timeout_ms: int
     protocols: tuple[ClassicProtocol, ...]
@@ -56,15 +55,15 @@ class ClassicMetadata:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsumerGroupMember:
-    """One member.
+    """A member of a consumer group.
 
     Attributes:
-        member_epoch: 0 joining, -2 away for a while (static), else the epoch of the target it follows.
-        previous_member_epoch: what its client may still send when a response was lost.
+        member_epoch: 0 when joining, -2 after a temporary static leave, else the epoch of its target.
+        previous_member_epoch: the epoch that its client may still send if a response was lost.
         subscribed_topic_regex: empty for none.
-        server_assignor: what it would like; None for no wish.
-        assigned: what it has and may keep.
-        pending_revocation: what it has and was told to give up.
+        server_assignor: its preferred assignor, if any.
+        assigned: partitions that it owns and may keep.
+        pending_revocation: partitions that it owns and must revoke.
         classic: set when it uses JoinGroup instead of ConsumerGroupHeartbeat.
     """
 
@@ -89,11 +88,11 @@ class ConsumerGroupMember:
         return self.classic is not None
 
     def is_reconciled_to(self, assignment_epoch: int) -> bool:
-        """Whether nothing is left to do for it until the next target."""
+        """Whether the member is stable at this assignment epoch."""
         return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def assignment_epoch_of(self, topic_id: bytes, partition: int) -> int | None:
-        """Since when it has had a partition, to keep or to give up; None when it does not have it."""
+        """Return the epoch at which an owned or revoking partition was assigned; None for any other."""
         for partitions in (self.assigned, self.pending_revocation):
             epoch = partitions.get(topic_id, {}).get(partition)
             if epoch is not None:
@@ -101,15 +100,16 @@ class ConsumerGroupMember:
         return None
 
     def away(self) -> ConsumerGroupMember:
-        """Return this static member as it waits for its client to come back.
+        """Return this static member's state after a temporary leave.
 
-        The epochs become 0, so that a client which is back with a low one may commit what it owns.
+        Assignment epochs are reset to 0, so that a client that returns with a low epoch can commit offsets
+        for its partitions.
         """
         kept = {topic_id: dict.fromkeys(epochs, 0) for topic_id, epochs in self.assigned.items()}
         return replace(self, member_epoch=STATIC_LEAVE_EPOCH, assigned=kept, pending_revocation=NO_PARTITIONS)
 
     def with_metadata(self, value: messages.ConsumerGroupMemberMetadataValue) -> ConsumerGroupMember:
-        """Return this member as a record 5 describes it."""
+        """Return this member updated from a member metadata record (type 5)."""
         classic = None
         if value.classic_member_metadata is not None:
             classic = ClassicMetadata(
@@ -135,7 +135,7 @@ class ConsumerGroupMember:
     def with_current_assignment(
         self, value: messages.ConsumerGroupCurrentMemberAssignmentValue
     ) -> ConsumerGroupMember:
-        """Return this member with the epoch, state and partitions of a record 8."""
+        """Return this member updated from a current assignment record (type 8)."""
         try:
             state = MemberState(value.state)
         except ValueError:
@@ -150,7 +150,7 @@ class ConsumerGroupMember:
         )
 
     def without_current_assignment(self) -> ConsumerGroupMember:
-        """Return this member as the tombstone of its record 8 leaves it, on the way out."""
+        """Return this member after the tombstone of its current assignment (type 8)."""
         return replace(
             self,
             member_epoch=LEAVE_EPOCH,
@@ -163,7 +163,7 @@ class ConsumerGroupMember:
 def _partition_epochs(
     topics: list[messages.ConsumerGroupCurrentMemberAssignmentValueTopicPartitions], member_epoch: int
 ) -> PartitionEpochs:
-    """Read a record 8; one from before KIP-1251 has no epochs, and the member's stands in for them."""
+    """Read a type 8 record's partitions. Records before KIP-1251 have no epochs and use the member's."""
     default = max(member_epoch, 0)
     made: dict[bytes, Mapping[int, int]] = {}
     for topic in topics:

@@ -1,14 +1,12 @@
-"""Groups that change between the classic and the consumer protocol while they run (KIP-848).
+"""Online migration of groups between the classic and the consumer protocol (KIP-848).
 
-A stable classic group of consumers becomes a consumer group when the first consumer of the new protocol
-joins: its members stay in, with the partitions they have, and go on speaking the classic protocol to it
-(`consumer/classic.py`). When the last consumer of the new protocol is gone it becomes a classic group
-again, and the members that are left rebalance among themselves: its record says what they have, not what
-they were to have, which others may still have. `group.consumer.migration.policy` says which
-of both may happen.
+A classic group of consumers is upgraded when the first consumer-protocol member joins. Its members keep their
+partitions and continue to use the classic protocol (`consumer/classic.py`). The group is downgraded when its
+last consumer-protocol member leaves, and the remaining members rebalance. The downgrade record stores the
+partitions that they own, not their targets, which other members may still own.
+`group.consumer.migration.policy` controls which directions are allowed.
 
-Either way one batch ends the group of one kind and begins that of the other, so that no crash leaves half of
-each.
+One batch deletes the old group and creates the new one, so a crash cannot leave a partial migration.
 """
 
 from __future__ import annotations
@@ -66,10 +64,10 @@ def allows_classic_members(config: GroupConfig) -> bool:
 
 
 def upgrade(core: ConsumerGroupCore, classic: ClassicGroup, made: list[CoordinatorRecord]) -> ConsumerGroup:
-    """Return what a classic group becomes, and add the records that say so to `made`.
+    """Convert a classic group to a consumer group, and add the records for that to `made`.
 
     Raises:
-        ApiError: GROUP_ID_NOT_FOUND, it may not.
+        ApiError: GROUP_ID_NOT_FOUND, it cannot be upgraded.
     """
     config = core.config(classic.group_id)
     if not allows_upgrade(config):
@@ -114,7 +112,7 @@ def _cannot_upgrade(classic: ClassicGroup, reason: str) -> ApiError:
 
 
 def _target_of(member: ClassicMember, image: MetadataImage) -> Partitions | None:
-    """Return what a leader gave to a member; None when it also gave data, which would be lost."""
+    """Return a classic member's assignment; None if it has user data, which an upgrade would lose."""
     if not member.assignment:
         return {}
     assignment = read_assignment(member.assignment)
@@ -169,7 +167,7 @@ def _all_records(group: ConsumerGroup) -> list[CoordinatorRecord]:
 def may_downgrade(
     group: ConsumerGroup, leaving: Collection[ConsumerGroupMember], config: GroupConfig
 ) -> bool:
-    """Whether without some members only classic ones are left, and the group may become classic for it."""
+    """Whether only classic members remain without `leaving`, and a downgrade is allowed."""
     left = len(group.members) - len(leaving)
     classic_left = group.classic_member_count - sum(member.uses_classic_protocol for member in leaving)
     return 0 < left == classic_left and _fits_classic(group, left, config)
@@ -178,7 +176,7 @@ def may_downgrade(
 def may_downgrade_for(
     group: ConsumerGroup, replaced: ConsumerGroupMember | None, config: GroupConfig
 ) -> bool:
-    """Whether the group may become classic when a classic member takes the place of a static one."""
+    """Whether to downgrade because a classic member replaces the last consumer-protocol member."""
     return (
         replaced is not None
         and not replaced.uses_classic_protocol
@@ -200,13 +198,13 @@ def _fits_classic(group: ConsumerGroup, member_count: int, config: GroupConfig) 
 def staying(
     group: ConsumerGroup, leaving: Collection[ConsumerGroupMember]
 ) -> list[tuple[ConsumerGroupMember, Partitions]]:
-    """Return the members that stay, each with what it has."""
+    """Return the remaining members, each with the partitions that it owns."""
     gone = {member.member_id for member in leaving}
     return [(member, held(member)) for member in group.members.values() if member.member_id not in gone]
 
 
 def held(member: ConsumerGroupMember) -> Partitions:
-    """Return what a member has: to keep, or to give up."""
+    """Return the partitions that a member owns, including those pending revocation."""
     assigned, pending = member.assigned, member.pending_revocation
     return {
         topic_id: frozenset(assigned.get(topic_id, ())) | frozenset(pending.get(topic_id, ()))
@@ -223,12 +221,12 @@ def downgrade(
     *,
     reason: str | None,
 ) -> Outcome[Any]:
-    """Return what makes a classic group of a consumer group.
+    """Return the outcome that converts a consumer group to a classic group.
 
     Args:
-        made: records that end the consumer group.
-        members: those of the classic group with what they have; all of the classic protocol.
-        reason: why they rebalance at once; None when they need not.
+        made: records that delete the consumer group.
+        members: the remaining members, all classic, with the partitions that they own.
+        reason: why an immediate rebalance is needed; None if it is not.
     Raises:
         ApiError: GROUP_ID_NOT_FOUND, a member's subscription cannot be read.
     """
@@ -249,7 +247,7 @@ def downgrade(
                 ErrorCode.GROUP_ID_NOT_FOUND,
                 f"Group {group.group_id} cannot become a classic group: {error}.",
             ) from None
-    member_ids = list(group.members)  # by the replay they are gone
+    member_ids = list(group.members)  # copied because replay removes them
     _log.info("group %r: downgraded to a classic group", group.group_id)
     return Outcome(
         records=[*made, generation_record(classic, described, classic.leader_id)],
@@ -290,10 +288,10 @@ def _described(
 def _resume_classic(
     core: ConsumerGroupCore, group_id: str, member_ids: list[str], reason: str | None, now_ms: int
 ) -> None:
-    """Let the classic group live that the records have made, and rebalance.
+    """Activate the downgraded group after replay, and rebalance if there is a reason.
 
-    That begins before they are committed: the group that they tell of is stable, and nobody would read what
-    its members do not have until somebody else comes.
+    This does not wait for the commit: the records describe a stable group, whose unassigned partitions would
+    not be consumed until another member joined.
     """
     for member_id in member_ids:
         core.cancel_timers(group_id, member_id)

@@ -1,9 +1,8 @@
-"""Brings one member a step nearer to its target: give up first, take when others have let go (KIP-848).
+"""Reconciles one member towards its target assignment: revoke first, then assign (KIP-848).
 
-A member moves alone, at its own heartbeats. It is told what to give up and stays in its epoch until it says
-that it has; then it moves to the target's epoch and gets those of its partitions that nobody has. The rest it
-gets later, when they are released. No moment exists in which all members must stand still, and at no moment
-do two members have a partition.
+Each member advances independently, on its own heartbeats. It stays at its epoch until it acknowledges its
+revocations. It then moves to the target epoch and gets the free partitions of its target; the rest follow as
+their owners release them. There is no group-wide barrier, and no partition ever has two owners.
 """
 
 from __future__ import annotations
@@ -24,18 +23,18 @@ from barnabas.coordinator.consumer.member import (
 _NONE: Final[Mapping[int, int]] = {}
 
 OwnedPartitions = Mapping[bytes, Collection[int]]
-"""What a client says it has, by topic id."""
+"""The partitions that a client reports as owned, by topic id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Goal:
-    """What a member is to be brought to.
+    """The target that a member is reconciled towards.
 
     Attributes:
         target_epoch: of the group's targets.
         topic_ids: existing topics that the member subscribes to now; the target may be older than that.
-        subscription_changed: by this very request.
-        partition_epoch: member epoch of whoever has a partition (topic id, partition); -1 when nobody has.
+        subscription_changed: by the current request.
+        partition_epoch: (topic id, partition) -> its owner's member epoch; -1 if it has no owner.
     """
 
     target_epoch: int
@@ -46,12 +45,12 @@ class Goal:
 
 
 def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None) -> ConsumerGroupMember:
-    """Return the member after its next step; the same one when there is none to take.
+    """Return the member after one reconciliation step, or the same object if there is none.
 
     Args:
-        owned: from the request; None when it does not say, which confirms nothing.
+        owned: from the request; None if omitted, which acknowledges nothing.
     Raises:
-        ApiError: FENCED_MEMBER_EPOCH, the member's state is of a newer broker and it still has partitions.
+        ApiError: FENCED_MEMBER_EPOCH, a newer broker wrote the member's state and it still owns partitions.
     """
     if member.state is MemberState.STABLE:
         if member.member_epoch != goal.target_epoch:
@@ -72,7 +71,7 @@ def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | 
 
 
 def _has_any(owned: OwnedPartitions | None, partitions: PartitionEpochs) -> bool:
-    """Whether a client may still have some of these."""
+    """Whether the client may still own any of these partitions."""
     if owned is None:
         return True
     return any(
@@ -102,7 +101,7 @@ def _moved(
 def _without_unsubscribed(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
-    """Take away topics that the member has just unsubscribed from, before there is a target that says so."""
+    """Revoke the topics that the member just unsubscribed from, without waiting for a new target."""
     leaving = member.assigned.keys() - goal.topic_ids
     if not leaving:
         return member
@@ -118,7 +117,7 @@ def _without_unsubscribed(
 def _next_assignment(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
-    """Give up what is not in the target; when that is done take what is free of it."""
+    """Revoke partitions outside the target; once that is done, assign the target's free partitions."""
     kept: dict[bytes, Mapping[int, int]] = {}
     revoked: dict[bytes, Mapping[int, int]] = {}
     free: dict[bytes, list[int]] = {}

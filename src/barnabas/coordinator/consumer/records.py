@@ -1,6 +1,6 @@
 """The records of a consumer group, as Apache Kafka 4.4 writes them.
 
-Lists are sorted where Apache Kafka leaves them to a hash table, so that the same change gives the same bytes.
+Lists are sorted where Apache Kafka uses hash table order, so that the same change gives the same bytes.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from barnabas.protocol import messages
 
 
 def group_epoch_record(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRecord:
-    """Record 3: the group's epoch, and the hash of its topics that it was raised for."""
+    """Record 3: the group epoch and the metadata hash of its subscribed topics."""
     return CoordinatorRecord(
         messages.ConsumerGroupMetadataKey(group_id=group_id),
         messages.ConsumerGroupMetadataValue(epoch=epoch, metadata_hash=metadata_hash),
@@ -26,12 +26,12 @@ def group_epoch_tombstone(group_id: str) -> CoordinatorRecord:
 
 
 def partition_metadata_tombstone(group_id: str) -> CoordinatorRecord:
-    """Record 4 is of brokers before 4.1, which kept a group's topics in it; the hash replaced it."""
+    """Record 4 held a group's topic metadata before Apache Kafka 4.1; the hash replaced it."""
     return CoordinatorRecord(messages.ConsumerGroupPartitionMetadataKey(group_id=group_id), None)
 
 
 def member_record(group_id: str, member: ConsumerGroupMember) -> CoordinatorRecord:
-    """Record 5: who a member is and what it subscribes to."""
+    """Record 5: a member's metadata and subscription."""
     classic = None
     if member.classic is not None:
         classic = messages.ConsumerGroupMemberMetadataValueClassicMemberMetadata(
@@ -84,7 +84,7 @@ def target_epoch_tombstone(group_id: str) -> CoordinatorRecord:
 
 
 def target_record(group_id: str, member_id: str, target: Partitions) -> CoordinatorRecord:
-    """Record 7: what a member is to have."""
+    """Record 7: a member's target assignment."""
     return CoordinatorRecord(
         messages.ConsumerGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id),
         messages.ConsumerGroupTargetAssignmentMemberValue(
@@ -105,7 +105,7 @@ def target_tombstone(group_id: str, member_id: str) -> CoordinatorRecord:
 
 
 def current_assignment_record(group_id: str, member: ConsumerGroupMember) -> CoordinatorRecord:
-    """Record 8: what a member has, since when, and what it gives up."""
+    """Record 8: a member's epochs, assigned partitions and pending revocations."""
     return CoordinatorRecord(
         messages.ConsumerGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member.member_id),
         messages.ConsumerGroupCurrentMemberAssignmentValue(
@@ -130,7 +130,7 @@ def regex_record(
     """Record 16: the topics that a regular expression matched.
 
     Args:
-        version: offset of the metadata log that these topics were of.
+        version: the metadata log offset at which the topics were matched.
         resolved_at_ms: wall time.
     """
     return CoordinatorRecord(
@@ -148,7 +148,7 @@ def regex_tombstone(group_id: str, regex: str) -> CoordinatorRecord:
 
 
 def member_tombstones(group_id: str, member_id: str) -> list[CoordinatorRecord]:
-    """Return what makes a group forget a member, in the order that its replay insists on."""
+    """Return the tombstones that remove a member, in the order that replay requires."""
     return [
         current_assignment_tombstone(group_id, member_id),
         target_tombstone(group_id, member_id),

@@ -1,6 +1,6 @@
-"""Regular expressions that members subscribe with (KIP-848): checked, and matched against topic names.
+"""Validates regex subscriptions and matches them against topic names (KIP-848).
 
-Matching many topics is done in steps, so that no other request waits for more than one of them.
+Matching runs in steps, so that other requests wait for at most one step.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ NAMES_PER_STEP: Final = 2000
 """About 8 ms for a short expression; a larger one is matched against fewer names per step."""
 
 RESOLVE_INTERVAL_MIN_MS: Final = 10_000
-"""A group's expressions are not resolved again sooner, however often topics are created."""
+"""Minimum time between resolutions of a group's regexes, however often topics are created."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResolvedRegex:
-    """What an expression came to.
+    """The topics that a regex matched.
 
     Attributes:
-        version: offset of the metadata log that the topics were of.
+        version: the metadata log offset at which they were matched.
         resolved_at_ms: wall time.
     """
 
@@ -34,7 +34,7 @@ class ResolvedRegex:
 
 
 def check_regex(regex: str) -> None:
-    """Let an expression pass, or say what is wrong with it.
+    """Check that a regex is valid RE2 syntax.
 
     Raises:
         ApiError: INVALID_REGULAR_EXPRESSION.
@@ -49,7 +49,7 @@ def check_regex(regex: str) -> None:
 
 
 class RegexResolution:
-    """Expressions on their way through all topic names."""
+    """Incrementally matches regexes against all topic names."""
 
     __slots__ = ("_steps", "found")
 
@@ -58,13 +58,13 @@ class RegexResolution:
     ) -> None:
         """
         Args:
-            regexes: those that are not valid match nothing.
+            regexes: invalid ones match nothing.
         """
         self.found: dict[str, set[str]] = {regex: set() for regex in regexes}
         self._steps = self._match(names, may_describe)
 
     def step(self) -> bool:
-        """Match some more names; True when all have been."""
+        """Match the next chunk of names; return True when finished."""
         return next(self._steps, True)
 
     def _match(self, names: Sequence[str], may_describe: Callable[[str], bool] | None) -> Iterator[bool]:

@@ -1,7 +1,7 @@
-"""Replays the records of consumer groups: the one way in which these change.
+"""Applies consumer group records, which is the only way that these groups change.
 
-Records come in the order they were written, but after compaction some are missing: tombstones of what never
-came are passed over, and a group begins with whatever record of it comes first.
+Records arrive in log order, but compaction may have removed some. Tombstones for unknown entries are
+therefore skipped, and any record of a group may be its first.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ _GROUP_EPOCH: Final = 3
 
 
 def replay(groups: Groups, key: Any, value: Message | None) -> None:
-    """Apply a record; its key is one of those with a group id and api key 3 to 8 or 16.
+    """Apply a record of type 3 to 8 or 16.
 
     Raises:
-        ValueError: it contradicts what came before, so that the log cannot be of one history.
+        ValueError: the record contradicts earlier ones, so the log is inconsistent.
     """
     group = _group(groups, key.group_id, value)
     if group is None:
@@ -40,14 +40,14 @@ def replay(groups: Groups, key: Any, value: Message | None) -> None:
 
 
 def _group(groups: Groups, group_id: str, value: Message | None) -> ConsumerGroup | None:
-    """Return a group for one of its records; None when it is a tombstone for a group that is not there."""
+    """Return the record's group, creating it if needed; None for a tombstone of an unknown group."""
     found = groups.get(group_id)
     if isinstance(found, ConsumerGroup):
         return found
     if found is None or (isinstance(found, ClassicGroup) and found.is_simple):
         if value is None:
             return None
-        # Offsets of a group may come before it: what they made was a place to keep them.
+        # Earlier offset records may have created a simple group as a placeholder.
         made = groups[group_id] = ConsumerGroup(group_id)
         return made
     if value is None:

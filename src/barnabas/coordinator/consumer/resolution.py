@@ -1,11 +1,11 @@
-"""Has the regular expressions of consumer groups resolved: when, and what their topics make of the group.
+"""Schedules the resolution of regex subscriptions and applies the results to the group.
 
-A heartbeat never waits for it. It notes that resolution is due and goes on with what is known; timers that
-fire at once then match topic names step by step, and the result, a record for each expression and a new epoch
-for the group, is appended on its own. Members learn of it at their next heartbeats.
+A heartbeat never waits for resolution. It schedules one and continues with the known topics. Zero-delay
+timers then match topic names in steps, and the result is appended separately: a record per regex, and a new
+group epoch if the topics changed. Members see it at their next heartbeat.
 
-All expressions of a group are resolved together, at most once in ten seconds: when one is new, when topics
-were created since, and every `group.consumer.regex.refresh.interval.ms`.
+All regexes of a group are resolved together, at most once in ten seconds: when one is new, when topics were
+created, and every `group.consumer.regex.refresh.interval.ms`.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ _UNRESOLVED: Final = ResolvedRegex()
 
 
 class RegexChange(Enum):
-    """What became of a member's regular expression."""
+    """How a request changed a member's regex."""
 
     NONE = "none"
     UPDATED = "updated"
-    """It is another one; what it matches is not known yet."""
+    """Changed to a regex that is not resolved yet."""
     UPDATED_AND_RESOLVED = "updated and resolved"
-    """It is another one that others have, or it is gone."""
+    """Changed to an already resolved regex, or removed."""
 
 
 def note_regex(
@@ -50,7 +50,7 @@ def note_regex(
     now_ms: int,
     may_describe: Callable[[str], bool] | None = None,
 ) -> RegexChange:
-    """Record that a member's expression changed, and have the group's resolved if that is due.
+    """Record a change of the member's regex, and schedule the group's resolution if it is due.
 
     Raises:
         ApiError: INVALID_REGULAR_EXPRESSION.
@@ -123,7 +123,7 @@ def _begin(
 def _resolved(
     core: ConsumerGroupCore, group_id: str, resolved: dict[str, ResolvedRegex], topics_created: int
 ) -> Outcome[None]:
-    """Return what the result makes of the group, which may have changed or gone meanwhile."""
+    """Return the records for a finished resolution. The group may have changed or been deleted."""
     group = core.groups.get(group_id)
     if not isinstance(group, ConsumerGroup):
         return Outcome()

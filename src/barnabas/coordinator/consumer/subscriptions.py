@@ -1,7 +1,7 @@
-"""Counts over the members of a consumer group: who subscribes to which topics, expressions and assignors.
+"""Subscription counts of a consumer group, by topic, regex and preferred assignor.
 
-The counts are what makes it cheap to say what a group subscribes to as a whole, and what it would with one
-member changed, which is asked before anything is written.
+They make it cheap to compute the group's overall subscription, and to preview the effect of one member's
+change before anything is written.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Counts:
-    """How often each name occurs; names that do not have no entry. In the order they came first."""
+    """A counter of names, in insertion order. Names with a count of zero are removed."""
 
     __slots__ = ("_counts",)
 
@@ -38,7 +38,7 @@ class Counts:
         return self._counts.values()
 
     def most_frequent(self, candidates: Iterable[str]) -> str | None:
-        """Return the candidate that occurs most, of several the first; None when none occurs."""
+        """Return the most frequent candidate, the first one on a tie, or None if none occurs."""
         best = None
         for name in candidates:
             if self.get(name) > (0 if best is None else self.get(best)):
@@ -59,10 +59,10 @@ class Subscriptions:
     """Counts over all members.
 
     Attributes:
-        by_name: members by topic that they name.
-        by_regex: expressions by topic that they match.
-        regexes: members by expression.
-        assignors: members by assignor they wish.
+        by_name: number of members per explicitly named topic.
+        by_regex: number of matching regexes per topic.
+        regexes: number of members per regex.
+        assignors: number of members per preferred assignor.
     """
 
     __slots__ = ("assignors", "by_name", "by_regex", "regexes")
@@ -75,13 +75,13 @@ class Subscriptions:
 
     @property
     def topics(self) -> Collection[str]:
-        """The topics that anybody subscribes to, whether they exist or not."""
+        """All subscribed topics, whether they exist or not."""
         if not len(self.by_regex):
             return _Names(self.by_name)
         return _Names(self.by_name, self.by_regex)
 
     def copy(self) -> Subscriptions:
-        """Return counts to change on trial."""
+        """Return a copy for previewing a change."""
         made = Subscriptions()
         made.by_name = self.by_name.copy()
         made.by_regex = self.by_regex.copy()
@@ -90,7 +90,7 @@ class Subscriptions:
         return made
 
     def count_member(self, before: ConsumerGroupMember | None, after: ConsumerGroupMember | None) -> None:
-        """Put the member `after` in the place of `before`; expressions' topics are counted apart."""
+        """Replace the counts of `before` with those of `after`. Regex topics are counted separately."""
         old_names = frozenset() if before is None else before.subscribed_topic_names
         new_names = frozenset() if after is None else after.subscribed_topic_names
         if old_names != new_names:
@@ -108,12 +108,12 @@ class Subscriptions:
                 self.assignors.add(after.server_assignor, 1)
 
     def count_regex_topics(self, before: Iterable[str], after: Iterable[str]) -> None:
-        """Note that an expression matches other topics than before."""
+        """Update the counts after the topics that a regex matches have changed."""
         _step(self.by_regex, before, -1)
         _step(self.by_regex, after, 1)
 
     def are_homogeneous(self, member_count: int) -> bool:
-        """Whether all members subscribe to the same: the same topics, or the same one expression."""
+        """Whether all members subscribe to the same topics, or to the same single regex."""
         if not len(self.regexes):
             alike = all(count == member_count for count in self.by_name.values())
             return alike and all(topic in self.by_name for topic in self.by_regex)
@@ -123,7 +123,7 @@ class Subscriptions:
 
 
 class _Names(Collection[str]):
-    """The names that one of several Counts has."""
+    """A view of the union of the names in several Counts."""
 
     __slots__ = ("_counts",)
 

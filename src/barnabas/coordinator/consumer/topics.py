@@ -1,12 +1,11 @@
-"""What consumer groups want to know of topics: ids by name, partition counts, and the hash of it all.
+"""Topic ids and metadata hashes for consumer groups.
 
-A group keeps a hash of the topics it subscribes to and starts a new epoch when that changes: a topic was
-created, deleted, created anew, grew, or its replicas moved to other racks. The hash is in the group's record,
-so it must be the one that Apache Kafka computes: XXH3 over fields in little-endian and strings in UTF-16, as
-the library hash4j feeds it. `xxhash` computes it at C's speed.
+A group stores a hash of its subscribed topics and bumps its epoch when the hash changes: a topic was created,
+deleted, recreated or expanded, or its replicas moved to other racks. The hash is persisted, so it must match
+Apache Kafka's: XXH3 over little-endian fields and UTF-16 strings, as hash4j encodes them.
 
-Hashes of topics are kept while the topic's image stays the same object. Racks of brokers are looked at when a
-hash is made and not watched, as in Apache Kafka.
+A topic's hash is cached until its TopicImage is replaced. As in Apache Kafka, broker racks are read when the
+hash is computed and are not watched for changes.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _MAGIC: Final = 0
 
 
 class GroupTopics:
-    """The topics of the image, for the groups of one shard."""
+    """Topic lookups and cached topic hashes for the groups of one shard."""
 
     __slots__ = ("_hashes", "image")
 
@@ -48,7 +47,7 @@ class GroupTopics:
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
 
     def forget(self, name: str) -> None:
-        """Drop what is kept of a topic that no longer exists."""
+        """Drop the cached hash of a deleted topic."""
         self._hashes.pop(name, None)
 
     def _packed_hash(self, topic: TopicImage) -> bytes:

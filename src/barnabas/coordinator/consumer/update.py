@@ -1,8 +1,8 @@
-"""What a changed member makes of its group: its epoch, its targets, the member's next step, and the records.
+"""Computes the effect of one member's change: group epoch, target assignment and reconciliation.
 
-A heartbeat and a classic member's JoinGroup do the same four things one after the other, each of which looks
-at what the one before came to although nothing is written yet. ConsumerGroupUpdate is that chain; it ends
-with the records of all of it, appended as one batch.
+A heartbeat and a classic member's JoinGroup run the same four steps, each of which needs the still unwritten
+result of the previous one. ConsumerGroupUpdate carries that state and collects the records, which are
+appended as one batch.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ _log = logging.getLogger(__name__)
 
 
 class ConsumerGroupUpdate:
-    """One member's change on its way through its group.
+    """One member's pending change to its group.
 
     Attributes:
-        before: the member as it is; one of epoch 0 when it is new.
-        member: as it is to be; changes with each step.
-        records: so far.
-        group_epoch: of the group as it is to be.
+        before: the member's current state; it has epoch 0 if it is new.
+        member: its next state, updated by each step.
+        records: collected so far.
+        group_epoch: the group epoch after this update.
     """
 
     __slots__ = ("_core", "_is_homogeneous", "_now_ms", "before", "group", "group_epoch", "member", "records")
@@ -45,7 +45,7 @@ class ConsumerGroupUpdate:
     ) -> None:
         """
         Args:
-            made: records that come first; those of this update are added to it.
+            made: earlier records of the batch; this update appends to the list.
             now_ms: wall time.
         """
         self._core = core
@@ -58,14 +58,14 @@ class ConsumerGroupUpdate:
         self._now_ms = now_ms
 
     def note_member(self) -> bool:
-        """Record who the member is, if that is new; return whether it names other topics than before."""
+        """Add a member record if the member changed; return whether its topic names changed."""
         if self.member is self.before or self.member == self.before:
             return False
         self.records.append(records.member_record(self.group.group_id, self.member))
         return self.member.subscribed_topic_names != self.before.subscribed_topic_names
 
     def wishes_other_assignor(self) -> bool:
-        """Whether the group's assignor changes by what the member wishes."""
+        """Whether the member's new preference changes the group's assignor."""
         if self.member.server_assignor == self.before.server_assignor:
             return False
         candidates = self._core.config(self.group.group_id).group_consumer_assignors
@@ -82,7 +82,7 @@ class ConsumerGroupUpdate:
         return counts.most_frequent(candidates) or candidates[0]
 
     def raise_epoch(self, *, bump: bool) -> None:
-        """Give the group a new epoch if `bump` says so or its topics have changed; else only look at them."""
+        """Bump the group epoch if `bump` is set or the metadata hash of its topics has changed."""
         group = self.group
         if not bump and group.checked_at_epoch is not None and group.checked_at_epoch <= group.group_epoch:
             return
@@ -105,10 +105,10 @@ class ConsumerGroupUpdate:
             self.records.append(records.partition_metadata_tombstone(group.group_id))
 
     def find_target(self) -> tuple[int, Partitions]:
-        """Return the epoch of the targets and the member's own, computed anew when the group is ahead.
+        """Return the assignment epoch and the member's target, running the assignor if they are stale.
 
-        Targets are not computed more often than `group.consumer.assignment.interval.ms` allows, so that many
-        members which come or go at once cost few assignments (KIP-1263); until then the old ones hold.
+        The assignor runs at most once per `group.consumer.assignment.interval.ms`, so that a burst of joins
+        or leaves costs few assignments (KIP-1263). The old targets apply in between.
         """
         group = self.group
         member = self.member
@@ -130,7 +130,7 @@ class ConsumerGroupUpdate:
         return not 0 <= self._now_ms - self.group.assigned_at_ms < interval_ms
 
     def _members(self) -> dict[str, ConsumerGroupMember]:
-        """The members as they are to be."""
+        """The group's members after this update."""
         members = dict(self.group.members)
         replaced = self.group.static_members.get(self.member.instance_id or "")
         if replaced is not None and replaced != self.member.member_id:
@@ -139,7 +139,7 @@ class ConsumerGroupUpdate:
         return members
 
     def _old_targets(self) -> Mapping[str, Partitions]:
-        """The targets as they are once a static member has taken the place of its predecessor."""
+        """The current targets, with a replaced static member's target moved to its new id."""
         replaced = self.group.static_members.get(self.member.instance_id or "")
         if replaced is None or replaced == self.member.member_id:
             return self.group.targets
@@ -189,7 +189,7 @@ class ConsumerGroupUpdate:
         subscription_changed: bool,
         owned: OwnedPartitions | None,
     ) -> None:
-        """Take the member's next step, and watch that it gives up what it must.
+        """Reconcile the member by one step, and start or cancel its rebalance timeout.
 
         Raises:
             ApiError: FENCED_MEMBER_EPOCH, see `reconcile`.

@@ -1,1 +1,1 @@
-"""What groups of all kinds share."""
+"""The group coordinator and its shards, for all group types."""

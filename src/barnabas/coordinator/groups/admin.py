@@ -1,4 +1,4 @@
-"""What administrators ask of the groups of one shard, whatever their protocol: list, describe, delete.
+"""ListGroups, DescribeGroups and DeleteGroups for the groups of one shard.
 
 Consumer groups are described in `consumer/groups.py`, by an API of their own.
 """
@@ -23,7 +23,7 @@ _DEAD: Final = ClassicGroupState.DEAD.value
 
 _STEP_BYTES = 900_000
 _TOMBSTONE_BYTES_MAX = 300
-"""Apart from the group id."""
+"""Excluding the group id."""
 
 
 def list_groups(
@@ -52,8 +52,7 @@ def list_groups(
 def describe_classic_group(shard: GroupShard, group_id: str) -> messages.DescribeGroupsResponseDescribedGroup:
     """Return state and members of a classic group.
 
-    What a member said when it joined belongs to a protocol, which is chosen for one generation: it is told
-    while the group is stable only.
+    Member metadata depends on the generation's protocol, so it is returned only while the group is stable.
 
     Raises:
         ApiError: GROUP_ID_NOT_FOUND.
@@ -85,7 +84,7 @@ def describe_classic_group(shard: GroupShard, group_id: str) -> messages.Describ
 
 
 def dead_group(group_id: str, error: ApiError | None) -> messages.DescribeGroupsResponseDescribedGroup:
-    """Return how a group is described that is not there, as an error or as a group without members."""
+    """Describe a missing group as Dead, with or without an error."""
     described = messages.DescribeGroupsResponseDescribedGroup(group_id=group_id, group_state=_DEAD)
     if error is not None:
         described.error_code = error.code
@@ -96,7 +95,7 @@ def dead_group(group_id: str, error: ApiError | None) -> messages.DescribeGroups
 def delete_group(
     shard: GroupShard, group_id: str
 ) -> Outcome[messages.DeleteGroupsResponseDeletableGroupResult]:
-    """Forget a group and everything it committed.
+    """Delete a group and its offsets.
 
     Raises:
         ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
@@ -110,7 +109,7 @@ def delete_group(
 
 
 def delete_group_step(shard: GroupShard, group_id: str) -> Outcome[bool]:
-    """As `delete_group`, but a large group only loses some of its offsets. Responds whether it is gone."""
+    """As `delete_group`, but delete a large group's offsets in chunks. Responds True when done."""
     committed = shard.offsets.committed.by_group.get(group_id, {})
     most = min(TOMBSTONES_MAX, _STEP_BYTES // (len(group_id.encode()) + _TOMBSTONE_BYTES_MAX))
     keys = list(islice(((topic, number) for topic, numbers in committed.items() for number in numbers), most))

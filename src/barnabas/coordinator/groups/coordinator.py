@@ -1,8 +1,8 @@
-"""Groups, as the rest of the broker sees them: where a group is coordinated, and how to ask its shard.
+"""The group coordinator's interface to the rest of the broker.
 
-Handlers name a group and an operation of a shard's part (`shard.classic.join`, `shard.offsets.commit`); the
-runtime finds the shard, or says why there is none. A method here for each of the twenty operations was
-rejected: it would repeat their arguments and decide nothing.
+Handlers pass a group id and an operation on a shard (`shard.classic.join`, `shard.offsets.commit`). The
+runtime finds the shard or returns an error. There is no method per operation, because twenty of them would
+only repeat their arguments.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ class GroupCoordinator:
     """All groups of this broker.
 
     Args:
-        config: of the runtime; `partition_count` gives way to the topic's when it exists.
-        topic: how `__consumer_offsets` is made when it is first needed.
-        config_of: the configuration of a group as it is now.
+        config: of the runtime; `partition_count` applies only until the topic exists.
+        topic: how to create `__consumer_offsets` on first use.
+        config_of: returns a group's current configuration.
     """
 
     def __init__(
@@ -100,10 +100,10 @@ class GroupCoordinator:
         )
         return GroupShard(context, partition)
 
-    # Where groups are
+    # Coordinator lookup
 
     def ensure_topic(self) -> None:
-        """Make `__consumer_offsets` when it does not exist (`InternalTopic.ensure`)."""
+        """Create `__consumer_offsets` if it does not exist (`InternalTopic.ensure`)."""
         self._topic.ensure()
 
     def partition_of(self, group_id: str) -> int:
@@ -127,10 +127,10 @@ class GroupCoordinator:
         reply: Reply[Response],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run `operation(shard, now_ms)` on a group's shard and answer when its records are committed.
+        """Run `operation(shard, now_ms)` on a group's shard and respond when its records are committed.
 
-        See `CoordinatorRuntime.write`. An empty group id belongs to a partition like any other; operations
-        that do not take one refuse it themselves.
+        See `CoordinatorRuntime.write`. An empty group id maps to a partition like any other; operations that
+        forbid it must reject it themselves.
         """
         self._runtime.write(group_id, operation, reply, failed)
 
@@ -141,16 +141,16 @@ class GroupCoordinator:
         reply: Reply[Response],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run an operation that changes nothing and answer with what it returns."""
+        """Run a read-only operation and respond with its result."""
         self._runtime.read(group_id, operation, reply, failed)
 
     def end_transaction(
         self, partition: int, end: TransactionEnd, ended: Callable[[ApiError | None], None]
     ) -> None:
-        """Append a transaction's marker to a partition: its offsets count, or are dropped (KIP-98).
+        """Append a transaction marker to a partition, committing or discarding its offsets (KIP-98).
 
         Args:
-            ended: told when the marker is committed, or why it could not be appended.
+            ended: called with None when the marker is committed, or with the error.
         """
         self._runtime.end_transaction(partition, end, ended)
 
@@ -160,17 +160,17 @@ class GroupCoordinator:
 
     @property
     def is_loading(self) -> bool:
-        """Whether some groups are not known yet; a list of groups is not complete then."""
+        """Whether a shard is still loading, in which case a list of groups is incomplete."""
         return self._runtime.is_loading
 
-    # What the broker tells
+    # Broker lifecycle
 
     def load_all(self) -> None:
-        """Begin to load all groups there are, in later turns of the loop."""
+        """Start loading all groups in later event loop iterations."""
         self._runtime.load_all()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """The image holds a change; partitions are as it says."""
+        """Apply a metadata change. The image and the local partitions already reflect it."""
         self._follow_topic()
         self._runtime.partitions_changed()
         now_ms = self._clock.wall_ms()
@@ -178,21 +178,20 @@ class GroupCoordinator:
             try:
                 shard.metadata_changed(delta, now_ms)
             except Exception:
-                # A fault of ours, which must not keep the change from others.
+                # A bug in one shard must not keep the change from the others.
                 _log.exception(
                     "partition %d: internal error while applying a metadata change", shard.partition
                 )
 
     def partitions_changed(self) -> None:
-        """A log directory failed: its groups have no coordinator any more."""
+        """Unload the shards of partitions that went offline after a log directory failure."""
         self._runtime.partitions_changed()
 
     def stop(self) -> None:
-        """Answer all who wait with NOT_COORDINATOR and take no more."""
+        """Fail pending requests with NOT_COORDINATOR and reject new ones."""
         self._runtime.stop()
 
     def statistics(self) -> RuntimeStatistics:
-        """Return gauges and counts of the runtime."""
         return self._runtime.statistics()
 
     def _follow_topic(self) -> None:

@@ -1,7 +1,7 @@
-"""Requests of members that speak the classic protocol, whichever kind of group they reach.
+"""Routes classic-protocol requests by group type.
 
-A consumer group may have such members while it is upgraded, so the same request means two things. The kind of
-the group decides; an empty group of any kind is as good as none for who joins.
+A consumer group can have classic members during an upgrade, so both group types handle these requests.
+JoinGroup and SyncGroup treat an empty consumer group as missing.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def join(  # noqa: PLR0917 - as the parts take them
     now_ms: int,
     reply: Reply[messages.JoinGroupResponse],
 ) -> Outcome[messages.JoinGroupResponse]:
-    """Answer a JoinGroup, or keep `reply`."""
+    """Handle a JoinGroup, possibly deferring `reply`."""
     reaches_consumers = (
         _is_of_consumers(shard, request.group_id) and not shard.groups[request.group_id].is_empty
     )
@@ -42,7 +42,7 @@ def sync(  # noqa: PLR0917 - as the parts take them
     now_ms: int,
     reply: Reply[messages.SyncGroupResponse],
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Answer a SyncGroup, or keep `reply`."""
+    """Handle a SyncGroup, possibly deferring `reply`."""
     if _is_of_consumers(shard, request.group_id) and not shard.groups[request.group_id].is_empty:
         return shard.consumers.sync(client, request, api_version, now_ms, reply)
     return shard.classic.sync(client, request, api_version, now_ms, reply)
@@ -55,10 +55,10 @@ def heartbeat(
     api_version: int,
     now_ms: int,
 ) -> Outcome[messages.HeartbeatResponse]:
-    """Answer a Heartbeat.
+    """Handle a Heartbeat.
 
     Raises:
-        ApiError: what is wrong with the member or its generation.
+        ApiError: the member or its generation is invalid.
     """
     if _is_of_consumers(shard, request.group_id):
         return shard.consumers.classic_heartbeat(client, request, api_version, now_ms)
@@ -72,7 +72,7 @@ def leave(
     api_version: int,
     now_ms: int,
 ) -> Outcome[messages.LeaveGroupResponse]:
-    """Answer a LeaveGroup whose members are in `request.members` in every version."""
+    """Handle a LeaveGroup. `request.members` must be filled in for every version."""
     if _is_of_consumers(shard, request.group_id):
         return shard.consumers.leave(client, request, api_version, now_ms)
     return shard.classic.leave(client, request, api_version, now_ms)

@@ -1,7 +1,7 @@
-"""The bytes of group records, with a short way for the one kind that is written all the time: offset commits.
+"""Encodes and decodes group records, with a fast path for offset commits.
 
-The generated encoders take most of a commit's own time. What is written here by hand is what they would
-write, which a test compares for all values there are.
+The generated encoders would take most of a commit's time. A test checks that the hand-written encoder
+produces the same bytes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _TOPIC_ID_TAG: Final = b"\x01\x00\x10"  # one tagged field, tag 0, 16 bytes
 _TAGGED_BYTES: Final = 19
 
 _SHORT_METADATA_MAX: Final = 126
-"""Bytes of metadata whose compact length is a single byte."""
+"""The longest metadata, in bytes, whose compact length fits in one byte."""
 
 
 class GroupRecordCodec(RecordCodec):
@@ -63,7 +63,7 @@ class GroupRecordCodec(RecordCodec):
 
 
 def encode_offset_commit_in_python(key: Any, value: Any, /) -> tuple[bytes, bytes] | None:
-    """Return key and value of version 4; None for what is not usual, which the generated encoders take.
+    """Encode a version 4 commit; return None for unusual ones, which the generated encoders handle.
 
     Args:
         key, value: OffsetCommitKey and OffsetCommitValue; a tombstone has version 0 and does not come here.
@@ -102,7 +102,7 @@ _encode_offset_commit = accelerated("encode_offset_commit", encode_offset_commit
 
 
 def _decode_offset_commit(key: bytes, value: bytes) -> CoordinatorRecord | None:
-    """Return a commit of version 4; None for what is not usual, or damaged: the generated decoders tell."""
+    """Decode a version 4 commit; None if it is unusual or corrupt, to use the generated decoders."""
     try:
         (group_length,) = _LENGTH.unpack_from(key, 2)
         topic_at = 4 + group_length

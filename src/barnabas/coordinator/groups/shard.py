@@ -1,8 +1,8 @@
-"""The groups of one partition of `__consumer_offsets`: who may commit, join and be listed there.
+"""The groups of one `__consumer_offsets` partition.
 
-It holds the groups and the parts that know their rules, and hands each record to the part that understands
-it: offsets, classic groups, consumer groups. A record of an offset whose group is not known makes an empty
-classic group, which is what a consumer that only commits has (a "simple" group).
+The shard dispatches each record to the component for its type: offsets, or classic, consumer or share groups.
+An offset record for an unknown group creates an empty classic group, the "simple" group of a consumer that
+only commits offsets.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ class GroupShard:
     """The state machine of one partition (`shard.Shard`).
 
     Attributes:
-        groups: by id; all kinds.
-        classic, consumers, offsets: the parts. An operation is a method of a part that returns an Outcome.
+        groups: by id; all types.
+        classic, consumers, offsets: the components. Their operations return an Outcome.
     """
 
     __slots__ = (
@@ -66,7 +66,7 @@ class GroupShard:
 
     @property
     def shares(self) -> ShareMembership:
-        """The part for share groups, imported when first used."""
+        """The share group component, imported on first use."""
         if self._shares is None:
             from barnabas.coordinator.share.membership import ShareMembership  # noqa: PLC0415
 
@@ -84,13 +84,13 @@ class GroupShard:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
         return found
 
-    # What the runtime calls
+    # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:
-        """Change the state by one record (`Shard.replay`).
+        """Apply one record (`Shard.replay`).
 
         Raises:
-            UnknownRecordError: of a streams group.
+            UnknownRecordError: the record belongs to a streams group.
         """
         record_type = record.key.api_key
         if record_type in _OFFSET_COMMITS:
@@ -100,7 +100,7 @@ class GroupShard:
         if record_type == _GROUP_METADATA:
             key: Any = record.key
             value: Any = record.value
-            # What ends a group of the one kind and begins that of the other is in one batch.
+            # A downgrade writes this record right after the consumer group's tombstone, in one batch.
             is_downgrade = self._consumer_group_end == (key.group, offset - 1)
             self.classic.replay_group_metadata(key, value, is_downgrade=is_downgrade)
             return
@@ -113,11 +113,11 @@ class GroupShard:
         replay(record.key, record.value)
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """Make a transaction's offsets count, or drop them."""
+        """Commit or discard a transaction's pending offsets."""
         self.offsets.replay_transaction_end(producer_id, committed=committed)
 
     def loaded(self, now_ms: int) -> None:
-        """Everything was replayed: members' sessions and the clean-up of offsets begin to run."""
+        """Start member sessions and offset expiration after loading."""
         self.classic.loaded(now_ms)
         self.consumers.loaded(now_ms)
         if self._shares is not None:
@@ -125,13 +125,13 @@ class GroupShard:
         schedule_expiry(self.offsets, self.partition)
 
     def unloaded(self) -> None:
-        """Answer who waits."""
+        """Fail pending requests."""
         self.classic.unloaded()
 
-    # What the coordinator calls
+    # Called by the coordinator
 
     def metadata_changed(self, delta: MetadataDelta, now_ms: int) -> None:
-        """Topics came, grew or went; what that makes of groups is brought about by timers."""
+        """React to created, expanded or deleted topics. Any records are written later, not here."""
         self.consumers.metadata_changed(delta, now_ms)
         if self._shares is not None:
             self._shares.metadata_changed(delta)

@@ -1,1 +1,1 @@
-"""What classic groups, consumer groups and offsets have in common."""
+"""Types shared by all group types and by offset management."""

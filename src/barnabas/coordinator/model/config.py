@@ -1,4 +1,4 @@
-"""The settings that group coordinators read, by Kafka's names and defaults."""
+"""Group coordinator settings, with Kafka's names and defaults."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from barnabas.config.share_group import ShareGroupConfig
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupConfig:
-    """The broker's settings, with a group's own (resource type GROUP) laid over them.
+    """The broker's settings with a group's overrides (resource type GROUP) applied.
 
-    Times in milliseconds but for offsets_retention_minutes.
+    Times are in milliseconds, except offsets_retention_minutes.
     """
 
     group_initial_rebalance_delay_ms: int = 3000

@@ -1,7 +1,7 @@
-"""The messages that consumers of the classic protocol put into JoinGroup and SyncGroup.
+"""The consumer protocol messages embedded in JoinGroup and SyncGroup.
 
-The broker reads them only where such a consumer is in a KIP-848 group, or its group becomes one. They begin
-with a version; what is newer than known is read as the newest that is, as clients do.
+The broker decodes them for classic members of KIP-848 groups, for migration, and to find a classic group's
+subscribed topics. Each starts with a version. Newer versions are read as the newest known one, as clients do.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def protocol_version(message: bytes) -> int:
     """Return the version that a message is read as.
 
     Raises:
-        DecodeError: it has none.
+        DecodeError: the version is missing or negative.
     """
     version = int.from_bytes(message[:_VERSION_BYTES], "big", signed=True)
     if len(message) < _VERSION_BYTES or version < 0:
@@ -34,7 +34,7 @@ def protocol_version(message: bytes) -> int:
 
 
 def read_subscription(message: bytes) -> messages.ConsumerProtocolSubscription:
-    """Read what a consumer said when it joined.
+    """Decode a consumer's subscription.
 
     Raises:
         DecodeError
@@ -45,7 +45,7 @@ def read_subscription(message: bytes) -> messages.ConsumerProtocolSubscription:
 
 
 def read_assignment(message: bytes) -> messages.ConsumerProtocolAssignment:
-    """Read what a leader gave to a consumer.
+    """Decode a consumer's assignment.
 
     Raises:
         DecodeError
@@ -56,7 +56,7 @@ def read_assignment(message: bytes) -> messages.ConsumerProtocolAssignment:
 
 
 def write_assignment(partitions: Mapping[str, list[int]], version: int) -> bytes:
-    """Return an assignment by topic name, for a consumer that speaks `version`."""
+    """Encode an assignment, given by topic name, in `version` of the consumer protocol."""
     assignment = messages.ConsumerProtocolAssignment(
         assigned_partitions=[
             messages.ConsumerProtocolAssignmentTopicPartition(topic=topic, partitions=numbers)
@@ -69,7 +69,7 @@ def write_assignment(partitions: Mapping[str, list[int]], version: int) -> bytes
 def named(
     partitions: Mapping[bytes, Mapping[int, int]] | Partitions, image: MetadataImage
 ) -> dict[str, list[int]]:
-    """Return partitions by the topic's name, without those of topics that are gone."""
+    """Return partitions by topic name, omitting deleted topics."""
     return {
         image.topics_by_id[topic_id].name: sorted(numbers)
         for topic_id, numbers in partitions.items()

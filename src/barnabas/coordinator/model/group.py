@@ -1,8 +1,7 @@
-"""What every kind of group answers to the parts that do not care how it rebalances.
+"""The interface that every group type implements.
 
-Offsets, expiry, listing and deletion ask a group only these questions. Both protocols keep their own state
-and rules in files of their own (`classic/group.py`, `consumer/group.py`); a common base class with the union
-of their fields was rejected, since hardly a field means the same in both.
+Offset management, expiration, listing and deletion use only this interface. There is no common base class,
+because classic and consumer groups (`classic/group.py`, `consumer/group.py`) share almost no fields.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class GroupType(Enum):
-    """The protocol a group rebalances by; the values are what ListGroups tells."""
+    """A group's rebalance protocol, named as in ListGroups."""
 
     CLASSIC = "Classic"
     CONSUMER = "Consumer"
@@ -33,11 +32,11 @@ class GroupType(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupClient:
-    """Who sent a request.
+    """The client that sent a request.
 
     Attributes:
         client_id: of the request's header; empty when there was none.
-        host: the peer's address as Kafka writes it, with a leading slash: `/127.0.0.1`.
+        host: the peer's address in Kafka's format, with a leading slash: `/127.0.0.1`.
         may_describe: which topics a regular expression may resolve to; None for all.
     """
 
@@ -48,16 +47,16 @@ class GroupClient:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupContext:
-    """What the groups of a shard work with.
+    """The dependencies of a shard's groups.
 
     Attributes:
         image: the live image; topics, partitions and their ids.
-        config_of: the configuration of a group as it is now (KIP-848 group configs over the broker's).
+        config_of: returns a group's current configuration (KIP-848 group configs over the broker's).
         timers: of this shard.
         admit_member: `MemberMemory.admit`.
         state_refusal: `StateLimit.refusal`.
         assignor_runs: of all shards, by group id.
-        metadata_offset: of the last record in the image; kept beside what was derived from it.
+        metadata_offset: of the last record in the image; stored with regex resolutions.
     """
 
     image: MetadataImage
@@ -72,17 +71,17 @@ class GroupContext:
     assignor_runs: dict[str, Any] = field(default_factory=dict)
 
     def check_memory(self, *, is_new_group: bool) -> None:
-        """Refuse a new member before anything is done for it that a refused write would leave behind."""
+        """Reject a new member if state memory is full, before side effects that would outlive the write."""
         if error := self.state_refusal(is_new=is_new_group):
             raise error
 
 
 OffsetCommitCheck = Callable[[str, bytes, int], None]
-"""Lets one partition (topic, topic id or zeros, partition) be committed, or raises ApiError for it alone."""
+"""Validates the commit of one partition (topic, topic id or zeros, partition), or raises ApiError."""
 
 
 class Group(Protocol):
-    """One group as offsets, listing and deletion see it."""
+    """A group as seen by offset management, listing and deletion."""
 
     group_id: str
 
@@ -91,11 +90,11 @@ class Group(Protocol):
 
     @property
     def state_name(self) -> str:
-        """The state as ListGroups tells it, `PreparingRebalance` for example."""
+        """The state name in ListGroups, such as `PreparingRebalance`."""
 
     @property
     def protocol_type(self) -> str:
-        """`consumer` for consumers; empty while nobody ever joined."""
+        """`consumer` for consumers; empty until the first member joins."""
 
     @property
     def is_empty(self) -> bool:
@@ -114,10 +113,11 @@ class Group(Protocol):
         is_transactional: bool,
         api_version: int,
     ) -> OffsetCommitCheck | None:
-        """Let a member commit, or raise.
+        """Validate an offset commit.
 
         Returns:
-            What each partition must pass as well: a consumer that commits with an older epoch may do so for
+            A further check for each partition, because an older epoch is valid only for partitions owned
+                since that epoch (KIP-1251). None if every partition may be committed.
             partitions it has owned since then (KIP-1251). None when every partition may be committed.
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION, STALE_MEMBER_EPOCH, FENCED_INSTANCE_ID,
@@ -125,38 +125,38 @@ class Group(Protocol):
         """
 
     def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:
-        """Let a member read offsets (OffsetFetch 9+), or raise.
+        """Validate the member of an offset fetch (OffsetFetch 9+).
 
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH.
         """
 
     def check_offset_delete(self) -> None:
-        """Let offsets be deleted at all, or raise.
+        """Check that the group's state allows deleting offsets.
 
         Raises:
             ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
         """
 
     def check_delete(self) -> None:
-        """Let the group be deleted, or raise.
+        """Check that the group can be deleted.
 
         Raises:
             ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
         """
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Whether a member may read the topic: its offsets do not expire and cannot be deleted then."""
+        """Whether a member subscribes to the topic. If so, its offsets cannot expire or be deleted."""
 
     def offsets_expire_since_ms(self, commit_ms: int) -> int | None:
         """Return the wall time from which an offset's retention counts; None while it must not expire.
 
-        An empty group's offsets count from when it became empty, of an active one's topics that nobody
-        subscribes to from the commit (KIP-211).
+        Retention starts when the group becomes empty, or at the commit for the unsubscribed topics of an
+        active group (KIP-211).
         """
 
     def tombstones(self) -> list[CoordinatorRecord]:
-        """Return the records that make a restart forget the group."""
+        """Return the tombstones that delete the group."""
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """A member showed that it lives by another request, a commit: restart its session."""
+        """Treat a member's offset commit as a heartbeat, if the protocol allows it."""

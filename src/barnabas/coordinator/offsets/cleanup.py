@@ -1,12 +1,10 @@
-"""Offsets that have outlived their use: past their retention, or of a topic that is gone.
+"""Deletes expired offsets and the offsets of deleted topics.
 
-An offset's retention counts from when its group became empty; in a group with members, from the commit, once
-no member is subscribed to its topic any more (KIP-211). A group that is empty and has no offsets left goes
-too.
+Retention starts when the group becomes empty. In a group with members, it starts at the commit and applies
+only to topics without subscribers (KIP-211). An empty group without offsets is deleted too.
 
-Each shard looks through its groups every `offsets.retention.check.interval.ms`. Shards that were loaded
-together do so a little apart, and none writes more than a little at once, so that a broker with many groups
-does not stand still for them.
+Each shard scans its groups every `offsets.retention.check.interval.ms`. The scans are staggered and write in
+small chunks, so that they do not stall a broker with many groups.
 """
 
 from __future__ import annotations
@@ -29,13 +27,13 @@ _log = logging.getLogger(__name__)
 _MS_PER_MINUTE: Final = 60_000
 
 _APART_MS: Final = 20
-"""Between the checks of two shards that were loaded at the same time."""
+"""Delay between the scans of shards that were loaded together."""
 
 TOMBSTONES_MAX: Final = 2_000
-"""What one turn writes: some 30 ms in which nobody else is served. More follow _APART_MS later."""
+"""Tombstones per step, which blocks the event loop for about 30 ms. Steps are _APART_MS apart."""
 
 LOOKED_AT_MAX: Final = 50_000
-"""Offsets that one turn looks at, which takes half of that."""
+"""Offsets scanned per step, which takes about 15 ms."""
 
 _EXPIRE: Final = "expire offsets"
 EXPIRE_MORE: Final = "expire more offsets"
@@ -43,7 +41,7 @@ _DROP: Final = "drop offsets of deleted topics"
 
 
 def schedule_expiry(offsets: GroupOffsets, partition: int) -> None:
-    """Look for expired offsets from now on, first after one interval."""
+    """Schedule the periodic expiration scan, starting after one interval."""
     interval_ms = offsets.context.config_of("").offsets_retention_check_interval_ms
     _schedule(offsets, interval_ms + min(partition * _APART_MS, interval_ms))
 
@@ -58,12 +56,12 @@ def _schedule(offsets: GroupOffsets, delay_ms: int) -> None:
 
 
 def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | None = None) -> Outcome[None]:
-    """Return the tombstones of offsets that have expired, and of groups that hold nothing any more.
+    """Return the tombstones of expired offsets, and of empty groups without offsets.
 
-    There are at most TOMBSTONES_MAX; the rest of the groups is looked at a little later.
+    Stops at TOMBSTONES_MAX and schedules the remaining groups for later.
 
     Args:
-        group_ids: what is left to look at; None for all groups.
+        group_ids: the groups still to scan; None for all groups.
     """
     left = deque(offsets.groups) if group_ids is None else group_ids
     records: list[CoordinatorRecord] = []
@@ -121,15 +119,15 @@ def _is_expired(offset: CommittedOffset, group: Group, now_ms: int, retention_ms
 
 
 def schedule_drop(offsets: GroupOffsets, deleted: Mapping[str, bytes]) -> None:
-    """Drop the offsets of deleted topics (name -> topic id) with the next turn, again until it is done."""
+    """Schedule the deletion of the offsets of deleted topics (name -> topic id)."""
     offsets.deleted_topics.update(deleted)
     offsets.context.timers.schedule(_DROP, 0, lambda _: drop_offsets_of_deleted_topics(offsets))
 
 
 def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
-    """Return the tombstones of offsets whose topics were deleted, those of open transactions too.
+    """Return the tombstones of deleted topics' offsets, including pending transactional ones.
 
-    There are at most TOMBSTONES_MAX; more follow a little later.
+    Stops at TOMBSTONES_MAX and schedules the rest for later.
     """
     deleted = dict(offsets.deleted_topics)
     found = list(islice(_of_deleted_topics(offsets, deleted), TOMBSTONES_MAX))
@@ -150,7 +148,7 @@ def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
 
 
 def _of_deleted_topics(offsets: GroupOffsets, deleted: Mapping[str, bytes]) -> Iterator[tuple[str, str, int]]:
-    """Yield group, topic and partition; what open transactions would commit too comes again."""
+    """Yield (group, topic, partition). Pending transactional offsets can cause duplicates."""
     for table in (offsets.committed, *offsets.pending.tables()):
         for group_id, topics in table.by_group.items():
             for topic in deleted.keys() & topics.keys():

@@ -1,8 +1,8 @@
-"""Committing offsets, within a transaction or not, and deleting them.
+"""OffsetCommit, TxnOffsetCommit and OffsetDelete for one shard.
 
-What is asked for has passed the handler: topics exist and have name and id. Here the group decides who may
-commit, and each partition gets a record. Of a group that does not exist only those may commit who do not
-claim to be a member: replaying the record then makes a group that holds nothing but offsets.
+The handler has already checked that the topics exist and resolved their names and ids. The group validates
+the committer, and each partition gets a record. Only non-members may commit to a missing group; replaying the
+record then creates a simple group.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ _NONE: Final = ErrorCode.NONE
 _METADATA_TOO_LARGE: Final = ErrorCode.OFFSET_METADATA_TOO_LARGE
 
 VALUE_VERSION: Final = 4
-"""Of OffsetCommitValue: the one with topic ids, which Apache Kafka 4.4 writes."""
+"""The OffsetCommitValue version with topic ids, which Apache Kafka 4.4 writes."""
 
 _VALUE_VERSION_WITH_EXPIRY: Final = 1
-"""The only one that can say when an offset expires by the client's wish."""
+"""The only version that stores a client-requested expiration time."""
 
 _LATEST_MS: Final = 2**63 - 1
-"""An offset that is to be kept longer than time can be told is kept as long as that."""
+"""Expiration timestamps are capped at the int64 maximum."""
 
 _FIRST_WITH_GROUP_ID_NOT_FOUND: Final = 9
 _FIRST_TXN_WITH_GROUP_ERRORS: Final = 6
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
 def commit_offsets(
     offsets: GroupOffsets, request: messages.OffsetCommitRequest, api_version: int, now_ms: int
 ) -> Outcome[messages.OffsetCommitResponse]:
-    """Commit what a member, or a consumer without membership, asks for.
+    """Commit offsets for a member or a standalone consumer.
 
     Raises:
-        ApiError: nobody may commit so: see `Group.check_offset_commit`; GROUP_ID_NOT_FOUND or, before version
-            9, ILLEGAL_GENERATION for members of a group that does not exist.
+        ApiError: as `Group.check_offset_commit`; GROUP_ID_NOT_FOUND or, before version 9, ILLEGAL_GENERATION
+            for members of a group that does not exist.
     """
     group_id = request.group_id
     group = offsets.groups.get(group_id)
@@ -108,10 +108,10 @@ def _transactional_result(
 def commit_transactional_offsets(
     offsets: GroupOffsets, request: messages.TxnOffsetCommitRequest, api_version: int, now_ms: int
 ) -> Outcome[messages.TxnOffsetCommitResponse]:
-    """Commit offsets that count when the producer's transaction is committed (KIP-98).
+    """Store offsets that take effect when the producer's transaction commits (KIP-98).
 
     Raises:
-        ApiError: as for `commit_offsets`; errors that the request's version does not know are
+        ApiError: as for `commit_offsets`; errors that the request's version does not support become
             ILLEGAL_GENERATION.
     """
     group = offsets.groups.get(request.group_id)
@@ -156,7 +156,7 @@ def commit_transactional_offsets(
 
 
 class _Commit:
-    """The records of one commit as they come together."""
+    """Collects the records of one commit."""
 
     __slots__ = ("_check", "_expire_timestamp_ms", "_group_id", "_metadata_max", "_now_ms", "records")
 
@@ -182,7 +182,7 @@ class _Commit:
             result: returns the entry for a partition index and, if it was refused, an error code.
 
         Raises:
-            ApiError: the whole commit fails with one partition: STALE_MEMBER_EPOCH.
+            ApiError: STALE_MEMBER_EPOCH for one partition, which fails the whole commit.
         """
         name, topic_id, check = topic.name, topic.topic_id, self._check
         version = VALUE_VERSION
@@ -198,7 +198,7 @@ class _Commit:
                 continue
             if check is not None:
                 check(name, topic_id, index)
-            # Filled in as the decoders do it: their constructors take three times as long.
+            # Bypass the constructors, as the decoders do: they take three times as long.
             key = new(key_class)
             key.group = self._group_id
             key.topic = name
@@ -221,7 +221,7 @@ class _Commit:
 
 
 def _java_length(text: str) -> int:
-    """Return how many UTF-16 units a text has: what `offset.metadata.max.bytes` counts in Apache Kafka."""
+    """Return the length in UTF-16 code units, which `offset.metadata.max.bytes` limits in Apache Kafka."""
     return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 

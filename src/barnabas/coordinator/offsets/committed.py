@@ -1,7 +1,7 @@
-"""The committed offsets of a shard's groups, and those of transactions that are not decided yet.
+"""The committed and the pending transactional offsets of a shard's groups.
 
-Both are nested tables: group, topic, partition. A flat table by (group, topic, partition) was rejected: a
-group's offsets are fetched, expired and deleted together, and its topics are asked for by name.
+Both are nested by group, topic and partition instead of using a flat key, because a group's offsets are
+fetched, expired and deleted together, and looked up by topic name.
 """
 
 from __future__ import annotations
@@ -20,11 +20,10 @@ class CommittedOffset:
     """What a group committed for one partition.
 
     Attributes:
-        record_offset: of the record that says so.
+        record_offset: log offset of the commit record.
         commit_timestamp_ms: wall time of the commit.
-        expire_timestamp_ms: when it expires by the client's own wish (OffsetCommit v2-4); -1: by the
-            broker's.
-        topic_id: zeros when the record is of an older broker's.
+        expire_timestamp_ms: client-requested expiration (OffsetCommit v2-4); -1 for broker retention.
+        topic_id: zeros if an older broker wrote the record.
     """
 
     __slots__ = (
@@ -41,7 +40,7 @@ class CommittedOffset:
         self.update(value, record_offset)
 
     def update(self, value: messages.OffsetCommitValue, record_offset: int) -> None:
-        """Take every field from a commit."""
+        """Overwrite all fields from a commit record."""
         self.record_offset = record_offset
         self.committed_offset = value.offset
         self.leader_epoch = value.leader_epoch
@@ -52,11 +51,11 @@ class CommittedOffset:
 
 
 class OffsetTable:
-    """Offsets by group, topic and partition; tables that become empty go.
+    """Offsets by group, topic and partition; empty inner tables are removed.
 
     Attributes:
-        by_group: to be read only.
-        count: of all offsets.
+        by_group: read-only for callers.
+        count: total number of offsets.
     """
 
     __slots__ = ("by_group", "count")
@@ -66,7 +65,6 @@ class OffsetTable:
         self.count = 0
 
     def get(self, group_id: str, topic: str, partition: int) -> CommittedOffset | None:
-        """Return an offset; None when there is none."""
         topics = self.by_group.get(group_id)
         if topics is None:
             return None
@@ -74,7 +72,6 @@ class OffsetTable:
         return None if partitions is None else partitions.get(partition)
 
     def put(self, group_id: str, topic: str, partition: int, offset: CommittedOffset) -> None:
-        """Set an offset."""
         topics = self.by_group.get(group_id)
         if topics is None:
             topics = self.by_group[group_id] = {}
@@ -86,7 +83,7 @@ class OffsetTable:
         partitions[partition] = offset
 
     def remove(self, group_id: str, topic: str, partition: int) -> None:
-        """Forget an offset; nothing happens when there is none."""
+        """Remove an offset if it exists."""
         topics = self.by_group.get(group_id, {})
         partitions = topics.get(topic, {})
         if partitions.pop(partition, None) is None:
@@ -105,10 +102,10 @@ class OffsetTable:
 
 
 class PendingOffsets:
-    """Offsets of open transactions, which count when their transaction is committed (KIP-98).
+    """Offsets of open transactions, which take effect when their transaction commits (KIP-98).
 
-    Several transactions may have one for the same partition. The table by group answers, in constant time,
-    whether a partition waits for any.
+    Several transactions may have one for the same partition. An index by group shows in constant time whether
+    a partition has pending offsets.
     """
 
     __slots__ = ("_by_producer", "_producers")
@@ -120,21 +117,21 @@ class PendingOffsets:
     def add(
         self, producer_id: int, group_id: str, topic: str, partition: int, offset: CommittedOffset
     ) -> None:
-        """Note what a transaction would commit."""
+        """Add a pending offset to a producer's transaction."""
         self._by_producer.setdefault(producer_id, OffsetTable()).put(group_id, topic, partition, offset)
         group = self._producers.setdefault(group_id, {})
         group.setdefault((topic, partition), set()).add(producer_id)
 
     def has_group(self, group_id: str) -> bool:
-        """Whether a group has any."""
+        """Whether a group has pending offsets."""
         return group_id in self._producers
 
     def partitions(self, group_id: str) -> dict[tuple[str, int], set[int]]:
-        """Return (topic, partition) -> producer ids of a group; to be read only."""
+        """Return (topic, partition) -> producer ids for a group. Callers must not modify it."""
         return self._producers.get(group_id, {})
 
     def drop(self, group_id: str, topic: str, partition: int) -> None:
-        """Forget what any transaction would commit for a partition."""
+        """Remove a partition's pending offsets from all transactions."""
         group = self._producers.get(group_id, {})
         for producer_id in group.pop((topic, partition), ()):
             self._by_producer[producer_id].remove(group_id, topic, partition)
@@ -142,7 +139,7 @@ class PendingOffsets:
             self._producers.pop(group_id, None)
 
     def take(self, producer_id: int) -> OffsetTable:
-        """Remove and return what a transaction would commit, when it has ended."""
+        """Remove and return the pending offsets of a transaction that has ended."""
         table = self._by_producer.pop(producer_id, OffsetTable())
         for group_id, topic, partition, _ in table:
             group = self._producers[group_id]

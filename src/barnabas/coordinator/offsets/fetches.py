@@ -1,7 +1,7 @@
 """Reading committed offsets.
 
-A group that does not exist has committed nothing, which is no error. What an open transaction is about to
-commit is hidden, unless the reader says that it would rather wait for that (RequireStable, KIP-447).
+A missing group has no offsets, which is not an error. Pending transactional offsets are hidden; with
+RequireStable, their partitions get a retriable error instead (KIP-447).
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from barnabas.protocol import messages
 NO_OFFSET = -1
 
 _PARTITION_BYTES = 100
-"""What a partition is counted with besides its metadata: one million of them may be asked for at once."""
+"""Size charged per partition, excluding metadata; allows one million partitions per request."""
 
 
 class AnswerRoom:
-    """How much more may go into the answer of one request."""
+    """The remaining size budget of one response."""
 
     __slots__ = ("_bytes_left",)
 
@@ -30,10 +30,10 @@ class AnswerRoom:
         self._bytes_left = bytes_max
 
     def take(self, partitions: int, metadata_bytes: int) -> None:
-        """Count what is about to be told.
+        """Charge partitions and their metadata to the budget.
 
         Raises:
-            ApiError: INVALID_REQUEST: it is too much.
+            ApiError: INVALID_REQUEST: the budget is exceeded.
         """
         self._bytes_left -= partitions * _PARTITION_BYTES + metadata_bytes
         if self._bytes_left < 0:
@@ -49,16 +49,16 @@ def fetch_offsets(
     require_stable: bool,
     room: AnswerRoom,
 ) -> messages.OffsetFetchResponseOffsetFetchResponseGroup:
-    """Answer one group of an OffsetFetch.
+    """Return the offsets of one group in an OffsetFetch.
 
     Args:
-        request: its topics have names; None asks for all. A topic id that is not that of the commit hides it:
-            the topic was made anew since.
-        require_stable: partitions with an undecided transaction answer UNSTABLE_OFFSET_COMMIT.
-        room: of the whole request.
+        request: its topics have names; None means all topics. An offset with another topic id is hidden,
+            because the topic was recreated.
+        require_stable: partitions with pending offsets get UNSTABLE_OFFSET_COMMIT.
+        room: the budget of the whole response.
     Raises:
-        ApiError: who claims to be a member is none: UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH; there is no more
-            room: INVALID_REQUEST.
+        ApiError: UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH for an invalid member; INVALID_REQUEST if the budget
+            is exceeded.
     """
     group_id = request.group_id
     group = offsets.groups.get(group_id)
@@ -123,7 +123,7 @@ def _answer(
 def no_offset(
     number: int, error: ErrorCode = ErrorCode.NONE
 ) -> messages.OffsetFetchResponseOffsetFetchResponsePartitions:
-    """Return the answer for a partition of which there is nothing to tell, or not now."""
+    """Return the response entry for a partition whose offset is missing or unavailable."""
     return messages.OffsetFetchResponseOffsetFetchResponsePartitions(
         partition_index=number, committed_offset=NO_OFFSET, metadata="", error_code=error
     )

@@ -1,7 +1,6 @@
-"""The offsets part of a shard: what is committed, and the operations on it.
+"""A shard's offset state, and the replay that alone changes it.
 
-What each operation does stands in a file of its own: committing, fetching, cleaning up. Here is the state
-    they work on, and the replay that alone changes it.
+The operations are in `commits.py`, `fetches.py` and `cleanup.py`.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ class GroupOffsets:
 
     Args:
         groups: all groups of the shard.
-        get_or_create: makes the group that is asked for, when there is none, as one that only holds offsets.
+        get_or_create: creates a simple group for offsets of an unknown group.
 
     Attributes:
-        committed: offsets that count.
-        pending: offsets of transactions that are not decided.
-        deleted_topics: name -> topic id of those whose offsets are still to be dropped.
+        committed: offsets in effect.
+        pending: offsets of open transactions.
+        deleted_topics: name -> topic id of deleted topics whose offsets are still to be dropped.
         commits, expirations, deletions: offsets, counted since the shard was loaded.
     """
 
@@ -58,16 +57,16 @@ class GroupOffsets:
         self.deletions = 0
 
     def tombstones(self, group_id: str) -> list[CoordinatorRecord]:
-        """Return the records that drop all offsets of a group, those of open transactions too."""
+        """Return the tombstones of all of a group's offsets, including pending ones."""
         topics = self.committed.by_group.get(group_id, {})
         partitions = {(topic, number): None for topic, numbers in topics.items() for number in numbers}
         partitions |= dict.fromkeys(self.pending.partitions(group_id))
         return [offset_tombstone(group_id, topic, number) for topic, number in partitions]
 
-    # What changes the state
+    # Replay
 
     def replay(self, key: Any, value: Any, offset: int, producer_id: int) -> None:
-        """Take over the record of a commit, or its tombstone.
+        """Apply an offset commit record or its tombstone.
 
         Args:
             key, value: of record types 0 or 1.
@@ -92,7 +91,10 @@ class GroupOffsets:
             self.committed.put(key.group, key.topic, key.partition, CommittedOffset(value, offset))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """Let a transaction's offsets count, unless a later record said otherwise; or drop them."""
+        """Commit or discard a transaction's offsets.
+
+        An offset committed later in the log takes precedence.
+        """
         ended = self.pending.take(producer_id)
         if not committed:
             return
@@ -103,5 +105,4 @@ class GroupOffsets:
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> CoordinatorRecord:
-    """Return the record that drops one offset."""
     return CoordinatorRecord(messages.OffsetCommitKey(group=group_id, topic=topic, partition=partition), None)

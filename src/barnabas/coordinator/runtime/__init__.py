@@ -1,1 +1,1 @@
-"""What runs a coordinator, whatever it coordinates."""
+"""The runtime shared by all coordinators."""

@@ -1,7 +1,7 @@
-"""What a client of a coordinator is told when the coordinator could not append.
+"""Maps append errors to coordinator errors.
 
-Errors of an append are those of a produce. A client of a group knows other ones: whether it should look for
-another coordinator, or come back later.
+An append fails with produce errors, but clients of a coordinator expect errors that make them find another
+coordinator or retry.
 """
 
 from __future__ import annotations
@@ -26,5 +26,5 @@ _TOLD: Final[Mapping[ErrorCode, ErrorCode]] = {
 
 
 def told_error(append_error: ErrorCode) -> ErrorCode:
-    """Return what the client is told; errors that both know are told as they are."""
+    """Return the error for the client. Unmapped errors pass through unchanged."""
     return _TOLD.get(append_error, append_error)

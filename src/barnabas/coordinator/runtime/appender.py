@@ -1,4 +1,4 @@
-"""From an operation's records to the partition's log, and from there to the state and the answer."""
+"""Appends an operation's records to the log, replays them and reports when they are committed."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from barnabas.storage.producer_state.states import AppendOrigin
 _log = logging.getLogger(__name__)
 
 _RECORD_OVERHEAD_BYTES = 32
-"""More than a record has besides key and value: length, deltas, lengths, headers."""
+"""Upper bound on a record's size beyond key and value: lengths, deltas and header count."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,10 +48,10 @@ class TransactionEnd:
 
 
 class Appender:
-    """Appends, has replayed, and tells when committed.
+    """Appends and replays records, and calls back when they are committed.
 
     Attributes:
-        appends, records, failures: counted since the start.
+        appends, records, failures: counted since startup.
     """
 
     __slots__ = ("_clock", "_codec", "_config", "_replicas", "appends", "failures", "records")
@@ -68,7 +68,7 @@ class Appender:
         self.failures = 0
 
     def append(self, hosted: AnyHosted, outcome: Outcome[Any], ended: Committed) -> None:
-        """Append an outcome's records and replay them; `ended` is told when they are committed or why not."""
+        """Append and replay an outcome's records. `ended` gets None once committed, or the error."""
         encoded = []
         room = max(COORDINATOR_WRITE_BYTES_MAX, hosted.partition.log.config.max_message_bytes)
         try:
@@ -162,10 +162,10 @@ class Appender:
         replay: Callable[[int], ApiError | None],
         ended: Committed,
     ) -> None:
-        """Append a batch; what it says is replayed at once when it is in the log.
+        """Append a batch and replay it as soon as it is in the local log.
 
         Args:
-            replay: given the batch's base offset; returns why it failed.
+            replay: takes the batch's base offset; returns an error or None.
         """
         partition = hosted.partition
         follows: list[Committed] = [ended]
@@ -218,7 +218,7 @@ class Appender:
             try:
                 shard.replay(record, offset, producer_id)
             except Exception:
-                # It is in the log: a restart passes over it and goes on, and so does this.
+                # The record is in the log. Skip it, as loading would after a restart.
                 _log.exception("%s: the record at offset %d could not be replayed", hosted, offset)
                 failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
         if outcome.replayed is not None:
@@ -244,14 +244,14 @@ def _append_request(partition: Partition, batch: bytes, codec: Codec) -> AppendP
 
 
 def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None) -> None:
-    """An append that waited is decided. What waits behind an earlier one goes on waiting there."""
+    """Run the callbacks of a completed append. Those of other pending appends keep waiting."""
     hosted.uncommitted = deque(waiting for waiting in hosted.uncommitted if waiting is not appended)
     for follows in appended:
         follows(error)
 
 
 def _runs_that_fit(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:
-    """Split records into runs that fit a batch each; one that fits none is alone, and refused later."""
+    """Split records into ranges that each fit a batch. An oversized one is alone and rejected later."""
     runs: list[range] = []
     start = 0
     size = 0

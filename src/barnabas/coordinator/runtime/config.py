@@ -10,16 +10,16 @@ from barnabas.protocol.compression import Codec
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuntimeConfig:
-    """What a runtime is made with.
+    """The settings of a coordinator runtime.
 
     Attributes:
-        topic: internal, `__consumer_offsets` say.
-        partition_count: of the topic while it does not exist.
+        topic: the internal topic, such as `__consumer_offsets`.
+        partition_count: used until the topic exists.
         commit_timeout_ms: how long an append may wait for in-sync replicas (`offsets.commit.timeout.ms`).
         codec: of the batches that are appended.
-        load_slice_ms: how long a load may hold the loop in one turn.
+        load_slice_ms: how long a load may block one event loop iteration.
         state_bytes_max: its part of `coordinator.max.state.bytes`.
-        uncounted_types: record types that do not count towards it, because no tombstone ends them.
+        uncounted_types: record types that do not count towards it, because no tombstone deletes them.
         keeps_largest: whether a key keeps counting with its largest value after it has shrunk.
     """
 

@@ -1,4 +1,4 @@
-"""One partition's coordinator with all that belongs to it: state, deadlines, what waits for commits.
+"""A shard with its runtime state: lifecycle, timers and callbacks that wait for commits.
 
                 INITIAL -- records to replay --> LOADING
 INITIAL, LOADING -- all replayed --------------> ACTIVE
@@ -24,11 +24,11 @@ from barnabas.replica.partition_state import PartitionState
 ShardT = TypeVar("ShardT", bound=Shard)
 
 Committed = Callable[[ApiError | None], None]
-"""What follows when an append is committed, or known not to be."""
+"""Called with None when an append is committed, or with the error."""
 
 
 class ShardState(Enum):
-    """How far a shard is."""
+    """The lifecycle state of a shard."""
 
     INITIAL = "Initial"
     LOADING = "Loading"
@@ -47,13 +47,13 @@ TRANSITIONS: Final[Mapping[ShardState, tuple[ShardState, ...]]] = {
 
 
 class HostedShard(Generic[ShardT]):
-    """A shard and what the runtime keeps beside it.
+    """A shard and its runtime state.
 
     Args:
         partition: the leader's view of its log.
 
     Attributes:
-        uncommitted: for each append that waits for in-sync replicas, in order: what follows.
+        uncommitted: for each append that waits for in-sync replicas, in log order: its callbacks.
     """
 
     __slots__ = ("leader_epoch", "loader", "partition", "shard", "size", "state", "timers", "uncommitted")
@@ -72,12 +72,12 @@ class HostedShard(Generic[ShardT]):
         return f"{self.partition.topic}-{self.partition.partition} ({self.state.value})"
 
     def become(self, to: ShardState) -> None:
-        """Change the state; only along TRANSITIONS."""
+        """Change the state, which TRANSITIONS must allow."""
         assert to in TRANSITIONS[self.state], f"{self} cannot become {to.value}"
         self.state = to
 
     def is_current(self, partition: Partition | None) -> bool:
-        """Whether this is the coordinator of a partition as it is now, in the same leader's reign."""
+        """Whether this shard belongs to the partition's current leader epoch and can still be hosted."""
         return (
             partition is self.partition
             and partition.leader_epoch == self.leader_epoch
@@ -86,18 +86,18 @@ class HostedShard(Generic[ShardT]):
 
     @staticmethod
     def can_host(partition: Partition) -> bool:
-        """Whether a partition's coordinator is here."""
+        """Whether the partition is online and led by this broker."""
         return partition.is_leader and partition.state is PartitionState.ONLINE
 
     def when_committed(self, follows: Committed) -> None:
-        """Call `follows` when everything appended so far is committed: at once, most of the time."""
+        """Call `follows` when all pending appends are committed, which is usually immediately."""
         if self.uncommitted:
             self.uncommitted[-1].append(follows)
         else:
             follows(None)
 
     def close(self) -> None:
-        """End deadlines, tell all who wait that this coordinator is gone."""
+        """Cancel timers and fail pending requests with NOT_COORDINATOR."""
         if self.state is ShardState.CLOSED:
             return
         was_active = self.state is ShardState.ACTIVE

@@ -1,7 +1,6 @@
-"""The topic in which a coordinator keeps its records: made when it is first needed, then followed.
+"""A coordinator's internal topic, created on first use.
 
-Groups and transactions need the same of theirs, so it stands here once. Making both at a start was rejected:
-a broker that coordinates nothing would carry a hundred empty logs.
+Creating the topics at startup would leave a broker that coordinates nothing with a hundred empty logs.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ class InternalTopic:
     """One topic of one coordinator.
 
     Args:
-        creation: how it is made.
+        creation: how to create it.
     """
 
     __slots__ = ("_controller", "_creation", "_told_failure")
@@ -32,14 +31,14 @@ class InternalTopic:
 
     @property
     def image(self) -> TopicImage | None:
-        """The topic as metadata have it now; None while it does not exist."""
+        """The topic's current metadata; None if it does not exist."""
         return self._controller.image.topics.get(self._creation.name)
 
     def ensure(self) -> None:
-        """Make it when it does not exist.
+        """Create the topic if it does not exist.
 
         Raises:
-            ApiError: COORDINATOR_NOT_AVAILABLE, with the reason why it cannot be made.
+            ApiError: COORDINATOR_NOT_AVAILABLE, with the reason why it cannot be created.
         """
         if self.image is not None:
             return
@@ -51,17 +50,17 @@ class InternalTopic:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{result.name} is being created")
         if result.error not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             if result.message != self._told_failure:
-                # Clients ask again and again; the log need not say more than once why they get no answer.
+                # Clients keep retrying, so log each failure only once.
                 self._told_failure = result.message
                 name = self._creation.name
                 _log.error("%s cannot be created: %s %s", name, result.error.name, result.message)
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, result.message)
 
     def leader_of(self, number: int) -> int:
-        """Return the broker that leads a partition, and so coordinates what belongs to it.
+        """Return the partition's leader, which is the coordinator for its keys.
 
         Raises:
-            ApiError: COORDINATOR_NOT_AVAILABLE: nobody does.
+            ApiError: COORDINATOR_NOT_AVAILABLE: it has no leader.
         """
         partition = self._controller.image.partition(self._creation.name, number)
         if partition is None or partition.leader < 0:

@@ -1,10 +1,10 @@
-"""Replaying a partition's log into a shard, in pieces, so that others are served meanwhile.
+"""Replays a partition's log into a shard, in time slices so that other requests are served meanwhile.
 
-It reads from the log's start to the end it had when the load began: nobody appends before the shard is
-active. What cannot be understood is passed over and stays in the log: record types of share and streams
-groups, and versions of a newer broker. A record that is damaged, or that the state machine refuses, is passed
-over as well and told as an error; giving up the whole partition for it, as Apache Kafka does, would stop all
-other groups in it. Only when nobody can tell where the next batch begins is the partition given up.
+It reads up to the log end offset at the start of the load, since nothing is appended until the shard is
+active. Unknown record types (streams groups) and versions from newer brokers are skipped and stay in the log.
+Corrupt records, and records that the state machine rejects, are logged as errors and skipped. Failing the
+whole partition for them, as Apache Kafka does, would stop all its other groups. The load fails only if the
+start of the next batch cannot be found.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from barnabas.system.region import LeasedFile
 _log = logging.getLogger(__name__)
 
 READ_BYTES: Final = 256 * 1024
-"""What is read at once. It is in memory before it is read (F44); a disk that is slow holds up nobody."""
+"""Bytes per read. Cold data is prefetched (F44), so a slow disk does not block the event loop."""
 
 RECORDS_PER_STEP: Final = 32
 
 
 class LoadProgress(Enum):
-    """How far a load came."""
+    """Why `LogLoader.load` returned."""
 
     DONE = "done"
     TIME_UP = "time is up"
@@ -43,16 +43,16 @@ class LoadProgress(Enum):
 
 
 class LogLoader:
-    """One load.
+    """Loads one partition.
 
     Args:
         now_us: reads the monotonic clock.
-        cold_reads: brings in what is not in memory; None: a load waits for the disk.
+        cold_reads: prefetches data that is not in the page cache; with None, loading blocks on the disk.
 
     Attributes:
         end_offset: where the load ends.
         record_count: replayed so far.
-        unknown_count: passed over, being of a kind or version that is not known.
+        unknown_count: records skipped because their type or version is unknown.
         bytes_read: so far.
         started_us: when it began; -1 before that.
     """
@@ -98,9 +98,9 @@ class LogLoader:
         self.started_us = -1
 
     def load(self, until_us: int) -> LoadProgress:
-        """Replay until the clock says so, until the end, or until something is not in memory.
+        """Replay until `until_us`, the end of the log, or data that is not in the page cache.
 
-        After COLD call `bring_in`, and this again when it is there.
+        After COLD call `bring_in`, then call this again once the data is ready.
 
         Raises:
             ApiError: the log cannot be read: KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE.
@@ -115,7 +115,7 @@ class LogLoader:
         return LoadProgress.DONE
 
     def bring_in(self, ready: Callable[[], None]) -> None:
-        """Have helpers read what is not in memory; `ready` is called when it is there, or cannot be read."""
+        """Prefetch the cold data on a worker thread. `ready` is called on success or failure."""
         assert self._cold_reads is not None
         if isinstance(self._cold, ColdReadError):
             self._cold_reads.read_all(self._cold, ready)
@@ -125,13 +125,13 @@ class LogLoader:
         self._cold_reads.read(leased, position, length, lambda _: ready())
 
     def _replay_all(self) -> Iterator[bool]:
-        """Replay from here to the end; yield whether what comes next must be brought in first."""
+        """Replay the log in steps, yielding True when the next data must be prefetched."""
         log = self._log
         offset = log.log_start_offset
         tries_left = tries_max = 0 if self._cold_reads is None else COLD_READ_TRIES_MAX
         while offset < self.end_offset:
             if offset < log.log_start_offset:
-                offset = log.log_start_offset  # retention took what was to come
+                offset = log.log_start_offset  # retention deleted the unread records
                 continue
             data = self._read(offset, may_wait=tries_left == 0)
             if data is None:
@@ -149,7 +149,7 @@ class LogLoader:
                     for _ in self._replay_batch(data, position, header, offset):
                         yield False
             except DecodeError as error:
-                # Where the next batch begins cannot be told; all that follows would be forgotten.
+                # The next batch cannot be located, and stopping here would lose all later records.
                 raise ApiError(
                     ErrorCode.CORRUPT_MESSAGE, f"{log.name} is corrupt after offset {reached}: {error}"
                 ) from None
@@ -159,7 +159,7 @@ class LogLoader:
             offset = reached
 
     def _read(self, offset: int, *, may_wait: bool) -> bytes | None:
-        """Return batches from an offset on; None at the end, or with `_cold` set to what is not in memory."""
+        """Return batches from an offset; None at the end, or on cold data, which sets `_cold`."""
         log = self._log
         self._cold = None
         try:
@@ -233,7 +233,7 @@ class LogLoader:
         except DecodeError as error:
             self._damaged(record.offset, error)
         except Exception:
-            # A fault of ours. A live replay goes on as well, so that both end in the same state.
+            # An internal error. Live replay also skips the record, so both reach the same state.
             _log.exception("%s: the record at offset %d could not be replayed", self._log.name, record.offset)
         else:
             self.record_count += 1

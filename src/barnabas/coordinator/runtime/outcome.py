@@ -1,13 +1,12 @@
-"""What an operation of a coordinator comes to: records to append, an answer, and what follows.
+"""The result of a coordinator operation: records to append, a response and callbacks.
 
-A coordinator is a state machine that never writes: an operation reads its state and says which records would
-bring it on. The runtime appends them, has them replayed, which alone changes what a restart must know again,
-and sends the answer once they are committed. So a live coordinator and one that starts take one path, and an
-append that fails leaves the state as it was.
+An operation reads the shard's state and returns records; it never writes. The runtime appends and replays
+them, and sends the response once they are committed. Only replay changes persistent state, so a live
+coordinator and a loading one share one code path, and a failed append leaves the state unchanged.
 
-What nobody needs after a restart (who waits for a rebalance, session timers) is changed in place.
+State that need not survive a restart, such as pending joins and session timers, is changed in place.
 
-Answering within the operation was rejected: a commit would be acknowledged before it is in the log.
+Operations do not respond themselves, because a commit would be acknowledged before it is in the log.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from barnabas.protocol.structures import Message
 Response = TypeVar("Response")
 
 Reply = Callable[[Response], None]
-"""How an operation that waits answers later; called at most once."""
+"""The callback for a deferred response; called at most once."""
 
 
 @dataclass(slots=True)  # one per committed offset, and a frozen one takes three times as long to create
@@ -39,22 +38,21 @@ class CoordinatorRecord:
 
 @dataclass(slots=True, kw_only=True)  # one per request; not frozen for the same reason
 class Outcome(Generic[Response]):
-    """What to append and what to answer.
+    """The records to append and the response to send.
 
     Attributes:
         records: appended as one batch, all or none, then replayed in order.
-        response: sent when the records are committed; None when the operation has kept a Reply instead, or
-            nobody waits.
-        replayed: called once, right behind the replay of the records, before anything else runs: for what is
-            not in them and may not lag behind them, such as deadlines. Commits may take long, and others see
-            the state meanwhile. Not called when nothing was appended; only with `is_atomic`.
-        appended: called once, before the response goes out: with None when the records are committed and
-            replayed, with the error when they could not be appended or it is not known in time whether they
-            are committed. For waiters that this outcome answers.
+        response: sent when the records are committed; None if the operation deferred its Reply or needs no
+            response.
+        replayed: called once, immediately after replay, for in-memory state such as timers that must not lag
+            behind the records: the commit can take long, and other operations see the state meanwhile. Not
+            called if nothing was appended. Requires `is_atomic`.
+        appended: called once, before the response is sent, to complete other pending requests. Gets None if
+            the records are committed and replayed, or the error if the append failed or timed out.
         producer: (producer id, producer epoch) of a transaction the records belong to.
         is_atomic: False lets records that do not fit one batch go into several, each appended or not on its
-            own: for clean-ups that can be done again.
-        is_required: it finishes what was begun, so the coordinator's memory limit does not refuse it.
+            own: for cleanup that can be retried.
+        is_required: it completes work already started, so the coordinator's memory limit does not refuse it.
     """
 
     records: Sequence[CoordinatorRecord] = ()
@@ -67,16 +65,16 @@ class Outcome(Generic[Response]):
 
 
 class Timers(Protocol):
-    """Deadlines of one shard. They end when it is unloaded; firing runs the operation as any other.
+    """The timers of one shard, cancelled when it is unloaded.
 
-    An operation that fails to append when it fires is tried again after a while.
+    A timer runs its operation like a request. If the append fails, the operation is retried after a delay.
     """
 
     def schedule(self, key: Hashable, delay_ms: int, operation: Callable[[int], Outcome[None]]) -> None:
-        """Call `operation(now_ms)` after a while; a timer with this key is replaced."""
+        """Run `operation(now_ms)` after `delay_ms`, replacing any timer with this key."""
 
     def cancel(self, key: Hashable) -> None:
-        """Forget a timer; nothing happens when there is none."""
+        """Cancel a timer if it exists."""
 
     def is_scheduled(self, key: Hashable) -> bool:
-        """Whether a timer with this key waits."""
+        """Whether a timer with this key is pending."""

@@ -1,10 +1,10 @@
-"""The bytes of a coordinator's records, as they lie in an internal topic.
+"""The encoding of coordinator records in internal topics.
 
-A key starts with its type as an int16 and goes on with the key message in version 0; a value starts with its
+A key starts with its type as an int16 followed by the key message in version 0; a value starts with its
 version as an int16. A tombstone has no value.
 
-Whoever reads must expect types and versions of a newer broker. They cannot be understood, so they are told by
-an exception of their own and the reader passes over them; they stay in the log.
+Types and versions from a newer broker raise UnknownRecordError, so that readers can skip them. They stay in
+the log.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class RecordCodec:
     """Encodes and decodes the records of one kind of coordinator.
 
     Args:
-        file: the catalogue's, `group_records` for example.
+        file: the schema catalogue file, such as `group_records`.
     """
 
     __slots__ = ("_classes", "_keys", "_values")
@@ -58,8 +58,8 @@ class RecordCodec:
         """Return a record; its messages may be views of the buffers.
 
         Raises:
-            UnknownRecordError: nothing is wrong with it but that it is of another broker's making.
-            DecodeError: malformed or cut.
+            UnknownRecordError: its type or version is not supported.
+            DecodeError: malformed or truncated.
         """
         if key is None or len(key) < _INT16.size:
             raise DecodeError(f"coordinator record with a key of {0 if key is None else len(key)} bytes")

@@ -1,16 +1,15 @@
-"""Runs coordinators: one state machine for each partition of an internal topic, and its log below.
+"""The coordinator runtime: one log-backed state machine (shard) per partition of an internal topic.
 
-A request names a group (or a transactional id); its hash names the partition. The operation reads the shard's
-state and returns an Outcome. The runtime appends the records as one batch, has the shard replay them, and
-answers when they are committed. A start replays the same records through the same `replay`, so that a live
-coordinator and a restarted one cannot differ.
+A request's group id or transactional id is hashed to a partition. The operation reads that shard's state and
+returns an Outcome. The runtime appends its records as one batch, replays them, and responds when they are
+committed. Loading uses the same `replay`, so a live coordinator and a restarted one cannot differ.
 
-Operations of a shard run one after the other. One that is started from within another, by an answer that lets
-a connection go on with its next request say, waits until that one is through.
+Operations run one at a time. One that is started from within another, for example when a response lets a
+connection process its next request, is queued until the first finishes.
 
-Apache Kafka changes the state before it appends, keeps snapshots to take that back, and gathers records of
-several requests for a batch. Here the append comes first: on one loop nothing can come between the two, so
-there is nothing to take back, and a shard is plain dictionaries. See ADR 0010.
+Apache Kafka changes state before it appends, keeps snapshots for rollback, and batches records from several
+requests. Here the append comes first. On a single event loop nothing can run between append and replay, so no
+rollback is needed and a shard is plain dictionaries. See ADR 0010.
 """
 
 from __future__ import annotations
@@ -45,27 +44,27 @@ ShardT = TypeVar("ShardT", bound=Shard)
 Response = TypeVar("Response")
 
 KEYS_REMEMBERED_MAX: Final = 4096
-"""Keys whose partition is remembered; the hash of a key takes as long as ten look-ups."""
+"""Size of the key-to-partition cache. Hashing a key costs as much as ten lookups."""
 
 KEY_CHARS_REMEMBERED_MAX: Final = 1_000_000
 
 FIRST_LOAD_US: Final = 20_000
-"""How long a request that finds its partition not loaded waits for that, before it is sent away."""
+"""How long a request loads its shard inline before failing with COORDINATOR_LOAD_IN_PROGRESS."""
 
 TELL_LOAD_FROM_US: Final = 1_000_000
-"""Loads that take longer are told in the log, and how far they are each time this has passed."""
+"""Loads that take longer than this log their progress, at this interval."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuntimeStatistics:
-    """What a runtime holds and did.
+    """Metrics of a coordinator runtime.
 
     Attributes:
         shards: by state.
-        loads, load_us: finished ones, and the time from their beginning to their end.
+        loads, load_us: the number and total elapsed time of completed loads.
         appends, records: batches and records that were appended.
         append_failures: operations whose append failed.
-        timers: deadlines that wait.
+        timers: pending timers.
     """
 
     shards: dict[str, int]
@@ -82,12 +81,12 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     Args:
         codec: of the topic's records.
-        make_shard: (partition number, timers of the shard) -> a shard without state.
-        call_soon: runs a call in a later turn of the loop.
-        cold_reads: brings in what a load reads (F44); None: a load waits for the disk.
+        make_shard: (partition number, timers of the shard) -> an empty shard.
+        call_soon: runs a call in a later event loop iteration.
+        cold_reads: prefetches the data that a load reads (F44); with None, loading blocks on the disk.
 
     Attributes:
-        on_loaded: called when no shard waits to be loaded any more.
+        on_loaded: called when no shard is left to load.
     """
 
     def __init__(
@@ -129,7 +128,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._load_us = 0
         self.on_loaded: Callable[[], None] | None = None
 
-    # Where a key belongs
+    # Key to partition mapping
 
     def partition_of(self, key: str) -> int:
         """Return the partition that coordinates a key."""
@@ -142,10 +141,10 @@ class CoordinatorRuntime(Generic[ShardT]):
         return known
 
     def topic_is(self, topic_id: bytes, partition_count: int) -> None:
-        """Tell which topic there is now.
+        """Set the internal topic's id and partition count.
 
-        One that grows changes nothing until the next start, as with Apache Kafka: keys would be looked for in
-        other partitions than their records lie in.
+        As in Apache Kafka, added partitions are ignored until restart, because keys would map to partitions
+        that do not hold their records.
         """
         if topic_id != self._topic_id:
             self._topic_id = topic_id
@@ -161,12 +160,11 @@ class CoordinatorRuntime(Generic[ShardT]):
         reply: Reply[Response],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run an operation that may change the state: `operation(shard, now_ms)`, now in wall time.
+        """Run an operation that may change the state: `operation(shard, now_ms)`, in wall time.
 
         Exactly one of `reply` and `failed` is called, perhaps before this returns; neither when the outcome
-        has no response. An ApiError that the operation raises goes to `failed`, as does the reason why
-        nothing could be appended or is coordinated here: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS,
-        COORDINATOR_NOT_AVAILABLE.
+        has no response. `failed` gets any ApiError from the operation or its append, or NOT_COORDINATOR,
+        COORDINATOR_LOAD_IN_PROGRESS or COORDINATOR_NOT_AVAILABLE.
         """
         try:
             hosted = self._active(self.partition_of(key))
@@ -182,7 +180,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         reply: Reply[Response],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run an operation that changes nothing; it is answered when all that it saw is committed."""
+        """Run a read-only operation, and respond once the state that it read is committed."""
         try:
             hosted = self._active(self.partition_of(key))
         except ApiError as error:
@@ -198,19 +196,19 @@ class CoordinatorRuntime(Generic[ShardT]):
     def _refuse(
         self, hosted: HostedShard[ShardT], error: ApiError, failed: Callable[[ApiError], None]
     ) -> None:
-        """An error such as PRODUCER_FENCED is also a statement about the state, which must be committed."""
+        """Fail a request once the log is committed: errors such as PRODUCER_FENCED also expose state."""
         if error.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING and hosted.partition.is_under_min_isr:
-            # That is fatal for a producer, and this broker may be cut off and replaced without knowing it.
+            # This error is fatal for a producer, and this broker may be an isolated stale leader.
             error = ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         self._appender.when_committed(hosted, lambda lost: failed(lost or error))
 
     def end_transaction(
         self, number: int, end: TransactionEnd, ended: Callable[[ApiError | None], None]
     ) -> None:
-        """Append the marker of a transaction's end to a partition and let the shard follow it.
+        """Append a transaction marker to a partition and replay it.
 
         Args:
-            ended: told when the marker is committed, or why it could not be appended.
+            ended: called with None when the marker is committed, or with the error.
         """
         try:
             hosted = self._active(number)
@@ -233,7 +231,7 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     @property
     def has_all(self) -> bool:
-        """Whether every key is known that there is: all partitions with records are led here, and loaded."""
+        """Whether this broker leads every partition of the topic and has loaded all non-empty ones."""
         for number in range(self._partition_count):
             partition = self._replicas.partitions.by_name.get((self.config.topic, number))
             if partition is None or not HostedShard.can_host(partition):
@@ -270,7 +268,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         finally:
             self._is_running = False
             if self._waiting:
-                # An answer failed, by a fault of ours; who waits behind it shall not.
+                # A callback raised an internal error. Still run the operations queued after it.
                 self._call_soon(self._run_waiting)
 
     def _run_one(
@@ -322,7 +320,7 @@ class CoordinatorRuntime(Generic[ShardT]):
     # Loading and unloading
 
     def load_all(self) -> None:
-        """Begin to load every partition that has records, in later turns of the loop."""
+        """Start loading every non-empty partition in later event loop iterations."""
         for number in range(self._partition_count):
             partition = self._replicas.partitions.by_name.get((self.config.topic, number))
             if partition is not None and partition.log.log_end_offset > partition.log.log_start_offset:
@@ -332,19 +330,21 @@ class CoordinatorRuntime(Generic[ShardT]):
                     _log.debug("%s-%d cannot be loaded yet: %s", self.config.topic, number, error)
 
     def partitions_changed(self) -> None:
-        """Unload what is not led here any more: metadata changed, or a log directory failed."""
+        """Unload stale shards after a metadata change or a log directory failure."""
         for number, hosted in list(self._hosted.items()):
             if not hosted.is_current(self._replicas.partitions.by_name.get((self.config.topic, number))):
                 self._unload(number)
 
     def stop(self) -> None:
-        """Unload everything; who waits is told NOT_COORDINATOR, who comes later COORDINATOR_NOT_AVAILABLE."""
+        """Unload all shards.
+
+        Pending requests fail with NOT_COORDINATOR, later ones with COORDINATOR_NOT_AVAILABLE.
+        """
         self.is_stopped = True
         for number in list(self._hosted):
             self._unload(number)
 
     def statistics(self) -> RuntimeStatistics:
-        """Return gauges and counts."""
         shards = {state.value: 0 for state in ShardState}
         for hosted in self._hosted.values():
             shards[hosted.state.value] += 1
@@ -363,7 +363,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         hosted = self._hosted_at(number)
         if hosted.state is ShardState.INITIAL:
-            # Most partitions hold little: no reason to send anybody away for that.
+            # Most partitions are small, so try to load this one now instead of failing the request.
             self._loading.remove(hosted)
             self._loading.appendleft(hosted)
             self._load_first(self._clock.monotonic_us() + FIRST_LOAD_US)
@@ -413,7 +413,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         try:
             hosted.close()
         except Exception:
-            # A fault of ours; the other partitions go on, or are unloaded, all the same.
+            # An internal error must not affect the other shards.
             _log.exception("%s: internal error while unloading", hosted)
 
     def _load_later(self) -> None:
@@ -437,7 +437,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             self.on_loaded()
 
     def _load_first(self, until_us: int) -> bool:
-        """Load the first shard that waits for it; return whether there is time for another."""
+        """Continue loading the first queued shard; return whether there is time for another."""
         hosted = self._loading[0]
         try:
             progress = hosted.loader.load(until_us)
@@ -462,7 +462,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         return self._clock.monotonic_us() < until_us
 
     def _activate(self, hosted: HostedShard[ShardT]) -> None:
-        """Let a loaded shard act, once what the previous coordinator wrote is committed (R19)."""
+        """Activate a loaded shard once the previous coordinator's records are committed (R19)."""
         partition = hosted.partition
         if hosted.state is not ShardState.LOADING or not hosted.is_current(partition):
             return
@@ -476,7 +476,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         try:
             hosted.shard.loaded(self._clock.wall_ms())
         except Exception:
-            # A fault of ours; some deadlines are not armed, but what is committed can still be read.
+            # Despite the internal error, committed state can still be read.
             _log.exception("%s: internal error after loading; some timers may not be scheduled", hosted)
 
     def _go_on_loading(self, hosted: HostedShard[ShardT]) -> None:
@@ -498,7 +498,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         )
 
     def _tell_progress(self) -> None:
-        """Tell in the log how far a long load is, and when it is done."""
+        """Log the progress and completion of a long load."""
         now_us = self._clock.monotonic_us()
         is_done = not self.is_loading
         if is_done:
@@ -520,4 +520,4 @@ class CoordinatorRuntime(Generic[ShardT]):
 
 
 def _ignore(_response: object) -> None:
-    """Nobody waits for the answer."""
+    """Discard a response."""

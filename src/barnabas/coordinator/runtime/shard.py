@@ -1,4 +1,4 @@
-"""What the runtime asks of the state machine of one partition, whichever kind of coordinator it is."""
+"""The state machine interface that every coordinator implements for the runtime."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ NO_PRODUCER_ID = -1
 
 
 class Shard(Protocol):
-    """The coordinator of the groups, or transactional ids, whose records lie in one partition."""
+    """The state of the groups or transactional ids stored in one partition."""
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:
-        """Change the state by one record: the same when it was just appended and after a restart.
+        """Apply one record, identically after an append and during loading.
 
         Args:
             offset: of the record in the partition.
-            producer_id: of the transaction it belongs to, which is not decided yet; else -1.
+            producer_id: of the open transaction that it belongs to, or -1.
         """
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """A producer's transaction on this partition was committed or aborted."""
+        """Apply a producer's commit or abort marker."""
 
     def loaded(self, now_ms: int) -> None:
-        """All records were replayed and requests begin to come: arm timers."""
+        """Start timers. Called after loading, before the first request."""
 
     def unloaded(self) -> None:
-        """The partition is not ours any more, or the broker stops: answer waiters NOT_COORDINATOR.
+        """Fail pending requests with NOT_COORDINATOR, on loss of leadership or at shutdown.
 
         Timers are cancelled already.
         """

@@ -1,7 +1,7 @@
-"""The deadlines of one shard, kept in the broker's timer wheel.
+"""The timers of one shard, kept in the broker's timer wheel.
 
-A deadline runs an operation as a request would: what it wants to have appended is, and when that fails the
-operation is tried again. All of a shard's deadlines end with it, so none can touch a state that is gone.
+A timer runs an operation as a request would, and retries it if its append fails. All timers are cancelled
+when the shard is unloaded, so none can touch stale state.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from barnabas.timing.timer_wheel import Timer, TimerWheel
 Operation = Callable[[int], Outcome[None]]
 
 RETRY_DELAY_MS: Final = 500
-"""How long an operation waits that could not append; what Apache Kafka's waits."""
+"""Backoff before retrying an operation whose append failed; the same as in Apache Kafka."""
 
 
 class _ShardTimer(Timer):
@@ -33,10 +33,10 @@ class _ShardTimer(Timer):
 
 
 class ShardTimers:
-    """Deadlines by key (`outcome.Timers`).
+    """Timers by key. Implements `outcome.Timers`.
 
     Args:
-        run: runs the operation of a deadline that has come.
+        run: runs the operation of an expired timer.
     """
 
     __slots__ = ("_clock", "_is_closed", "_run", "_timers", "_wheel")
@@ -54,7 +54,7 @@ class ShardTimers:
         return len(self._timers)
 
     def schedule(self, key: Hashable, delay_ms: int, operation: Operation) -> None:
-        """Run `operation(now_ms)` after a while; a timer with this key is replaced."""
+        """Run `operation(now_ms)` after `delay_ms`, replacing any timer with this key."""
         if self._is_closed:
             return
         before = self._timers.get(key)
@@ -65,28 +65,28 @@ class ShardTimers:
         self._wheel.add_timer(timer)
 
     def cancel(self, key: Hashable) -> None:
-        """Forget a timer; nothing happens when there is none."""
+        """Cancel a timer if it exists."""
         timer = self._timers.pop(key, None)
         if timer is not None:
             timer.cancel()
 
     def is_scheduled(self, key: Hashable) -> bool:
-        """Whether a timer with this key waits."""
+        """Whether a timer with this key is pending."""
         return key in self._timers
 
     def close(self) -> None:
-        """Forget all, and whatever is scheduled from now on."""
+        """Cancel all timers and ignore any scheduled later."""
         self._is_closed = True
         for timer in self._timers.values():
             timer.cancel()
         self._timers.clear()
 
     def fired(self, timer: _ShardTimer) -> None:
-        """A deadline has come."""
+        """Remove an expired timer and run its operation."""
         del self._timers[timer.key]
         self._run(timer.key, timer.operation)
 
     def retry(self, key: Hashable, operation: Operation) -> None:
-        """Try an operation again that could not append, unless its key has a newer timer by now."""
+        """Retry an operation whose append failed, unless its key has a newer timer."""
         if key not in self._timers:
             self.schedule(key, RETRY_DELAY_MS, operation)

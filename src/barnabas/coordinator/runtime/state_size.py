@@ -27,7 +27,7 @@ Encoded = tuple[Buffer, Buffer | None]
 
 
 class StateLimit:
-    """The total of one coordinator. Past `bytes_max`, what exists may still grow by a quarter."""
+    """One coordinator's memory limit. Past `bytes_max`, existing state may still grow by a quarter."""
 
     def __init__(self, name: str, bytes_max: int, throttle: LogThrottle) -> None:
         self.name = name
@@ -45,7 +45,7 @@ class StateLimit:
 
 
 class StateSize:
-    """One shard's part of a limit. Records of the `uncounted` types are ignored."""
+    """One shard's usage of a StateLimit. Records of the `uncounted` types are ignored."""
 
     def __init__(self, limit: StateLimit, uncounted: Collection[int | None], keeps_largest: bool) -> None:
         self._limit = limit
@@ -54,12 +54,12 @@ class StateSize:
         self._key_counts: Counter[int] = Counter()  # by `_owner`
         self._by_key: dict[int, int] = {}  # by hash, because keys can be long
         self._by_producer: dict[int, dict[int, tuple[int, int]]] = {}  # open transactions: (owner, size)
-        self._writers: dict[int, set[int]] = {}  # key -> the producers that have it there
+        self._writers: dict[int, set[int]] = {}  # key -> producers with a pending write to it
 
     def refusal(
         self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
     ) -> ApiError | None:
-        """Return why these records may not be appended, if they add to a state that is too large."""
+        """Return an error if these records would grow the state while it is over the limit."""
         if self._limit.used_bytes < self._limit.bytes_max:
             return None
         growth, is_new = 0, True
@@ -122,7 +122,7 @@ class StateSize:
             self._limit.used_bytes += size - before
 
     def end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """Uncount a transaction's own copies, and count its keys if it has committed."""
+        """Release a transaction's pending sizes, and count its keys if it committed."""
         for name, (owner, size) in self._by_producer.pop(producer_id, {}).items():
             self._limit.used_bytes -= size
             self._writers[name].remove(producer_id)
@@ -136,7 +136,7 @@ class StateSize:
                 )  # it has created a group, which stays until it expires
 
     def close(self) -> None:
-        """Uncount everything."""
+        """Release all of this shard's usage."""
         for producer_id in list(self._by_producer):
             self.end_transaction(producer_id, committed=False)
         self._limit.used_bytes -= sum(self._by_key.values())

@@ -1,4 +1,4 @@
-"""Share groups as the rest of the broker sees them."""
+"""The share group components' interface to the rest of the broker."""
 
 from dataclasses import dataclass
 
@@ -23,7 +23,7 @@ class ShareGroups:
     send: Send
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Follow leadership and deleted topics."""
+        """Apply leadership changes and topic deletions."""
         if delta.partitions_changed or delta.topics_deleted:
             self.partitions_changed()
         if delta.topics_deleted:

@@ -1,4 +1,4 @@
-"""A share group and its members. Only `records.replay` changes what is stored of them."""
+"""A share group and its members. Only `records.replay` changes their persistent state."""
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
@@ -13,7 +13,7 @@ from barnabas.protocol import messages
 
 
 class Subscription(NamedTuple):
-    """What a member says about itself."""
+    """A member's metadata and subscribed topics."""
 
     rack_id: str | None = None
     client_id: str = ""
@@ -23,7 +23,7 @@ class Subscription(NamedTuple):
 
 @dataclass(slots=True)
 class ShareMember:
-    """Nothing is revoked in a share group, so a member takes its target in one step."""
+    """A share group member. Nothing is revoked, so it reaches its target assignment in one step."""
 
     subscription: Subscription = field(default_factory=Subscription)
     epoch: int = 0
@@ -36,10 +36,10 @@ class ShareGroup:
     """A `Group` that has no committed offsets and does not expire.
 
     Attributes:
-        initializing, initialized, deleting: how far the share coordinator has state for the group. Only
+        initializing, initialized, deleting: the status of its state in the share coordinator. Only
             initialized partitions are assigned.
-        is_settled: heartbeats need not look at the topics again. Not stored.
-        lacks_state: subscribed partitions were uninitialized when they last did. Not stored.
+        is_settled: heartbeats need not recheck topic metadata. Not stored.
+        lacks_state: subscribed partitions were uninitialized at the last check. Not stored.
     """
 
     group_id: str
@@ -71,7 +71,7 @@ class ShareGroup:
         return len(self.members)
 
     def topics(self, without: str = "") -> frozenset[str]:
-        """Return what the members subscribe to, leaving one member out."""
+        """Return the subscribed topics of all members except `without`."""
         distinct = {member.subscription.topics for name, member in self.members.items() if name != without}
         return frozenset().union(*distinct)
 

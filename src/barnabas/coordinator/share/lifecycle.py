@@ -1,4 +1,4 @@
-"""Creating, resetting and deleting a group's share state, which takes both coordinators.
+"""Creating, resetting and deleting a group's share state, across the group and share coordinators.
 
 Each change records its intent in the group, asks the share coordinator, and records the result. A crash in
 between leaves no state that the group does not know of. One change runs per group at a time.
@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class StateLifecycle:
-    """The steps raise ApiError when the group as a whole fails."""
+    """Runs these changes as steps, which raise ApiError for group-level failures."""
 
     def __init__(
         self, groups: GroupCoordinator, persister: Persister, image: MetadataImage, steps: StepRunner

@@ -30,7 +30,7 @@ _PENDING_INTERVAL_MS: Final = 250
 
 
 class ShareMembership:
-    """Operations raise ApiError with the message for the response."""
+    """The share groups of a shard. Operations raise ApiError with the message for the response."""
 
     def __init__(self, context: GroupContext, groups: dict[str, Group]) -> None:
         self._context = context
@@ -191,7 +191,7 @@ class ShareMembership:
                 self._start_session(group.group_id, member_id)
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Have the next heartbeat of each group look at its topics."""
+        """Make each group recheck its topics at its next heartbeat."""
         for topic in delta.topics_deleted.values():
             self._topics.forget(topic.name)
         if delta.topics_deleted or delta.partitions_changed:

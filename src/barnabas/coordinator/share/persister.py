@@ -1,4 +1,4 @@
-"""The way to a share partition's coordinator, on this broker or another: requests with keys 83 to 87.
+"""Sends state requests (keys 83 to 87) to a share partition's coordinator, local or remote.
 
 The five APIs have one shape (group, topics, partitions), so they are handled by one table.
 """

@@ -1,4 +1,4 @@
-"""The records of share groups in `__consumer_offsets` (types 10 to 15): making and replaying them."""
+"""The records of share groups in `__consumer_offsets` (types 10 to 15): building and replaying them."""
 
 from collections.abc import Callable, Iterable
 from typing import Any

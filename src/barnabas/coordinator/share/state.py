@@ -135,13 +135,13 @@ class StateShard:
         )
 
     def delete(self, key: ShareKey, _request: Any, _now_ms: int) -> Outcome[Any]:
-        """Forget a share partition."""
+        """Delete a share partition's state."""
         self._check_exists(key)
         response = messages.DeleteShareGroupStateResponsePartitionResult(partition=key[2])
         return Outcome(records=[_tombstone(key)] if key in self.states else [], response=response)
 
     def summary(self, key: ShareKey, _request: Any, _now_ms: int) -> Outcome[Any]:
-        """Return what lag is computed from."""
+        """Return the state summary from which lag is computed."""
         self._check_exists(key)
         state = self.states.get(key) or ShareState()
         return Outcome(
@@ -175,7 +175,7 @@ class StateShard:
         if topic is None or key[2] not in topic.partitions:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_PARTITION)
 
-    # What the runtime calls
+    # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:  # noqa: ARG002
         """Apply a snapshot, an update or a tombstone."""
@@ -211,7 +211,7 @@ class StateShard:
         self._timers.schedule("prune", self._config.prune_interval_ms, self._prune_log)
 
     def unloaded(self) -> None:
-        """Nothing waits here."""
+        """There are no pending requests to fail."""
 
     # Periodic tasks
 

@@ -1,12 +1,11 @@
-"""What requests make of a transactional id: checks, and the metadata that follows. Pure functions.
+"""Pure functions that validate transaction requests and compute the next TransactionMetadata.
 
-Two protocols meet here. Up to KIP-890 a producer keeps its epoch over all its transactions and tells which
-partitions it will write to. Since then (transaction.version 2) each end gives it the next epoch, so that
-nothing late of one transaction can be taken for a part of the next one. Which of the two a producer follows
-shows in the versions of its requests.
+There are two protocols, distinguished by request version. Before KIP-890, a producer keeps its epoch across
+transactions and adds its partitions explicitly. With transaction.version 2, every commit or abort bumps the
+epoch, so that a late write cannot join the next transaction.
 
-The order and codes of the checks are Apache Kafka's. It also returns CONCURRENT_TRANSACTIONS while any change
-is being appended. Here appending is immediate, so only a decided transaction makes requests wait.
+The order of the checks and their error codes are Apache Kafka's. Kafka also returns CONCURRENT_TRANSACTIONS
+while any change is being appended. Here appends are immediate, so only a prepared transaction causes it.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from barnabas.coordinator.transactions.state import (
 )
 
 FIRST_WITH_EPOCH_BUMPS: Final = 2
-"""The transaction.version since which each end of a transaction gives the next epoch."""
+"""The first transaction.version in which every commit or abort bumps the producer epoch."""
 
 _COMPLETE_AFTER: Final = {
     TransactionState.PREPARE_COMMIT: TransactionState.COMPLETE_COMMIT,
@@ -49,13 +48,13 @@ def next_producer(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata with the producer that InitProducerId tells; there must be no transaction.
+    """Return the metadata with the producer id and epoch for InitProducerId. No transaction may be open.
 
     Args:
-        expected: what the producer believes to be, when it goes on after an error (KIP-360).
+        expected: the producer's current id and epoch, when it recovers from an error (KIP-360).
 
     Raises:
-        ApiError: PRODUCER_FENCED; UNKNOWN_SERVER_ERROR for an epoch that nobody can have been given.
+        ApiError: PRODUCER_FENCED; UNKNOWN_SERVER_ERROR for an epoch that cannot have been issued.
     """
     epoch = metadata.producer_epoch
     if metadata.is_epoch_exhausted and (expected is None or expected.producer_epoch == epoch):
@@ -74,7 +73,7 @@ def next_producer(
     elif epoch in (expected.producer_epoch, NO_PRODUCER_EPOCH):
         new_epoch, last_epoch = epoch + 1, epoch
     elif expected.producer_epoch == metadata.last_producer_epoch:
-        # It asks again: its request was served, and the answer did not reach it.
+        # A retry: the epoch was already bumped, but the response was lost.
         new_epoch, last_epoch = epoch, metadata.last_producer_epoch
     else:
         raise ApiError(ErrorCode.PRODUCER_FENCED)
@@ -88,9 +87,9 @@ def next_producer(
 
 
 def check_expected_producer(metadata: TransactionMetadata, expected: ProducerIdAndEpoch | None) -> None:
-    """Refuse a producer that goes on under an id that is not its own any more (KIP-360).
+    """Reject an InitProducerId with a stale producer id (KIP-360).
 
-    The id before the current one is taken from whoever may have missed that its epochs were used up.
+    The previous id is accepted with an exhausted epoch, since the producer may have missed the id change.
 
     Raises:
         ApiError: PRODUCER_FENCED.
@@ -105,7 +104,7 @@ def check_expected_producer(metadata: TransactionMetadata, expected: ProducerIdA
 
 
 def check_producer(metadata: TransactionMetadata, producer: ProducerIdAndEpoch) -> None:
-    """Refuse another producer than the current one, and any while a transaction is being ended.
+    """Require the current producer id and epoch, and a transaction that is not being completed.
 
     Raises:
         ApiError: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
@@ -148,7 +147,7 @@ def with_partitions(
 def is_end_due(
     metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool, client_version: int
 ) -> bool:
-    """Check an EndTxn; return False when it was served before and is asked again.
+    """Validate an EndTxn; return False if it retries one that has already completed.
 
     Raises:
         ApiError: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS, INVALID_TXN_STATE.
@@ -163,7 +162,7 @@ def is_end_due(
 
 
 def _is_bumping_end_due(metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool) -> bool:
-    """Check an EndTxn that gives the next epoch; by its epoch, one asked again differs from the next one."""
+    """Validate an EndTxn that bumps the epoch. A retry is recognized by its older epoch."""
     check_not_ending(metadata)
     state = metadata.state
     is_same_epoch = producer.producer_epoch == metadata.producer_epoch
@@ -184,7 +183,7 @@ def _is_bumping_end_due(metadata: TransactionMetadata, producer: ProducerIdAndEp
         return False
     if commit:
         raise _invalid_state(metadata, commit=commit)
-    # Nothing was added, but the producer may have tried to write: an abort that only raises the epoch.
+    # No partitions were added, but the producer may have tried to write: the abort only bumps the epoch.
     return True
 
 
@@ -207,10 +206,10 @@ def prepared(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata of a transaction that is decided.
+    """Return the metadata in state PrepareCommit or PrepareAbort.
 
     Raises:
-        ApiError: no new producer id can be had, and the epochs of this one are used up.
+        ApiError: the epoch is exhausted and no new producer id can be allocated.
     """
     changes: dict[str, Any] = {}
     if client_version >= FIRST_WITH_EPOCH_BUMPS:
@@ -237,10 +236,10 @@ def fenced(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata of an ongoing transaction that is aborted without its producer, and fences it.
+    """Return the metadata that aborts an ongoing transaction and fences its producer.
 
     Args:
-        server_version: the transaction.version that is finalised.
+        server_version: the finalized transaction.version.
     """
     assert metadata.state is TransactionState.ONGOING
     if server_version >= FIRST_WITH_EPOCH_BUMPS:
@@ -260,7 +259,7 @@ def fenced(
 
 
 def completed(metadata: TransactionMetadata, *, now_ms: int) -> TransactionMetadata:
-    """Return the metadata of a decided transaction once each of its partitions has the marker."""
+    """Return the metadata of a prepared transaction after all its markers are written."""
     changes: dict[str, Any] = {}
     if metadata.client_version >= FIRST_WITH_EPOCH_BUMPS and metadata.next_producer_id != NO_PRODUCER_ID:
         changes = {"producer_id": metadata.next_producer_id, "producer_epoch": 0}

@@ -1,4 +1,4 @@
-"""The settings of transactions, and what a shard of them needs from the broker."""
+"""Transaction settings and the dependencies of a transaction shard."""
 
 from __future__ import annotations
 
@@ -14,14 +14,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionConfig:
-    """What the broker's settings say of transactions.
+    """The broker's transaction settings.
 
     Attributes:
-        transaction_max_timeout_ms: `transaction.max.timeout.ms`, what a producer may ask for.
-        transactional_id_expiration_ms: `transactional.id.expiration.ms`, after which an id that is not used
-            is forgotten.
-        remove_expired_interval_ms: `transaction.remove.expired.transaction.cleanup.interval.ms`, how often
-            ids are looked at for that.
+        transaction_max_timeout_ms: `transaction.max.timeout.ms`, the most that a producer may request.
+        transactional_id_expiration_ms: `transactional.id.expiration.ms`, after which an unused id expires.
+        remove_expired_interval_ms: `transaction.remove.expired.transaction.cleanup.interval.ms`, how often to
+            scan for expired ids.
         marker_delay_ms: how long markers wait after the decision.
         timeout_check_ms: deadlines of transactions are rounded up to a multiple of this.
     """
@@ -37,18 +36,18 @@ class TransactionConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionContext:
-    """What a shard is made with.
+    """The dependencies of a transaction shard.
 
     Attributes:
-        timers: deadlines of the shard.
-        new_producer_id: returns a producer id that was never given; raises ApiError when there is none.
-        server_version: returns the transaction.version that is finalised.
-        write_markers: (decided transaction, told which partitions have no marker yet) writes one to each
-            of its partitions; it may tell before it returns.
-        run: runs an operation on the shard of a transactional id; what fails is told to the second callable.
-        producers_in_logs: returns what logs know of producers; None after a clean stop, when that is what
-            the coordinator knows, too (`transactions/lost.py`).
-        abort_lost: ends a transaction in a partition that no coordinator knows.
+        timers: of the shard.
+        new_producer_id: returns an unused producer id; raises ApiError when there is none.
+        server_version: returns the finalized transaction.version.
+        write_markers: writes a prepared transaction's markers, then calls back, possibly synchronously, with
+            the partitions that still need one.
+        run: runs an operation on the shard of a transactional id; the second callable is called on failure.
+        producers_in_logs: returns the producer state of the partition logs; None after a clean shutdown, when
+            the logs agree with the coordinator (`transactions/lost.py`).
+        abort_lost: aborts a partition's open transaction that no coordinator knows.
     """
 
     config: TransactionConfig

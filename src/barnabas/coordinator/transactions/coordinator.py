@@ -1,9 +1,8 @@
-"""Transactions, as the rest of the broker sees them: where an id is coordinated, and what can be asked.
+"""The transaction coordinator's interface to the rest of the broker.
 
-Each method finds the shard of a transactional id through the runtime and runs one operation of it. The answer
-goes to `reply`, once, when what it says is committed; what is wrong goes to `failed` instead, and both may
-happen before the method returns. Besides the errors of each operation there are the runtime's:
-NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE.
+Each method runs one operation on the shard of a transactional id. `reply` is called once, when the result is
+committed, or `failed` is called instead. Either may happen before the method returns. Any operation can also
+fail with NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or COORDINATOR_NOT_AVAILABLE.
 """
 
 from __future__ import annotations
@@ -61,11 +60,11 @@ class TransactionCoordinator:
 
     Args:
         config: of transactions.
-        runtime_config: `partition_count` gives way to the topic's when it exists.
-        topic: how `__transaction_state` is made when it is first needed.
-        new_producer_id: returns an id that was never given.
-        groups: returns the group coordinator, which takes markers for offsets.
-        was_clean: the last stop was, so that logs and the coordinator know the same.
+        runtime_config: `partition_count` applies only until the topic exists.
+        topic: how to create `__transaction_state` on first use.
+        new_producer_id: returns an unused producer id.
+        groups: returns the group coordinator, which appends markers for offsets.
+        was_clean: the last shutdown was clean, so the partition logs agree with the coordinator.
         send: reaches other brokers; None on a standalone broker.
     """
 
@@ -128,13 +127,13 @@ class TransactionCoordinator:
 
     @property
     def server_version(self) -> int:
-        """The transaction.version that is finalised."""
+        """The finalized transaction.version."""
         return self._controller.image.features.get(TRANSACTION_VERSION, 0)
 
-    # Where transactional ids are
+    # Coordinator lookup
 
     def ensure_topic(self) -> None:
-        """Make `__transaction_state` when it does not exist (`InternalTopic.ensure`)."""
+        """Create `__transaction_state` if it does not exist (`InternalTopic.ensure`)."""
         self._topic.ensure()
 
     def partition_of(self, transactional_id: str) -> int:
@@ -159,11 +158,11 @@ class TransactionCoordinator:
         reply: Reply[ProducerIdAndEpoch],
         failed: Failed,
     ) -> None:
-        """Give a transactional id its producer and fence every older one (KIP-98, KIP-360).
+        """Assign a producer id and epoch, and fence older producers (KIP-98, KIP-360).
 
         Args:
             timeout_ms: how long each of its transactions may take.
-            expected: what the producer believes to be, None for one that begins.
+            expected: the producer's current id and epoch; None for a new producer.
 
         Fails with INVALID_REQUEST, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """
@@ -191,11 +190,11 @@ class TransactionCoordinator:
         reply: Reply[ErrorCode],
         failed: Failed,
     ) -> None:
-        """Make partitions a part of the transaction, which begins with the first of them; answers NONE.
+        """Add partitions to the transaction, starting it if needed. Responds with NONE.
 
         Args:
-            client_version: the transaction.version that the client follows: 2 when its request is one that
-                only clients of KIP-890 send, else 0.
+            client_version: the transaction.version that the client follows: 2 for request versions that only
+                KIP-890 clients send, else 0.
 
         Fails with INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """
@@ -217,9 +216,9 @@ class TransactionCoordinator:
         reply: Reply[dict[TopicPartition, ErrorCode]],
         failed: Failed,
     ) -> None:
-        """Tell of each partition whether it is a part of the transaction (KIP-890).
+        """Check whether each partition is in the transaction (KIP-890).
 
-        Answers NONE or TRANSACTION_ABORTABLE for each, fails as `add_partitions`.
+        Responds with NONE or TRANSACTION_ABORTABLE for each. Fails as `add_partitions` does.
         """
         asked = frozenset(partitions)
         self._read(
@@ -242,7 +241,7 @@ class TransactionCoordinator:
         retry_until_ms = self._clock.monotonic_ms() + self._config.add_retry_max_ms
 
         def told(codes: Codes) -> None:
-            # EndTxn is answered before its markers are replicated, so the next transaction often comes early.
+            # EndTxn returns before its markers are replicated, so the next transaction often comes early.
             now_ms = self._clock.monotonic_ms()
             may_retry = (self._send or self._config.marker_delay_ms) and now_ms < retry_until_ms
             if may_retry and ErrorCode.CONCURRENT_TRANSACTIONS in codes.values():
@@ -283,7 +282,7 @@ class TransactionCoordinator:
         reply: Reply[ErrorCode],
         failed: Failed,
     ) -> None:
-        """Make the partition of a group's offsets a part of the transaction; as `add_partitions`."""
+        """Add a group's `__consumer_offsets` partition to the transaction; see `add_partitions`."""
         offsets = (OFFSETS_TOPIC, self._groups().partition_of(group_id))
         self.add_partitions(
             transactional_id, producer, [offsets], client_version=client_version, reply=reply, failed=failed
@@ -299,7 +298,7 @@ class TransactionCoordinator:
         reply: Reply[ProducerIdAndEpoch],
         failed: Failed,
     ) -> None:
-        """Commit or abort; answers as which producer the client goes on.
+        """Commit or abort. Responds with the producer id and epoch to use next.
 
         Fails with INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS,
         INVALID_TXN_STATE.
@@ -320,38 +319,37 @@ class TransactionCoordinator:
         transaction_version: int,
         done: Callable[[MarkerResults], None],
     ) -> None:
-        """Append markers that another coordinator decided on, or a tool; `done` is told each one's code."""
+        """Append markers for another coordinator or an admin tool. `done` gets each partition's code."""
         self._markers.write_checked(end, partitions, transaction_version, done)
 
-    # Looking
+    # Queries
 
     def describe(self, transactional_id: str, reply: Reply[TransactionMetadata], failed: Failed) -> None:
-        """Tell what is known of an id; fails with INVALID_REQUEST, TRANSACTIONAL_ID_NOT_FOUND."""
+        """Respond with an id's metadata, or fail with INVALID_REQUEST or TRANSACTIONAL_ID_NOT_FOUND."""
         self._read(transactional_id, lambda shard: shard.describe(transactional_id), reply, failed)
 
     def transactions(self) -> Iterator[TransactionMetadata]:
-        """Yield all ids of the shards that are loaded."""
+        """Yield the metadata of every transactional id in the loaded shards."""
         for shard in self._runtime.active_shards():
             yield from shard.transactions.values()
 
     @property
     def is_loading(self) -> bool:
-        """Whether some ids are not known yet; a list is not complete then."""
+        """Whether a shard is still loading, in which case a list of transactions is incomplete."""
         return self._runtime.is_loading
 
     def statistics(self) -> RuntimeStatistics:
-        """Return gauges and counts of the runtime."""
         return self._runtime.statistics()
 
     @property
     def has_followed_logs(self) -> bool:
-        """Whether nothing hangs in logs any more that a start after a power failure has to abort."""
+        """Whether all hanging transactions left by an unclean shutdown have been aborted."""
         return self._has_looked_for_lost and not self._unended_count
 
-    # What the broker tells
+    # Broker lifecycle
 
     def load_all(self) -> None:
-        """Begin to load all ids there are; what is decided is ended, what takes too long is aborted."""
+        """Start loading all ids. Prepared transactions are then completed and timed-out ones aborted."""
         self._runtime.load_all()
         if not self._was_clean:
             self._runtime.on_loaded = self._abort_unknown
@@ -359,19 +357,19 @@ class TransactionCoordinator:
                 self._abort_unknown()
 
     def metadata_changed(self) -> None:
-        """The image holds a change; partitions are as it says."""
+        """Apply a metadata change. The image and the local partitions already reflect it."""
         self._follow_topic()
         self._runtime.partitions_changed()
 
     def partitions_changed(self) -> None:
-        """A log directory failed: its ids have no coordinator any more."""
+        """Unload the shards of partitions that went offline after a log directory failure."""
         self._runtime.partitions_changed()
 
     def stop(self) -> None:
-        """Take no more requests; what is decided goes on with the next start."""
+        """Reject new requests. Prepared transactions are completed after the next startup."""
         self._runtime.stop()
 
-    # Ways to the shards
+    # Shard access
 
     def _read(
         self,
@@ -417,10 +415,10 @@ class TransactionCoordinator:
     # After a power failure
 
     def _abort_unknown(self) -> None:
-        """Once all ids are known, end the transactions of producers that belong to none."""
+        """Once all shards are loaded, abort open transactions whose producer has no transactional id."""
         self._runtime.on_loaded = None
         if self._runtime.is_stopped or not self._runtime.has_all:
-            return  # perhaps they belong to ids that could not be loaded; another start looks again
+            return  # they may belong to a shard that is not loaded; the next startup checks again
         known: set[int] = set()
         for metadata in self.transactions():
             known.update((metadata.producer_id, metadata.previous_producer_id, metadata.next_producer_id))
@@ -430,10 +428,10 @@ class TransactionCoordinator:
         self._has_looked_for_lost = True
 
     def _abort_lost(self, partition: int, found: ProducerInLog) -> None:
-        """Append the marker of a transaction that is lost.
+        """Append an abort marker for a transaction that the coordinator has lost.
 
         Args:
-            partition: of `__transaction_state`, in whose coordinator's name.
+            partition: the `__transaction_state` partition whose leader epoch is the coordinator epoch.
         """
         leader = self._replicas.partitions.by_name.get((TRANSACTION_TOPIC, partition))
         bumps = self.server_version >= FIRST_WITH_EPOCH_BUMPS
@@ -470,4 +468,4 @@ class TransactionCoordinator:
 
 
 def _ignore(_response: object) -> None:
-    """Nobody waits for the answer."""
+    """Discard a response."""

@@ -1,13 +1,13 @@
-"""What logs know of producers, held against what the coordinator knows: a power failure sets them apart.
+"""Finds transactions that partition logs contain but the coordinator lost in a power failure.
 
-Without `flush.messages=1` the failure takes what was not synced, and of each log as much as it happens to. A
-log may then hold records of a transaction that `__transaction_state` has lost. Nobody would ever end it, and
-it would hold back read_committed consumers for ever; worse, the next transaction of the same producer id and
-epoch would commit it along, or have its own records taken for repeated ones.
+Without `flush.messages=1`, each log loses a different amount of unsynced data, so a partition may hold
+records of a transaction that is missing from `__transaction_state`. That transaction would hang and block
+read_committed consumers forever. Worse, the next transaction with the same producer id and epoch would commit
+it too, or have its own records dropped as duplicates.
 
-All partitions of one node are led by this process, so the coordinator can look. After a start that was not
-clean it does: it aborts what no transactional id accounts for, and gives ids whose newer epochs were lost
-one that is newer still. Apache Kafka leaves that to `kafka-transactions.sh --abort`.
+On a single node all partitions are local, so the coordinator checks them after an unclean shutdown. It aborts
+transactions that no transactional id accounts for, and bumps ids past any lost epochs. Apache Kafka leaves
+this to `kafka-transactions.sh --abort`.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 
 
 class ProducerInLog(NamedTuple):
-    """What one partition knows of a producer.
+    """A producer's state in one partition.
 
     Attributes:
-        is_open: it has records of a transaction there that no marker has ended.
+        is_open: it has an open transaction in the partition.
     """
 
     partition: TopicPartition
@@ -44,7 +44,7 @@ class ProducerInLog(NamedTuple):
 def producers_in_logs(
     replicas: ReplicaManager, producer_ids: Collection[int] | None
 ) -> Iterator[ProducerInLog]:
-    """Yield what the partitions of this node know of producers; None for all of them."""
+    """Yield the state of these producers, or of all for None, in every local partition."""
     for name, partition in replicas.partitions.by_name.items():
         known = partition.log.producers.producers
         for producer_id in known if producer_ids is None else known.keys() & producer_ids:
@@ -60,6 +60,6 @@ def accounts_for(metadata: TransactionMetadata, found: ProducerInLog) -> bool:
     if metadata.state in PREPARED:
         if metadata.client_version < FIRST_WITH_EPOCH_BUMPS:
             return epoch - 1 <= found.producer_epoch <= epoch  # fencing raises it
-        # Its end has raised the epoch: records of the new one are of the next transaction.
+        # Ending it bumped the epoch, so records with the new epoch belong to the next transaction.
         return found.producer_epoch == epoch - 1 or found.producer_epoch == epoch == PRODUCER_EPOCH_MAX
     return metadata.state is TransactionState.ONGOING and found.producer_epoch == epoch

@@ -1,11 +1,11 @@
-"""Writing the markers of a decided transaction to the partitions it wrote to (KIP-98).
+"""Writes the commit or abort markers of a prepared transaction (KIP-98).
 
-On a partition led here a marker is an append like any other: to data partitions by the replica manager, to
-`__consumer_offsets` by the group coordinator, which makes the transaction's offsets count. Other leaders get
-a WriteTxnMarkers request.
+The replica manager appends markers to local data partitions. The group coordinator appends them to
+`__consumer_offsets`, which commits or discards the transaction's offsets. Other leaders get a WriteTxnMarkers
+request.
 
-A partition that is gone needs no marker, and one that knows a newer producer has no transaction of this one.
-Every other failure passes some day; who asked is told which partitions are left, and asks again.
+A deleted partition needs no marker, nor does one that has seen a newer producer epoch. All other failures are
+retriable: the caller gets the remaining partitions and tries again.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _log = logging.getLogger(__name__)
 
 
 MARKER_TIMEOUT_MS: Final = 30_000
-"""How long a marker may wait for in-sync replicas before its partition counts as left."""
+"""How long a marker waits for in-sync replicas before it must be retried."""
 
 _MARKERS_PER_STEP: Final = 16
 
@@ -80,7 +80,7 @@ class MarkerWriter:
         partitions: Iterable[TopicPartition],
         done: Callable[[MarkerResults], None],
     ) -> None:
-        """Append a marker to each partition; `done` is told when all are committed or have failed.
+        """Append a marker to each partition; `done` is called when all are committed or have failed.
 
         It is called once, perhaps before this returns.
         """
@@ -119,10 +119,10 @@ class MarkerWriter:
         transaction_version: int,
         done: Callable[[MarkerResults], None],
     ) -> None:
-        """Append markers that somebody else asks for; as `write`.
+        """Validate and append the markers of a WriteTxnMarkers request; see `write`.
 
-        Since KIP-890 a transaction's end has a higher epoch than its records. A marker that has not would be
-        one that comes late, and would end the producer's next transaction.
+        Under KIP-890 a marker has a higher epoch than its transaction's records. A marker with the open
+        transaction's own epoch is a late one, and would wrongly end the producer's next transaction.
         """
         refused: MarkerResults = {}
         taken = []
@@ -150,7 +150,7 @@ class MarkerWriter:
         done: Callable[[frozenset[TopicPartition]], None],
         transaction_version: int = 0,
     ) -> None:
-        """Have each partition's leader append a marker, and tell which of them must be asked again."""
+        """Have each partition's leader append a marker. `done` gets the partitions to retry."""
         local_id = self._replicas.local_id
         by_leader: dict[int, list[TopicPartition]] = {local_id: []}
         for partition in partitions:

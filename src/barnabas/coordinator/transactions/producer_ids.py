@@ -1,14 +1,14 @@
 """Producer ids for idempotent producers, handed out from durable blocks.
 
-A block is reserved in the metadata log before its first id is given away, so an id is never given twice,
-whatever crashes; what is left of a block at a crash is lost, as in Apache Kafka.
+A block is reserved in the metadata log before its first id is issued, so no crash can cause an id to be
+reused. As in Apache Kafka, a crash loses the rest of the block.
 """
 
 from collections.abc import Callable
 
 
 class ProducerIds:
-    """The ids of the current block, and the way to the next block."""
+    """Issues ids from the current block, and allocates the next block when it is exhausted."""
 
     __slots__ = ("_allocate_block", "_left")
 
@@ -21,7 +21,7 @@ class ProducerIds:
         self._left = range(0)
 
     def next_id(self) -> int:
-        """Return an id that was never given before.
+        """Return an unused producer id.
 
         Raises:
             ApiError: the next block cannot be reserved.

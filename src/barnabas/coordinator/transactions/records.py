@@ -10,18 +10,18 @@ from barnabas.coordinator.transactions.state import TopicPartition, TransactionM
 from barnabas.protocol import messages
 
 RECORD_FILE: Final = "transaction_records"
-"""Of the catalogue."""
+"""The schema catalogue file of these records."""
 
 _FIRST_WITH_TAGS: Final = 1
-"""The value's version, and the transaction.version, that began to tell more of the producer."""
+"""The first record version, and transaction.version, with tagged fields for the producer."""
 
 
 def record_of(metadata: TransactionMetadata, *, server_version: int) -> CoordinatorRecord:
-    """Return the record that says all there is to remember of a transactional id.
+    """Return the record that stores a transactional id's metadata.
 
     Args:
-        server_version: the transaction.version that is finalised; at 0 brokers may read it that know nothing
-            of the newer fields.
+        server_version: the finalized transaction.version. At 0 the newer fields are omitted, because older
+            brokers may read the record.
     """
     value = messages.TransactionLogValue(
         producer_id=metadata.producer_id,
@@ -43,24 +43,23 @@ def record_of(metadata: TransactionMetadata, *, server_version: int) -> Coordina
 
 
 def tombstone_of(transactional_id: str) -> CoordinatorRecord:
-    """Return the record that forgets a transactional id."""
     return CoordinatorRecord(_key(transactional_id), None)
 
 
 def transactional_id_of(key: Any) -> str:
-    """Return whose record it is, by its TransactionLogKey."""
+    """Return the transactional id in a TransactionLogKey."""
     transactional_id: str = key.transactional_id
     return transactional_id
 
 
 def metadata_of(key: Any, value: Any) -> TransactionMetadata:
-    """Return what a record says.
+    """Convert a record to TransactionMetadata.
 
     Args:
         key, value: TransactionLogKey and TransactionLogValue.
 
     Raises:
-        DecodeError: a state that does not exist.
+        DecodeError: the transaction state is unknown.
     """
     try:
         state = TransactionState(value.transaction_status)

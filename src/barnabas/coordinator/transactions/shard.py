@@ -1,15 +1,13 @@
-"""The transactional ids of one partition of `__transaction_state`.
+"""The transactional ids of one `__transaction_state` partition.
 
-An operation checks a request against the metadata of its id and returns the record that brings it on; the
-rules lie in transaction_changes.py. `replay` takes records in. What follows a decision is not the client's
-business any more: the markers are written, and when each partition has its own, the transaction is complete.
-The client's answer goes out between the two.
+An operation validates a request against the id's metadata and returns a record, which `replay` applies. The
+rules are in `changes.py`. EndTxn responds once the prepare record is committed. The markers are written in
+the background, and the transaction is complete when every partition has one.
 
-A load that finds decided transactions goes on with them. A partition may then get a second marker, which ends
-nothing and harms nobody.
+Loading resumes prepared transactions. A partition may then get a duplicate marker, which is harmless.
 
-Rejected: one sweep over all ids for those that timed out, every ten seconds as in Apache Kafka. A deadline
-for each transaction costs two steps in the timer wheel and ends it when its time is up.
+Each transaction has its own timer, instead of Apache Kafka's sweep over all ids every ten seconds. A timer
+costs two timer wheel operations and aborts the transaction on time.
 """
 
 from __future__ import annotations
@@ -53,7 +51,7 @@ class TransactionShard:
     """The state machine of one partition (`shard.Shard`).
 
     Attributes:
-        transactions: by transactional id; not to be changed.
+        transactions: by transactional id; read-only for callers.
     """
 
     __slots__ = ("_context", "_is_active", "_proposed", "partition", "transactions")
@@ -70,13 +68,13 @@ class TransactionShard:
     def init_producer_id(
         self, transactional_id: str, timeout_ms: int, expected: ProducerIdAndEpoch | None, now_ms: int
     ) -> Outcome[ProducerIdAndEpoch | ErrorCode]:
-        """Give a transactional id its producer; every older one is fenced (KIP-98, KIP-360).
+        """Assign a producer id and epoch, and fence older producers (KIP-98, KIP-360).
 
-        An ongoing transaction is aborted first; once that is decided the answer is CONCURRENT_TRANSACTIONS,
-        upon which clients come back.
+        An ongoing transaction is aborted first. The response is then CONCURRENT_TRANSACTIONS, and the client
+        retries.
 
         Args:
-            expected: what the producer believes to be, None for one that begins.
+            expected: the producer's current id and epoch; None for a new producer.
 
         Raises:
             ApiError: INVALID_REQUEST, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
@@ -110,7 +108,7 @@ class TransactionShard:
         client_version: int,
         now_ms: int,
     ) -> Outcome[ErrorCode]:
-        """Make partitions a part of the transaction, which begins with the first of them.
+        """Add partitions to the transaction, starting it if needed.
 
         Raises:
             ApiError: INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
@@ -126,7 +124,7 @@ class TransactionShard:
     def verify_partitions(
         self, transactional_id: str, producer: ProducerIdAndEpoch, partitions: frozenset[TopicPartition]
     ) -> dict[TopicPartition, ErrorCode]:
-        """Tell of each partition whether it is a part of the transaction: NONE or TRANSACTION_ABORTABLE.
+        """Return NONE for each partition in the transaction, and TRANSACTION_ABORTABLE for the others.
 
         Raises:
             ApiError: as `add_partitions`.
@@ -147,7 +145,7 @@ class TransactionShard:
         client_version: int,
         now_ms: int,
     ) -> Outcome[ProducerIdAndEpoch]:
-        """Decide a transaction; the answer is the producer to go on as.
+        """Prepare a commit or abort. Responds with the producer id and epoch to use next.
 
         Raises:
             ApiError: INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS,
@@ -171,7 +169,7 @@ class TransactionShard:
         )
 
     def describe(self, transactional_id: str) -> TransactionMetadata:
-        """Return what is known of a transactional id.
+        """Return the metadata of a transactional id.
 
         Raises:
             ApiError: INVALID_REQUEST, TRANSACTIONAL_ID_NOT_FOUND.
@@ -182,24 +180,24 @@ class TransactionShard:
             raise ApiError(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
         return metadata
 
-    # What the runtime calls
+    # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:  # noqa: ARG002
-        """Take a record in (`Shard.replay`)."""
+        """Apply one record (`Shard.replay`)."""
         proposed, self._proposed = self._proposed, None
         if record.value is None:
             self._forget(transactional_id_of(record.key))
         elif proposed is not None and proposed[0] is record.value:
-            # It was just appended; the proposal also has what no record tells.
+            # Just appended: use the proposed metadata, which has fields that the record lacks.
             self._take(proposed[1])
         else:
             self._take(metadata_of(record.key, record.value))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """Nothing: no transaction has a part of this topic."""
+        """This topic has no transactional writes."""
 
     def loaded(self, now_ms: int) -> None:
-        """Go on with what is decided, end what times out, forget what expires."""
+        """Resume prepared transactions, and start the timeout and expiration timers."""
         self._is_active = True
         self._follow_logs()
         for metadata in list(self.transactions.values()):
@@ -213,7 +211,7 @@ class TransactionShard:
         self._arm_expiry()
 
     def unloaded(self) -> None:
-        """Nobody waits here."""
+        """Mark the shard inactive. There are no pending requests to fail."""
         self._is_active = False
 
     # Changes
@@ -242,7 +240,7 @@ class TransactionShard:
     # After a power failure
 
     def _follow_logs(self) -> None:
-        """Abort what logs know of and no id accounts for; let no id use an epoch that was used before."""
+        """Abort open transactions that the coordinator lost, and bump epochs past those in the logs."""
         context = self._context
         if context.producers_in_logs is None or context.abort_lost is None:
             return
@@ -262,7 +260,7 @@ class TransactionShard:
             self._lost(by_producer[producer_id], newest[producer_id])
 
     def _lost(self, metadata: TransactionMetadata, newest_epoch: int) -> None:
-        """Fence the producer of an id whose newest changes are lost, which it does not know."""
+        """Fence the producer of a transactional id whose latest changes were lost."""
         transactional_id = metadata.transactional_id
         _log.warning(
             "the outcome of transaction %r of producer %d is unknown; its latest epoch in the logs is %d",
@@ -278,7 +276,7 @@ class TransactionShard:
         )
 
     def _write_lost(self, transactional_id: str, now_ms: int) -> Outcome[None]:
-        """Write the newer epoch, since no start behind a clean stop looks for it; abort what is open."""
+        """Persist the bumped epoch, which a clean restart would not recover; abort any open transaction."""
         metadata = self.transactions.get(transactional_id)
         if metadata is None:
             return Outcome()
@@ -286,16 +284,16 @@ class TransactionShard:
             return self._fence(metadata, now_ms, None)
         return Outcome(records=[self._propose(metadata)], is_required=True)
 
-    # Deadlines
+    # Timeouts and expiration
 
     def _arm(self, metadata: TransactionMetadata, now_ms: int) -> None:
-        """Let a transaction end when its time is up; one that has more partitions gets no more time."""
+        """Start or cancel the transaction's timeout. Adding partitions does not extend it."""
         key = (_TIMEOUT, metadata.transactional_id)
         timers = self._context.timers
         if metadata.state is not TransactionState.ONGOING:
             timers.cancel(key)
         elif not timers.is_scheduled(key):
-            # A clock that was set back gives nobody more than the whole time.
+            # Never wait longer than the full timeout, even if the clock was set back.
             left_ms = max(0, min(metadata.start_ms + metadata.timeout_ms - now_ms, metadata.timeout_ms))
             left_ms += -(now_ms + left_ms) % self._context.config.timeout_check_ms
             timers.schedule(key, left_ms, lambda now_ms: self._timed_out(metadata.transactional_id, now_ms))
@@ -328,7 +326,7 @@ class TransactionShard:
             records=[tombstone_of(metadata.transactional_id) for metadata in expired], is_atomic=False
         )
 
-    # Decided transactions
+    # Prepared transactions
 
     def _fence(self, metadata: TransactionMetadata, now_ms: int, response: ErrorCode | None) -> Outcome[Any]:
         decided = changes.fenced(
@@ -377,7 +375,7 @@ class TransactionShard:
             if error is None and metadata is not None and metadata.state in PREPARED:
                 self._write_markers(metadata)
 
-        # Without records it is told when the decision is committed, however long that takes.
+        # With no records, `appended` runs once the prepare record is committed, however long that takes.
         self._context.timers.schedule(
             (_MARKERS, transactional_id), RETRY_DELAY_MS, lambda _: Outcome(appended=write)
         )

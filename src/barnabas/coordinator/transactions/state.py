@@ -1,13 +1,11 @@
-"""The states of a transactional id, and what it has in each (KIP-98, KIP-890).
+"""The states and metadata of a transactional id (KIP-98, KIP-890).
 
 EMPTY -- partitions are added --> ONGOING -- EndTxn --> PREPARE_COMMIT or PREPARE_ABORT -- all markers are
 written --> COMPLETE_COMMIT or COMPLETE_ABORT -- partitions are added --> ONGOING again.
 
-A prepared transaction is decided: whatever happens, its markers are written until each partition has one. The
-record that says so is the only thing a decision depends on.
+The prepare record alone decides the outcome. After it, markers are retried until every partition has one.
 
-What is known of an id is one frozen object, made anew by each change. Changing it in place was rejected: a
-change that cannot be appended would have to be taken back.
+Metadata is immutable and replaced on each change, so a failed append needs no rollback.
 """
 
 from __future__ import annotations
@@ -24,13 +22,13 @@ NO_TIMESTAMP: Final = -1
 
 PRODUCER_EPOCH_MAX: Final = 0x7FFF
 LAST_EPOCH_GIVEN: Final = PRODUCER_EPOCH_MAX - 1
-"""The last epoch that a producer gets; the one above it is left for fencing that producer."""
+"""The highest epoch issued to a producer; the next one is reserved for fencing it."""
 
 TopicPartition = tuple[str, int]
 
 
 class TransactionState(IntEnum):
-    """By the number that a record has for it."""
+    """Transaction states, numbered as in the records."""
 
     EMPTY = 0
     ONGOING = 1
@@ -39,7 +37,7 @@ class TransactionState(IntEnum):
     COMPLETE_COMMIT = 4
     COMPLETE_ABORT = 5
     DEAD = 6
-    """Its id expires; never in a record."""
+    """The id is expiring; never stored."""
     PREPARE_EPOCH_FENCE = 7
     """About to be aborted for a newer producer, or for having timed out; never in a record."""
 
@@ -80,33 +78,30 @@ COMPLETED: Final = (TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_
 
 
 def state_name(state: TransactionState) -> str:
-    """Return the name that tools show, `PrepareCommit` say."""
+    """Return the name that tools show, such as `PrepareCommit`."""
     return "".join(word.capitalize() for word in state.name.split("_"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProducerIdAndEpoch:
-    """Who a producer is, and in which of its lives."""
-
     producer_id: int
     producer_epoch: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionMetadata:
-    """What is known of a transactional id.
+    """The state of a transactional id.
 
     Attributes:
-        previous_producer_id: the producer id before the last change; most of the time the same.
-        next_producer_id: takes over when the transaction that ends is complete, since the epochs of this one
-            are used up; else -1.
-        last_producer_epoch: the epoch before the current one, with which a producer may ask again; -1 when
-            there is none. It is in no record, so that a restart forgets it, as with Apache Kafka.
+        previous_producer_id: the producer id before the last change; usually equal to `producer_id`.
+        next_producer_id: replaces `producer_id` on completion if its epoch is exhausted; else -1.
+        last_producer_epoch: the previous epoch, accepted in retries; -1 if there is none. As in Apache Kafka,
+            it is not persisted.
         timeout_ms: how long a transaction may take before it is aborted.
-        partitions: of the transaction: data, and those of `__consumer_offsets` for offsets.
+        partitions: the transaction's partitions, including those of `__consumer_offsets`.
         start_ms: when the first of them was added, in wall time; -1 when there is no transaction.
         updated_ms: wall time of the last change.
-        client_version: the transaction.version that the producer follows; 0 up to KIP-890.
+        client_version: the transaction.version that the producer follows; 0 before KIP-890.
     """
 
     transactional_id: str
@@ -124,10 +119,10 @@ class TransactionMetadata:
 
     @property
     def is_epoch_exhausted(self) -> bool:
-        """Whether the producer can be given no higher epoch."""
+        """Whether the epoch cannot be bumped again for this producer id."""
         return self.producer_epoch >= LAST_EPOCH_GIVEN
 
     @property
     def producer(self) -> ProducerIdAndEpoch:
-        """The producer as it is told to clients."""
+        """The current producer id and epoch."""
         return ProducerIdAndEpoch(producer_id=self.producer_id, producer_epoch=self.producer_epoch)
