@@ -52,17 +52,20 @@ class Load:
 
 
 class Subject(BarnabasBroker):
-    """The measured broker. An eager one does not let retention and compaction wait."""
+    """The broker of one dimension. It does nothing in the background that the dimension does not need."""
 
-    def __init__(self, directory: Path, program: list[str] | None, *, is_eager: bool) -> None:
+    def __init__(self, directory: Path, program: list[str] | None, dimension: str) -> None:
         (self.metrics_port,) = free_ports(1)
-        settings = SETTINGS | {
-            "metrics.listener": f"127.0.0.1:{self.metrics_port}",
-            "log.retention.check.interval.ms": "500" if is_eager else "300000",
-            "log.retention.ms": "-1",
-            "log.cleaner.backoff.ms": "500" if is_eager else "15000",
-            "log.segment.delete.delay.ms": "60000",
+        needed = {
+            "partitions": {"metrics.listener": f"127.0.0.1:{self.metrics_port}"},
+            "segments": {"log.retention.check.interval.ms": "100"},
+            "compacted": {"log.cleaner.backoff.ms": "100"},
         }
+        settings = (
+            SETTINGS
+            | {"log.retention.ms": "-1", "log.segment.delete.delay.ms": "60000"}
+            | needed.get(dimension, {})
+        )
         super().__init__(directory, overrides=settings, program=program)
         self.wires = ExitStack()
 
@@ -115,13 +118,13 @@ def partitions(broker: Subject, size: int) -> Iterator[Load]:
             topic.send(request)
         return size
 
+    scrape()  # waits until the metrics process has started
     yield Load("First write to a partition", write, False)
     yield Load("Fetch from a partition", repeating(topic, fetches, size))
     yield Load("Write to a partition", repeating(topic, produces, size))
     yield Load(
         "Latest offset of a partition", repeating(topic, [operations.latest_offsets(topic, size)], size)
     )
-    scrape()
     yield Load("Metrics of a partition", scrape)
 
 
@@ -277,7 +280,7 @@ def main() -> None:
             dimension, usual = DIMENSIONS[name]
             for size in (usual * factor for factor in options.factors):
                 with tempfile.TemporaryDirectory(dir=scratch) as directory:
-                    broker = Subject(Path(directory), program, is_eager=name in ("segments", "compacted"))
+                    broker = Subject(Path(directory), program, name)
                     broker.start()
                     try:
                         for one in dimension(broker, size):
