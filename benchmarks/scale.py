@@ -133,12 +133,17 @@ def backlog(broker: Subject, size: int) -> Iterator[Load]:
     topic, shape = create_topic(broker.connect(), size), Produce(1, 80)
     request = shape.request(topic.id)
     batches = SEGMENT_BYTES // len(request.topic_data[0].partition_data[0].records)
-    load(broker, [frame(request)], 120, "-n", batches + 1)
+    full = broker.directory.with_name("full-segment")  # outlives this broker
+    if not full.exists():
+        load(broker, [frame(request)], 120, "-n", batches + 1)
     with broker.stopped(topic) as first:
-        for index in range(1, size):
-            other = first.with_name(f"{topic.name}-{index}")
-            shutil.rmtree(other)
-            shutil.copytree(first, other, copy_function=os.link)
+        if not full.exists():
+            shutil.copytree(first, full, copy_function=os.link)
+        for index in range(size):
+            for file in full.glob("0*"):
+                target = first.with_name(f"{topic.name}-{index}") / file.name
+                target.unlink(missing_ok=True)
+                target.hardlink_to(file)
     topic, position = Topic(topic.name, topic.id, broker.connect()), 0
 
     def step() -> int:
@@ -226,10 +231,10 @@ DIMENSIONS: dict[str, tuple[Callable[[Subject, int], Iterator[Load]], int]] = {
     "partitions": (partitions, 100),
     "backlogs": (backlog, 10),
     "producers": (producers, 2000),
-    "segments": (segments, 50),
-    "compacted": (compacted_partitions, 3),
-    "groups": (groups, 100),
-    "members": (members, 10),
+    "segments": (segments, 30),
+    "compacted": (compacted_partitions, 2),
+    "groups": (groups, 50),
+    "members": (members, 5),
 }
 """With the usual size."""
 

@@ -10,14 +10,14 @@ from benchmarks.compare import host
 from benchmarks.compare.brokers import JVM_FLAGS, Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.results import Figures
-from benchmarks.compare.topics import temporary_topic
+from benchmarks.compare.topics import temporary_topic, wait_until
 from benchmarks.traffic import BenchmarkError
 from harness import toolchain
 
 PARTITIONS, RECORD_BYTES = 12, 1000
 WARM_UP_ROUNDS, MEASURED_ROUNDS = 15, 60
 """In multiples of `--seconds`."""
-CONFIGS = {"segment.bytes": str(64 << 20), "retention.bytes": str(128 << 20)}
+CONFIGS = {"segment.bytes": str(16 << 20), "retention.bytes": str(32 << 20)}
 ENDLESS = 10**12
 
 
@@ -62,6 +62,7 @@ def sustained(broker: Broker) -> Iterator[Measure]:
                 appended = sum(topic.wire.end_offset(topic.name, index) for index in range(PARTITIONS))
                 return [time.monotonic(), appended, consumed(read), host.cpu_s(broker.pid)]
 
+            wait_until(lambda: counters(0)[2] > 0, "the first consumed records")
             before, after = counters(WARM_UP_ROUNDS * seconds), counters(MEASURED_ROUNDS * seconds)
             took_s, appended, received, cpu_s = (
                 end - start for start, end in zip(before, after, strict=True)
@@ -83,9 +84,9 @@ def sustained(broker: Broker) -> Iterator[Measure]:
 WORKLOAD = Workload(
     title="Sustained load",
     method="`kafka-producer-perf-test` writes records of 1,000 bytes to 12 partitions as fast as it can,"
-    " while `kafka-consumer-perf-test` reads them, both with default settings. Segments roll at 64 MiB, and"
-    " each partition retains 128 MiB. Each broker starts anew, gets 15 seconds of this load to warm up, and"
-    " is then measured once, for 60 seconds.",
+    " while `kafka-consumer-perf-test` reads them, both with default settings. Segments roll at 16 MiB, and"
+    " each partition retains 32 MiB. Each broker starts anew, gets 15 seconds of this load to warm up, and"
+    " is then measured once, for 60 seconds. `--seconds` scales both times.",
     metrics={
         "produced_per_s": "Produced records/s",
         "consumed_per_s": "Consumed records/s",
