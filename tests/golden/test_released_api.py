@@ -99,3 +99,21 @@ def test_the_released_connection_is_held_back_and_copies() -> None:
     bench.poll(bench.loop.interest & EPOLLIN)
     assert (bench.connection.request_in_hand, bench.connection.requests_ahead) == (True, 0)
     assert bench.connection.copied([b"head ", FileSlice(file, 0, 7)]) == b"head records"
+
+
+def test_the_released_registry_functions_compare_schemas():
+    from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
+    from barnabas.registry.formats.json_compatibility import Node
+    from barnabas.registry.formats.protobuf_compatibility import messages_by_name, problems
+
+    def side(kind):
+        field = {"name": "at", "number": 1, "type": "TYPE_MESSAGE", "type_name": ".other.Time"}
+        own = FileDescriptorProto(message_type=[{"name": "Order", "field": [field]}])
+        time = {"name": "Time", "field": [{"name": "value", "number": 1, "type": kind}]}
+        return own, messages_by_name([FileDescriptorProto(package="other", message_type=[time]), own])
+
+    assert not list(problems(*side("TYPE_INT32"), *side("TYPE_INT64")))
+    assert len(list(problems(*side("TYPE_INT32"), *side("TYPE_STRING")))) == 1
+    schema = {"items": {"type": "string"}, "$defs": {"id": {"type": "integer"}}}
+    assert [one.schema["type"] for one in Node(schema, None).children()] == ["string", "integer"]

@@ -23,19 +23,22 @@ _WARNINGS_MAX = 10
 MapEntries = Literal["counted", "skipped"] | None
 
 
+registry_option = click.option(
+    "--schema-registry",
+    metavar="URL",
+    help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry. "
+    "Log in with https://USER:PASSWORD@HOST.",
+)
+
+
 def registry_options(command: Callable[..., None]) -> Callable[..., None]:
-    command = click.option(
+    map_entries_option = click.option(
         "--map-entries",
         type=click.Choice(["counted", "skipped"]),
         help="Whether Protobuf map fields count in the index of a nested message. Python and Go count them, "
         "JavaScript skips them, and Java does either.",
-    )(command)
-    return click.option(
-        "--schema-registry",
-        metavar="URL",
-        help="Convert between JSON and Avro, Protobuf or JSON Schema records with this registry. "
-        "Log in with https://USER:PASSWORD@HOST.",
-    )(command)
+    )
+    return registry_option(map_entries_option(command))
 
 
 def _client(url: str, timeout_s: float) -> "RegistryClient":

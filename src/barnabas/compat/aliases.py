@@ -203,6 +203,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.codecs": "plain_response=produce_response request_decoder=produce_decoder",
         ".handlers.produce_encoding": "PLAIN_RESPONSE_VERSIONS=DIRECT_VERSIONS",
     },
+    "registry.formats.protobuf_compatibility": {".compat.registry": "problems"},
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
 
@@ -213,6 +214,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "compat.adapters": {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
+    "registry.formats.json_keywords": {"Node": {".compat.registry": "children"}},
     "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
     "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
     "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},

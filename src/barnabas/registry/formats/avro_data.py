@@ -61,7 +61,7 @@ def decimal_scale(schema: Any) -> int | None:
     return scale if is_decimal and type(scale) is int and 0 <= scale <= _DIGITS_MAX else None
 
 
-def read(schema: Any, payload: bytes, *, is_exact: bool) -> Any:
+def read(schema: Any, payload: bytes, *, is_exact: bool = False) -> Any:
     """With `is_exact`, wrap the value of a union if `write` would choose another branch for it."""
     if schema.type == "bytes":
         payload = encode_varint(len(payload)) + payload

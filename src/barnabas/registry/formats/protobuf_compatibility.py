@@ -68,7 +68,7 @@ def _without_features(given: Any) -> Any:
     return file
 
 
-def problems(reading: Side, writing: Side) -> Iterator[str]:
+def side_problems(reading: Side, writing: Side) -> Iterator[str]:
     """Compare each message of the writer's file, and the imported ones that their fields use."""
     reader, writer = reading.messages, writing.messages
     if reading.file.package != writing.file.package:
