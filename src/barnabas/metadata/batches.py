@@ -1,7 +1,7 @@
-"""Metadata records in record batches: what the log and snapshots are made of.
+"""Encodes and decodes the record batches of the metadata log and its snapshots.
 
-Data batches hold one framed record per value, without keys. Control batches tell of the quorum: who leads,
-who votes, where a snapshot begins and ends. Batches of the metadata log are never compressed.
+Data batches hold one framed record per value, without keys. Control batches record leader changes, voters,
+and the start and end of a snapshot. These batches are never compressed.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def read_records(
         where: a file's name, for errors.
         is_fetched: the last batch may be partial.
     Raises:
-        MetadataError: a damaged batch, or a record this broker cannot read; names file and offset.
+        MetadataError: a corrupt batch or an unsupported record. The message has the file and offset.
     """
     try:
         for position, header in iter_batches(buffer, allow_partial_tail=is_fetched):

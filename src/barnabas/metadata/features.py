@@ -1,7 +1,7 @@
-"""The features of a cluster: the levels this broker knows, and those that formatting finalises.
+"""The feature levels that this broker supports, and those that formatting finalises.
 
-They are Apache Kafka 4.4's, also where what a feature brings is not served here: a directory goes back and
-forth between the two, and a level that one of them did not know would keep it from starting.
+They match Apache Kafka 4.4, even for features that are not implemented here, because either broker must be
+able to start on the other's directory and an unknown level would prevent that.
 """
 
 from __future__ import annotations

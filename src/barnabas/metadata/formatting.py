@@ -1,10 +1,9 @@
-"""log.dirs before the first start and at every one after: who owns a directory, and what the log begins with.
+"""Validates the log directories at every startup, and formats empty ones.
 
-An empty set of directories is formatted as Apache Kafka 4.4's storage tool does for a standalone quorum:
-`meta.properties` in each, and in the metadata directory a first checkpoint with the voters and the features.
-A directory that was formatted is checked before anything is written in any of them; one that holds anything
-else is refused, since formatting it could bury somebody's data. `meta.properties` is written last, so a crash
-in between leaves a directory that is formatted again.
+Formatting matches Apache Kafka 4.4's storage tool for a standalone quorum: each directory gets
+`meta.properties`, and the metadata directory gets a bootstrap snapshot with the voters and the features. All
+directories are checked before any is written. An unformatted directory that is not empty is rejected, since
+it may hold someone's data. `meta.properties` is written last, so formatting starts over after a crash.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class LogDirs:
 
     Attributes:
         directory_ids: path -> directory.id, in the order of log.dirs.
-        formatted: the paths this start formatted.
+        formatted: the paths that this startup formats.
     """
 
     cluster_id: str
@@ -64,12 +63,12 @@ class MetaProperties:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogDirsPlan:
-    """Checked log directories, and what is still to be written in them.
+    """Validated log directories, and what must still be written to them.
 
     Attributes:
-        log_dirs: as they will be.
-        node_id: whose they are, or will be.
-        unnamed: paths with a meta.properties that lacks a directory.id: of a release before 3.7.
+        log_dirs: their state after `prepare_log_dirs`.
+        node_id: the node that owns them.
+        unnamed: paths whose meta.properties has no directory.id, as before Kafka 3.7.
     """
 
     log_dirs: LogDirs
@@ -93,13 +92,13 @@ def open_log_dirs(
     now_ms: int,
     cluster_id: str | None = None,
 ) -> LogDirs:
-    """Check formatted directories and format empty ones: inspect_log_dirs() and prepare_log_dirs() in one.
+    """Run inspect_log_dirs() and then prepare_log_dirs().
 
     Args:
-        controller_endpoint: the address under which this node votes.
+        controller_endpoint: this node's address as a voter.
         now_ms: milliseconds since 1970.
     Raises:
-        MetadataError, OSError: as those.
+        MetadataError, OSError: as those functions.
     """
     plan = inspect_log_dirs(
         disk=disk,
@@ -123,16 +122,16 @@ def inspect_log_dirs(
     cluster_id: str | None = None,
     holds_metadata: bool = True,
 ) -> LogDirsPlan:
-    """Find out whose directories these are and what they lack; changes nothing.
+    """Validate the directories and plan their formatting, without writing anything.
 
     Args:
         log_dirs: absolute paths; they may be missing.
         metadata_dir: where the metadata log lives: metadata.log.dir, or the first of log_dirs.
-        cluster_id: to format with, or to insist on; None takes what is there, else a random one.
+        cluster_id: the required id. None accepts the stored id, or generates one.
         holds_metadata: False for a broker under remote controllers.
     Raises:
-        MetadataError: a directory belongs to another cluster or node, holds something else, or is damaged.
-        OSError: the disk refused.
+        MetadataError: a directory belongs to another cluster or node, holds other files, or is corrupt.
+        OSError: an I/O error.
     """
     paths = list(dict.fromkeys([*log_dirs, metadata_dir] if holds_metadata else log_dirs))
     found = {path: read_meta_properties(disk, path) for path in paths}
@@ -170,7 +169,7 @@ def inspect_log_dirs(
             cluster_id=cluster_id or existing or uuid_text(random_uuid(entropy)),
             metadata_dir=metadata_dir,
             directory_ids={path: stored.get(path) or random_uuid(entropy) for path in paths},
-            # The metadata directory goes first: after a crash the others, still empty, join its cluster.
+            # Format the metadata directory first, so that after a crash the others get its cluster id.
             formatted=tuple(sorted((p for p in paths if p not in known), key=lambda p: p != metadata_dir)),
         ),
         node_id=node_id,
@@ -208,13 +207,13 @@ def _check_owner(known: Mapping[str, MetaProperties], node_id: int, cluster_id: 
 def prepare_log_dirs(
     disk: Disk, plan: LogDirsPlan, *, controller_endpoint: Endpoint | None, now_ms: int
 ) -> None:
-    """Format what is empty, and give a directory of a release before 3.7 its id, as Apache Kafka does.
+    """Format the empty directories, and add a directory.id to pre-3.7 ones as Apache Kafka does.
 
     Args:
-        controller_endpoint: the address under which this node votes; None if it is no controller.
+        controller_endpoint: this node's address as a voter; None if it is not a controller.
         now_ms: milliseconds since 1970.
     Raises:
-        OSError: the disk refused.
+        OSError: an I/O error.
     """
     dirs = plan.log_dirs
     for path in (*dirs.formatted, *plan.unnamed):
@@ -231,10 +230,10 @@ def prepare_log_dirs(
 
 
 def read_meta_properties(disk: Disk, path: str) -> MetaProperties | None:
-    """Return what a directory's meta.properties says; None when there is none.
+    """Parse a directory's meta.properties; return None if it does not exist.
 
     Raises:
-        MetadataError: it is damaged, or not of version 1 (version 0 is of ZooKeeper's time).
+        MetadataError: it is corrupt, or not version 1 (ZooKeeper brokers wrote version 0).
     """
     name = f"{path}/{META_PROPERTIES}"
     if not disk.exists(name):
@@ -281,10 +280,10 @@ def write_meta_properties(disk: Disk, path: str, properties: MetaProperties) -> 
 
 
 def read_bootstrap_checkpoint(disk: Disk, metadata_dir: str) -> list[VersionedRecord]:
-    """Return the records of `bootstrap.checkpoint`, which formatting for configured voters leaves.
+    """Return the records of `bootstrap.checkpoint`, which formatting for static voters writes.
 
     Raises:
-        MetadataError: it is damaged.
+        MetadataError: it is corrupt.
     """
     path = f"{metadata_dir}/{BOOTSTRAP_CHECKPOINT}"
     if not disk.exists(path):
@@ -308,7 +307,7 @@ def standalone_quorum(node_id: int, directory_id: bytes, endpoint: Endpoint) -> 
 def _format_one(
     disk: Disk, path: str, properties: MetaProperties, quorum: Quorum | None, now_ms: int
 ) -> None:
-    """Make a directory; with a quorum it is the one of the metadata."""
+    """Format one directory. With a quorum, also write the bootstrap snapshot."""
     disk.make_dirs(path)
     if quorum is not None:
         log_path = f"{path}/{DIRECTORY_NAME}"

@@ -1,13 +1,12 @@
-"""What the cluster is: topics, partitions, configs, features, brokers, as replayed from KRaft records.
+"""The cluster's topics, partitions, configs, features and brokers, as replayed from KRaft records.
 
-There is one image per broker and one way to change it: replay(record), in log order. A start and a live
-change take the same path, so a restart gives the same image. Values inside (TopicImage, PartitionImage,
-BrokerRegistration) are replaced, never changed, so a reader may keep one and see it stay as it was; the
-maps around them do change, on the loop that owns the broker. Apache Kafka copies a whole persistent map per
-batch instead, which lets other threads read it; nothing here runs on another thread, and 10,000 partitions
-replay many times faster into plain dicts.
+Each broker has one image, which changes only through replay(record), in log order. Startup and live changes
+share that path, so a restart produces the same image. The values (TopicImage, PartitionImage,
+BrokerRegistration) are replaced instead of modified, so a reader may keep one. The maps that hold them are
+modified on the event loop. Apache Kafka uses persistent maps so that other threads can read them; here no
+other thread does, and 10,000 partitions replay many times faster into plain dicts.
 
-A MetadataDelta collects what one batch changed, for those who must act on it.
+A MetadataDelta collects one batch's changes for the subscribers.
 """
 
 from __future__ import annotations
@@ -61,7 +60,7 @@ __all__ = [
 
 
 class MetadataImage:
-    """Everything the metadata log says, up to the last replayed record.
+    """The cluster metadata as of the last replayed record.
 
     Attributes:
         topics: by name.
@@ -103,7 +102,7 @@ class MetadataImage:
         self._pending: list[VersionedRecord] | None = None
 
     def config(self, kind: ConfigResourceType, name: str) -> Mapping[str, str]:
-        """Return what is set on a resource; empty when nothing is."""
+        """Return a resource's config overrides, which may be empty."""
         return self.configs.get((kind, name), _NO_CONFIGS)
 
     def partition(self, topic: str, partition: int) -> PartitionImage | None:
@@ -122,9 +121,9 @@ class MetadataImage:
         return self._pending is not None
 
     def encoded_topic(self, topic: TopicImage, key: Hashable, encode: Callable[[TopicImage], bytes]) -> bytes:
-        """Return `encode(topic)`, made once for each key while neither topic nor brokers change.
+        """Return `encode(topic)`, cached per key until the topic or the brokers change.
 
-        This keeps a Metadata request for thousands of partitions a matter of joining bytes.
+        With this cache, a Metadata response for thousands of partitions only concatenates bytes.
 
         Args:
             key: what else the bytes depend on: api version, listener.
@@ -143,8 +142,8 @@ class MetadataImage:
         Records of a metadata transaction are held back until it ends and dropped when it aborts.
 
         Raises:
-            MetadataError: the record makes no sense on this image (an unknown topic, a feature level
-                this broker does not support).
+            MetadataError: the record is invalid for this image, such as an unknown topic or an unsupported
+                feature level.
         """
         delta.record_count += 1
         name = record.type_name
@@ -264,7 +263,7 @@ class MetadataImage:
         del self.topics[topic.name]
         del self.topics_by_id[topic.topic_id]
         self.topics_version += 1
-        # A topic's configs end with it; no records say so.
+        # Deleting a topic implicitly deletes its configs.
         self.configs.pop((ConfigResourceType.TOPIC, topic.name), None)
         delta.configs_changed.pop((ConfigResourceType.TOPIC, topic.name), None)
         delta.topics_touched.discard(topic.topic_id)
@@ -386,7 +385,7 @@ class MetadataImage:
         self.zk_migration_state = message.zk_migration_state
 
     def _replay_no_op(self, message: Any, delta: MetadataDelta) -> None:
-        """It only proves that the log grows."""
+        """Do nothing: a NoOpRecord only advances the log."""
 
     def _replay_security(self, message: Any, delta: MetadataDelta) -> None:  # noqa: ARG002
         self.security.replay(message)
@@ -395,8 +394,8 @@ class MetadataImage:
 def merge_partition(before: PartitionImage, change: Any) -> PartitionImage:
     """Return a partition after a PartitionChangeRecord.
 
-    Naming a leader bumps the leader epoch, even when it names the leader there is; every change bumps the
-    partition epoch.
+    Setting a leader bumps the leader epoch, even if the leader is the same. Every change bumps the partition
+    epoch.
     """
     changes: dict[str, Any] = {"partition_epoch": before.partition_epoch + 1}
     for name in (

@@ -32,7 +32,7 @@ def swap_image(live: MetadataImage, loaded: MetadataImage) -> MetadataDelta:
     loaded.topics_version += live.topics_version + 1
     for name in live.security.__slots__:
         setattr(live.security, name, getattr(loaded.security, name))
-    loaded.security = live.security  # others hold it, as they hold the image
+    loaded.security = live.security  # keep the object: other components refer to it
     for name in live.__slots__:
         setattr(live, name, getattr(loaded, name))
     return delta

@@ -1,6 +1,6 @@
-"""What a metadata image is made of: topics, partitions, registrations, and the delta that tells of a change.
+"""The value types of the metadata image: topics, partitions, registrations and deltas.
 
-Values are replaced, never changed, so whoever keeps one sees it stay as it was.
+Values are replaced instead of modified, so a reference to one never sees it change.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from barnabas.base.uuids import NULL_UUID, uuid_text
 NO_LEADER: Final = -1
 NO_LEADER_CHANGE: Final = -2
 DIRECTORY_MIGRATING: Final = NULL_UUID
-"""Stands for the directory of a replica from before directories were recorded (KIP-858)."""
+"""The directory id of a replica created before directories were recorded (KIP-858)."""
 DIRECTORY_UNASSIGNED: Final = bytes(15) + b"\x01"
-"""Stands for the directory of a replica its broker has not told about yet."""
+"""The directory id of a replica whose broker has not reported one yet."""
 DIRECTORY_LOST: Final = bytes(15) + b"\x02"
-"""Stands for a directory that went offline."""
+"""The directory id of a replica in an offline directory."""
 
 METADATA_VERSION: Final = "metadata.version"
 METADATA_VERSION_MIN: Final = 7
@@ -28,7 +28,7 @@ METADATA_VERSION_MAX: Final = 33
 
 
 class ConfigResourceType(IntEnum):
-    """What a config belongs to; the numbers of the protocol and of ConfigRecord."""
+    """Config resource types, with the codes of the protocol and of ConfigRecord."""
 
     UNKNOWN = 0
     TOPIC = 2
@@ -63,8 +63,8 @@ class PartitionImage:
 class TopicImage:
     """A topic; partitions by number. Replaced as a whole when anything in it changes.
 
-    `encoded` holds what handlers made of this topic (a Metadata response's bytes): it dies with the image it
-    was made from, so it is never stale. See MetadataImage.encoded_topic.
+    `encoded` caches the topic's bytes for Metadata responses. It is discarded with this object, so it is
+    never stale. See MetadataImage.encoded_topic.
     """
 
     __slots__ = ("encoded", "encoded_for", "name", "partitions", "topic_id")
@@ -130,20 +130,20 @@ class ControllerRegistration:
 
 @dataclass(slots=True, kw_only=True)
 class MetadataDelta:
-    """What a run of records changed; handed to subscribers after the image holds it.
+    """The changes from a sequence of records, passed to subscribers after the image is updated.
 
-    A topic that was created and deleted in the same run is in neither map. Partitions of a deleted topic are
-    only in `topics_deleted`; those of a created one are in `partitions_changed` too.
+    A topic that was both created and deleted in the sequence is in neither map. Partitions of a deleted topic
+    are only in `topics_deleted`; those of a created one are in `partitions_changed` too.
     """
 
     topics_created: dict[bytes, TopicImage] = field(default_factory=dict)
     topics_deleted: dict[bytes, TopicImage] = field(default_factory=dict)
     topic_ids_deleted: set[bytes] = field(default_factory=set)
-    """Of all topics that were deleted, those that the same run had created included."""
+    """The ids of all deleted topics, including those created within this delta."""
     is_snapshot: bool = False
     """A snapshot replaced the image. No record says why something is gone, so its data must be kept."""
     partitions_changed: dict[tuple[bytes, int], PartitionImage | None] = field(default_factory=dict)
-    """(topic id, partition) -> what it was before; None when it is new. What it is now: the image."""
+    """(topic id, partition) -> its previous state, or None if it is new. The image has the current state."""
     configs_changed: dict[ConfigResource, set[str]] = field(default_factory=dict)
     """Resource -> names that were set or deleted."""
     features_changed: set[str] = field(default_factory=set)
@@ -151,4 +151,4 @@ class MetadataDelta:
     controllers_changed: set[int] = field(default_factory=set)
     record_count: int = 0
     topics_touched: set[bytes] = field(default_factory=set)
-    """Topics whose image was made within this delta; the image's own note."""
+    """Internal to the image: the topics already copied for this delta."""

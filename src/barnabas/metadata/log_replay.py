@@ -1,11 +1,11 @@
-"""Reading `__cluster_metadata-0` without changing it: the newest snapshot, then the log behind it.
+"""Replays `__cluster_metadata-0` read-only: the newest snapshot, then the log after it.
 
-A start replays first and repairs afterwards, so that a log it cannot carry on is left byte for byte as it
-was: recovery cuts off a torn end, makes indexes anew and removes what was half deleted. The walk ends where
-recovery will cut; `MetadataLog.open` checks that both met at the same offset.
+Startup replays before it runs log recovery, which truncates a torn tail, rebuilds indexes and completes
+deletions. So a log that this broker cannot use is left byte for byte unchanged. The replay stops where
+recovery will truncate, and `MetadataLog.open` checks that both reach the same offset.
 
-Opening the log for real and replaying from it was rejected: it has changed the directory by the time the
-first record of an unknown type is met.
+Opening the log first and replaying from it was rejected: that modifies the directory before a record of an
+unknown type can be detected.
 """
 
 from __future__ import annotations
@@ -35,20 +35,20 @@ _PIECE_BYTES: Final = 4 * 1024 * 1024
 
 
 class MetadataReplay:
-    """What one reading of the log came to.
+    """One replay of the metadata log, and its results.
 
     Args:
         path: of the directory `__cluster_metadata-0`, which need not exist.
-        image: where everything is replayed.
+        image: receives the replayed records.
 
     Attributes:
         delta: all that was replayed.
-        snapshots: oldest first, without the formatter's own.
-        latest: the one that was loaded, or the formatter's.
-        bootstrap_records: what the formatter's snapshot wants the log to begin with.
+        snapshots: oldest first, without the bootstrap snapshot.
+        latest: the snapshot that was loaded, or else the bootstrap snapshot.
+        bootstrap_records: the initial records from the bootstrap snapshot.
         quorum: the voters as the log has them.
-        elected_voters: those of the last election and of quorum-state; for voters that are configured.
-        end_offset: behind the last good batch; where `latest` ends when the log ends before that.
+        elected_voters: the voters in the last election and in quorum-state, for a static quorum.
+        end_offset: the offset after the last valid batch, and at least the end of `latest`.
         last_timestamp: of the last record, in ms since 1970; -1 without one.
         last_epoch: of the last batch.
         bytes_since_snapshot: of the batches that were replayed.
@@ -86,11 +86,11 @@ class MetadataReplay:
         self.bytes_since_snapshot = 0
 
     def run(self) -> None:
-        """Read everything; once.
+        """Replay the snapshot and the log. Call it once.
 
         Raises:
-            MetadataError: damaged or unknown content, or a gap between snapshot and log.
-            OSError: the disk refused.
+            MetadataError: corrupt or unsupported content, or a gap between snapshot and log.
+            OSError: an I/O error.
         """
         disk, path = self._disk, self._path
         if not disk.is_dir(path):
@@ -131,7 +131,7 @@ class MetadataReplay:
                 f"{self._path}: the log begins at offset {bases[0]}, but the newest snapshot ends at "
                 f"{self.latest.end_offset}; the records between are missing"
             )
-        # Those that end below the snapshot are not read: it holds what they say.
+        # Skip the segments that the snapshot covers entirely.
         first = max((number for number, base in enumerate(bases) if base <= self.end_offset), default=0)
         last = -1
         for number in range(first, len(bases)):
@@ -142,10 +142,10 @@ class MetadataReplay:
             finally:
                 file.close()
             if not whole or (following is not None and last + 1 != following):
-                return  # what follows is no part of the log
+                return  # recovery will truncate the log here
 
     def _replay_file(self, file: DiskFile, last: int, following: int | None) -> tuple[int, bool]:
-        """Replay a segment; return its last offset, and whether it is sound to its end."""
+        """Replay a segment; return its last offset, and whether the whole file is valid."""
         position = 0
         for batch, header in whole_batches(file):
             if header.base_offset <= last or (following is not None and header.last_offset >= following):
@@ -184,7 +184,7 @@ class MetadataReplay:
 
 
 def whole_batches(file: DiskFile) -> Iterator[tuple[memoryview, BatchHeader]]:
-    """Yield the batches of a segment with their headers, up to the first that is cut or damaged."""
+    """Yield a segment's batches with their headers, up to the first truncated or corrupt one."""
     size = file.size()
     start = at = 0
     piece = memoryview(b"")

@@ -1,13 +1,12 @@
-"""`__cluster_metadata-0`: the log whose replay is the cluster's state.
+"""The metadata log, `__cluster_metadata-0`, of a single-node quorum.
 
-Loading replays the newest snapshot and what follows it without changing anything (log_replay.py); opening
-makes the log ready for appends. Becoming leader takes the next epoch, written
-to `quorum-state` first, and says so in the log, as a Raft leader's first record does. Every append is synced
-before it returns, so nothing that was answered is ever missing after a crash; a failed sync takes the
-directory offline and the record is not applied.
+`load` replays the newest snapshot and the log after it without writing (log_replay.py), and `open` prepares
+the log for appends. `become_leader` writes the next epoch to `quorum-state` and then a leader change to the
+log, as a Raft leader does. Every append is synced before it returns, so no acknowledged change is lost in a
+crash. A failed sync takes the directory offline, and the record is not applied.
 
-The files follow Apache Kafka's conventions to the letter, so that it can take the directory over. What one
-node does not need (votes, followers) is left out rather than pretended.
+The files follow Apache Kafka's conventions exactly, so that it can take over the directory. Voting and
+followers are not implemented, because a single node does not need them.
 """
 
 from __future__ import annotations
@@ -63,8 +62,8 @@ class MetadataLogConfig:
     Attributes:
         max_record_bytes_between_snapshots: metadata.log.max.record.bytes.between.snapshots.
         max_snapshot_interval_ms: metadata.log.max.snapshot.interval.ms; 0 turns it off.
-        clean_stop_snapshot_bytes: a clean stop leaves no more than this to replay; it is ours, and keeps
-            the next start short.
+        clean_stop_snapshot_bytes: not a Kafka config. A clean shutdown writes a snapshot if there is more
+            than this to replay, which keeps the next startup fast.
     """
 
     segment_bytes: int = 1024 * 1024 * 1024
@@ -79,12 +78,12 @@ class MetadataLogConfig:
 class MetadataLog:
     """The metadata log of a single-node quorum.
 
-    Use: load(), open(), become_leader(), write() what the start has to say, flush(); then append() any number
-    of times, close().
+    Call load(), open() and become_leader(), write() the startup records and flush(). Then append() any number
+    of times, and close().
 
     Attributes:
         epoch: the leader epoch this broker appends in; 0 before become_leader().
-        bootstrap_records: what the formatter's checkpoint wants the log to begin with.
+        bootstrap_records: the initial records from the bootstrap snapshot.
     """
 
     def __init__(
@@ -150,10 +149,10 @@ class MetadataLog:
         """Replay the newest snapshot and all that follows into `image`; changes nothing on disk.
 
         Args:
-            bootstrap: what the log begins with when the formatter left no checkpoint of it.
+            bootstrap: the initial records to use if there is no bootstrap snapshot.
             is_standalone: refuse metadata that involves other brokers.
         Raises:
-            MetadataError: damaged or unknown content, or a cluster that this node cannot go on with alone.
+            MetadataError: corrupt or unsupported content, or a cluster that this node cannot run alone.
             ApiError: KAFKA_STORAGE_ERROR.
         """
         replay = MetadataReplay(self._directory.disk, self._path, image)
@@ -183,10 +182,10 @@ class MetadataLog:
         return replay.delta
 
     def open(self) -> None:
-        """Open what load() has read, for appends; what a crash left behind is tidied up.
+        """Open the loaded log for appends, running log recovery if needed.
 
         Raises:
-            MetadataError: the log was changed meanwhile.
+            MetadataError: the log changed after load().
             ApiError: KAFKA_STORAGE_ERROR.
         """
         assert self._loaded is not None, "open before load"
@@ -229,10 +228,10 @@ class MetadataLog:
             opened.truncation.truncate_fully(latest.end_offset)
 
     def become_leader(self) -> None:
-        """Take the next epoch and say so in the log; a flush() is to follow.
+        """Start the next epoch and write a leader change record. The caller must then flush().
 
         Raises:
-            MetadataError: quorum-state is damaged.
+            MetadataError: quorum-state is corrupt.
             ApiError: KAFKA_STORAGE_ERROR.
         """
         disk = self._directory.disk
@@ -244,8 +243,8 @@ class MetadataLog:
             write_quorum_state(disk, self._path, state, [self.node_id])
         except OSError as error:
             raise self._directory.failed(error, f"writing {self._path}/quorum-state") from error
-        # The next flush syncs the directory and so the file's name. Where that is lost, the log's last epoch
-        # tells the next one all the same: no epoch is taken twice that anything durable was written in.
+        # The next flush syncs the directory, which makes the rename durable. If it is lost before that, the
+        # next epoch is derived from the log, so an epoch with durable records is never reused.
         self._opened.durability.names_unsynced = True
         voter = messages.LeaderChangeMessageVoter(voter_id=self.node_id)
         change = messages.LeaderChangeMessage(
@@ -269,9 +268,9 @@ class MetadataLog:
         return base_offset
 
     def write(self, records: Sequence[VersionedRecord]) -> int:
-        """As append(), but they are durable with the next flush(), and nobody may be told of them before.
+        """Like append(), but not durable until flush(). The records must not be exposed before that.
 
-        A start writes several times and waits for the disk once.
+        Startup uses this to write several times with one fsync.
         """
         assert self.epoch > 0, "append before become_leader"
         base_offset = self.end_offset
@@ -296,7 +295,7 @@ class MetadataLog:
             ApiError: KAFKA_STORAGE_ERROR.
         """
         opened = self._opened
-        # Leader epochs behind the newest snapshot are made again of the log's batches.
+        # Leader epochs after the newest snapshot can be rebuilt from the batches.
         work = opened.begin_flush(with_epochs=False)
         if work is not None:
             opened.finish_flush(work, work.try_run())
@@ -318,7 +317,7 @@ class MetadataLog:
 
     @property
     def latest_snapshot(self) -> SnapshotId | None:
-        """The newest snapshot, not counting the formatter's."""
+        """The newest snapshot, not counting the bootstrap snapshot."""
         return self._snapshots[-1] if self._newest_end() else None
 
     def read_snapshot(self, snapshot_id: SnapshotId, position: int, max_bytes: int) -> tuple[int, bytes]:
@@ -348,7 +347,7 @@ class MetadataLog:
         return self._snapshots[-1].end_offset if self._snapshots else 0
 
     def write_snapshot(self, image: MetadataImage) -> SnapshotId:
-        """Write what the log comes to, then drop snapshots and log segments beyond the retention.
+        """Write a snapshot of the image, then delete the snapshots and segments that exceed the retention.
 
         Args:
             image: with every record of the log replayed, outside of a metadata transaction.
@@ -360,7 +359,7 @@ class MetadataLog:
         return snapshot_id
 
     def write_large_snapshot(self, image: MetadataImage) -> Steps[None]:
-        """As `write_snapshot`, but a worker thread encodes a copy of the image while the log goes on."""
+        """Like `write_snapshot`, but a worker thread encodes a copy of the image while appends continue."""
         frozen = copy(image)
         # A topic that changes is replaced; everything else may change in place.
         frozen.topics = dict(image.topics)
@@ -379,7 +378,7 @@ class MetadataLog:
 
     def _prepare_snapshot(self, image: MetadataImage) -> tuple[SnapshotId, Callable[[], list[bytes]]]:
         assert not image.in_transaction, "a snapshot within a metadata transaction"
-        self._opened.flush()  # with the leader epochs: the next start reads batches only from the snapshot on
+        self._opened.flush()  # with the leader epochs: startup does not read batches before the snapshot
         snapshot_id = SnapshotId(self.end_offset, self._last_epoch)
         return snapshot_id, partial(
             encode_snapshot,
@@ -402,7 +401,7 @@ class MetadataLog:
             raise self._directory.failed(error, f"writing a snapshot in {self._path}") from error
 
     def _clean_up(self) -> None:
-        """Drop the oldest snapshots, and the log up to the one that is then oldest, beyond the retention."""
+        """Delete the oldest snapshots that exceed the retention, and the log before the oldest one left."""
         disk = self._directory.disk
         config = self._config
         now_ms = self._clock.wall_ms()
@@ -418,7 +417,7 @@ class MetadataLog:
             too_large = config.max_retention_bytes >= 0 and total_bytes() > config.max_retention_bytes
             if not too_old and not too_large:
                 return
-            # The log must begin where a snapshot ends, so it is cut before its own snapshot goes.
+            # The log must start at a snapshot's end, so advance its start before deleting the snapshot.
             self._opened.advance_log_start(successor.end_offset)
             remove_snapshot(disk, self._path, self._snapshots.pop(0))
 
@@ -430,11 +429,11 @@ class MetadataLog:
             file.close()
 
     def run_deletions(self) -> None:
-        """Unlink dropped segments that are due; call now and then."""
+        """Delete the segment files that are due. Call it periodically."""
         self._deletions.run(self._clock.monotonic_ms())
 
     def close(self, image: MetadataImage | None = None) -> None:
-        """Flush and close; with the image, leave a snapshot when a start would have much to replay."""
+        """Flush and close. Given the image, first write a snapshot if startup would have much to replay."""
         if self._log is None:
             return
         if (

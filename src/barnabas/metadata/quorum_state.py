@@ -1,8 +1,8 @@
-"""The file `quorum-state`: who leads the metadata quorum, in which epoch.
+"""Reads and writes `quorum-state`, which stores the metadata quorum's leader and epoch.
 
-A single node elects itself: each start takes an epoch beyond the file's and the log's, so no two runs ever
-append in the same one. Version 0 of the file belongs to quorums whose voters
-are configured (kraft.version 0), version 1 to those whose voters are in the log (KIP-853).
+A single node elects itself at each startup, with an epoch above those in the file and the log, so two runs
+never append in the same epoch. File version 0 is for static voters (kraft.version 0), and version 1 for
+voters that are stored in the log (KIP-853).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ FILE_BYTES_MAX: Final = 1024 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QuorumState:
-    """What the file holds, as far as one node needs it.
+    """The fields of the file that a single node needs.
 
     Attributes:
         voters: ids of the configured voters; version 0 only.
@@ -37,7 +37,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
     """Return the state; None when there is no file.
 
     Raises:
-        MetadataError: the file is damaged, or of a version this broker does not read.
+        MetadataError: the file is corrupt or has an unsupported version.
     """
     path = f"{directory}/{FILE_NAME}"
     if not disk.exists(path):
@@ -68,7 +68,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
 
 
 def write_quorum_state(disk: Disk, directory: str, state: QuorumState, voters: list[int]) -> None:
-    """Replace the file; which of the two a crash leaves is certain once the directory is synced.
+    """Replace the file atomically. The change is durable once the directory is synced.
 
     Args:
         voters: ids, written in version 0 only.
@@ -83,12 +83,12 @@ def write_quorum_state(disk: Disk, directory: str, state: QuorumState, voters: l
 
 
 def _fields(text: str) -> dict[str, Any]:
-    """Return an object's fields.
+    """Parse a JSON object.
 
-    What both brokers write for version 1 is read by hand: json, with re and enum, costs each start 4 ms.
+    The flat version 1 format is parsed by hand: importing json, with re and enum, adds 4 ms to startup.
 
     Raises:
-        ValueError: it is no JSON.
+        ValueError: invalid JSON.
     """
     fields = _flat_fields(text)
     if fields is None:
@@ -97,7 +97,7 @@ def _fields(text: str) -> dict[str, Any]:
 
 
 def _flat_fields(text: str) -> dict[str, Any] | None:
-    """Return the fields of an object of plain numbers and strings without blanks; None for any other text."""
+    """Parse a flat object of integers and simple strings without whitespace; None for other text."""
     if not (text.startswith("{") and text.endswith("}") and text.isascii() and text.isprintable()):
         return None
     fields: dict[str, Any] = {}

@@ -1,9 +1,8 @@
 """The frame of a KRaft record: uvarint 1, uvarint api key, uvarint version, the message.
 
-Every record of `__cluster_metadata` carries it, in the log and in snapshots. Types and versions this broker
-does not know are refused with their offset: skipping one would build an image that differs from what the
-cluster agreed on, and a start that stops with a clear error has changed nothing. That is what Apache Kafka
-does too; a newer metadata.version is what brings such records.
+Every record of `__cluster_metadata` has this frame, in the log and in snapshots. As in Apache Kafka, an
+unknown type or version, which a newer metadata.version introduces, stops startup with its offset and changes
+nothing. Skipping the record would build an image that differs from the rest of the cluster's.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ FRAME_VERSION: Final = 1
 
 
 class MetadataError(Exception):
-    """The metadata on disk cannot be used, or a change to it makes no sense. The start stops."""
+    """The metadata on disk is unusable, or a record is invalid. Startup fails."""
 
 
 RECORD_TYPES: Final[dict[int, tuple[str, int]]] = {
@@ -57,7 +56,7 @@ _KEY_BY_NAME: Final = {name: key for key, (name, _) in RECORD_TYPES.items()}
 
 @dataclass(frozen=True, slots=True)
 class VersionedRecord:
-    """A message and the version it is written in; the version matters only to the bytes."""
+    """A message and the version in which it is encoded."""
 
     message: Any
     version: int = 0

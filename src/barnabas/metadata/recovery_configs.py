@@ -18,7 +18,7 @@ from barnabas.metadata.image import ConfigResourceType, MetadataImage
 ACCEPTED_LOSS: Final = "accepted.loss"
 """The value is an `AcceptedLoss`."""
 CHOSEN_REPLICA: Final = "chosen.replica"
-"""The value is a broker id. The other replicas step aside, so that an election finds only that one."""
+"""The value is a broker id. The other replicas go offline, so that only this one can be elected."""
 
 _KEY: Final = re.compile(rf"{re.escape(RECOVERY_PREFIX)}[a-z.]+\.([\w-]{{22}})\.(\d{{1,10}})", re.ASCII)
 _LOSS: Final = re.compile(r"epoch=(\d{1,9}) offset=(\d{1,18}) replicas=(\d{1,10}(?:,\d{1,10})*)", re.ASCII)

@@ -1,7 +1,7 @@
-"""ACLs, SCRAM credentials, delegation tokens and quotas, kept as the records say them.
+"""The ACLs, SCRAM credentials, delegation tokens and quotas in the metadata image.
 
-They are held whole from the first day, so that no snapshot ever drops what another release wrote; what
-they mean is the business of the security layer.
+The records are kept in full, so that a snapshot never drops what another release wrote. The security layer
+interprets them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""The records that say what an image says: the content of a snapshot, and the versions to write records in.
+"""Converts an image to the records of a snapshot, and chooses record versions.
 
-Which version of a record may be written depends on the finalised metadata.version, so that a broker of that
-release can read it. Order follows Apache Kafka's snapshots: features first, since they decide how the rest is
-read.
+A record's version depends on the finalised metadata.version, so that a broker of that release can read it.
+The order is that of Apache Kafka's snapshots: features first, since they determine how the rest is read.
 """
 
 from __future__ import annotations

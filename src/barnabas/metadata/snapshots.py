@@ -1,9 +1,9 @@
 """Snapshots of the metadata log: `<end offset>-<epoch>.checkpoint`, whole files of record batches.
 
-A snapshot holds what all records below its end offset come to, between a header and a footer. It is written
-aside, synced and renamed, so a file with the final name is complete; its footer is checked all the same. The
-one named 0-0 is what the formatter left: it names the voters and the features to begin with, and is no state
-of the log.
+A snapshot holds the state from all records below its end offset, between a header and a footer. It is written
+to a temporary file, synced and renamed, so a file with the final name is complete; the footer is checked
+anyway. Formatting writes the bootstrap snapshot, 0-0, which has the initial voters and features and covers no
+records of the log.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _RECORDS_PER_BATCH: Final = 1024
 
 
 class SnapshotId(NamedTuple):
-    """Everything below `end_offset` is in it; `epoch` is that of the last such record."""
+    """A snapshot covers the records below `end_offset`; `epoch` is that of the last one."""
 
     end_offset: int
     epoch: int
 
     @property
     def file_name(self) -> str:
-        """20 and 10 digits."""
+        """The file name, with the offset in 20 digits and the epoch in 10."""
         return f"{self.end_offset:020d}-{self.epoch:010d}{SUFFIX}"
 
 
@@ -43,13 +43,13 @@ BOOTSTRAP_ID: Final = SnapshotId(0, 0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Quorum:
-    """How voters are known: `voters` is the VotersRecord of kraft.version 1, None below."""
+    """The quorum's configuration. `voters` is the VotersRecord, or None for kraft.version 0."""
 
     kraft_version: int
     voters: Any = None
 
     def controls(self) -> list[tuple[ControlType, Any]]:
-        """Return the control records that say so; none for kraft.version 0."""
+        """Return the control records that describe the quorum; none for kraft.version 0."""
         if self.kraft_version == 0:
             return []
         kraft = messages.KRaftVersionRecord(version=0, kraft_version=self.kraft_version)
@@ -57,7 +57,7 @@ class Quorum:
 
 
 def list_snapshots(disk: Disk, directory: str) -> list[SnapshotId]:
-    """Return the snapshots of a directory, oldest first, the formatter's included."""
+    """Return a directory's snapshots, oldest first, including the bootstrap snapshot."""
     found = []
     for name in disk.list_dir(directory):
         offset, _, epoch = name.removesuffix(SUFFIX).partition("-")
@@ -109,7 +109,7 @@ def encode_snapshot(
 def write_snapshot_file(
     disk: Disk, directory: str, snapshot_id: SnapshotId, batches: Sequence[bytes]
 ) -> None:
-    """Write a snapshot durably; a crash leaves it whole or not there."""
+    """Write a snapshot atomically and durably."""
     path = f"{directory}/{snapshot_id.file_name}"
     part = path.removesuffix(SUFFIX) + PART_SUFFIX
     file = disk.open(part, create=True)
@@ -127,14 +127,14 @@ def read_snapshot(disk: Disk, directory: str, snapshot_id: SnapshotId) -> list[L
     """Return the records of a snapshot.
 
     Raises:
-        MetadataError: it is damaged or incomplete.
+        MetadataError: it is corrupt or incomplete.
     """
     path = f"{directory}/{snapshot_id.file_name}"
     return read_snapshot_file(disk, path)
 
 
 def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:
-    """Return the records of a snapshot file, checked to be whole; raises as read_snapshot()."""
+    """Like read_snapshot(), for a path."""
     file = disk.open_readonly(path)
     try:
         content = file.read_at(0, file.size())

@@ -1,11 +1,11 @@
-"""What in a metadata log this broker cannot carry on, told before anything is written.
+"""Checks, before anything is written, that this broker can run on a metadata log.
 
-Apache Kafka and this broker use one directory in turns, so a start must not assume that it wrote what it
-finds: another release may have finalised features that change what records mean, and other nodes may hold
-votes or replicas. Each finding is one line: what there is, what this broker can do, what to do about it.
+Apache Kafka and this broker may alternate on one directory, so startup cannot assume that it wrote the log.
+Another release may have finalised features that change the meaning of records, and other nodes may be voters
+or hold replicas. Each error is one line with what was found, what is supported and what to do.
 
-Going on with the part that is understood was rejected: the next snapshot would drop the rest, and an election
-among replicas of which most are elsewhere could lose what they have.
+Continuing with only the supported part was rejected: the next snapshot would drop the rest, and an election
+without the other brokers' replicas could lose their records.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from barnabas.metadata.records import MetadataError
 from barnabas.metadata.snapshots import Quorum
 
 _NAMED_MAX: Final = 3
-"""Topics that a line names; further ones are counted."""
+"""The most names listed in an error message. The rest are only counted."""
 
 _ZK_MIGRATION_STATES: Final = {1: "before", 2: "in the middle of"}
-"""ZkMigrationStateRecord: what is neither none nor over."""
+"""The ZkMigrationStateRecord states of an unfinished migration."""
 
 
 def check_features(features: Iterable[tuple[str, int]]) -> None:
@@ -48,10 +48,10 @@ def check_features(features: Iterable[tuple[str, int]]) -> None:
 
 
 def check_image(image: MetadataImage, node_id: int) -> None:
-    """Refuse a cluster that is not this node's alone.
+    """Refuse a cluster that this node cannot run alone.
 
     Raises:
-        MetadataError: of features, other brokers, other replicas, an unfinished migration.
+        MetadataError: unsupported features, other brokers or replicas, or an unfinished migration.
     """
     check_features(image.features.items())
     state = _ZK_MIGRATION_STATES.get(image.zk_migration_state)
@@ -81,7 +81,7 @@ def _check_replicas(image: MetadataImage, node_id: int) -> None:
 
 
 def _check_brokers(image: MetadataImage, node_id: int) -> None:
-    """A broker that holds nothing and was shut down may stay registered; one that may be alive must not."""
+    """Refuse other unfenced brokers, which may be running. Fenced ones may stay registered."""
     alive = [broker.broker_id for broker in image.brokers.values() if not broker.fenced]
     others = sorted(set(alive) - {node_id})
     if others:
@@ -117,7 +117,7 @@ def check_quorum(quorum: Quorum, voters: Iterable[int], node_id: int) -> None:
     """Refuse a quorum of which this node is not the only voter.
 
     Args:
-        voters: ids that quorum-state or the log's last election name, for a quorum without recorded voters.
+        voters: the ids from quorum-state or the last election, used if the log has no VotersRecord.
     Raises:
         MetadataError: names the voters.
     """
@@ -143,7 +143,7 @@ def check_quorum(quorum: Quorum, voters: Iterable[int], node_id: int) -> None:
 
 
 def check_first_features(levels: dict[str, int]) -> None:
-    """Refuse what a formatter finalised for a log that is still empty; raises as check_features()."""
+    """Validate the bootstrap feature levels of an empty log; raises as check_features()."""
     low, high = SUPPORTED_FEATURES[METADATA_VERSION]
     level = levels.get(METADATA_VERSION)
     if levels and level is None:

@@ -1,8 +1,8 @@
-"""A topic's effective configs as the LogConfig of its logs.
+"""Builds the LogConfig for a topic's effective configs.
 
-Most topics of a broker set nothing, or the same few things, so LogConfigs makes one value for all that do: a
-start with ten thousand logs would otherwise spend most of its time on parsing the same texts. What it
-remembers is found by content, so nobody has to tell it of a change.
+Most topics have no overrides or the same few, so LogConfigs shares one value among them. Otherwise parsing
+would dominate a startup with ten thousand logs. The cache is keyed by content, so callers need not invalidate
+it.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from barnabas.config.definitions import BrokerConfigs, topic_value
 from barnabas.storage.log_config import LogConfig, TimestampType
 
 LOG_CONFIGS_MAX: Final = 1024
-"""Different LogConfigs remembered; they are a few hundred bytes each, and easily made again."""
+"""The cache's size limit. An entry takes a few hundred bytes and is cheap to rebuild."""
 
 
 def topic_log_config(overrides: Mapping[str, str], brokers: BrokerConfigs) -> LogConfig:
     """Return the LogConfig of a topic: its overrides, else the broker's, else the defaults.
 
     Raises:
-        ConfigError: a value is malformed, which validation before storing keeps from happening.
+        ConfigError: a value is malformed. Stored values are validated, so this should not happen.
     """
     values: dict[str, Any] = {}
     for item in fields(LogConfig):
@@ -32,17 +32,17 @@ def topic_log_config(overrides: Mapping[str, str], brokers: BrokerConfigs) -> Lo
         elif item.name == "message_timestamp_type":
             value = TimestampType(value)
         values[item.name] = value
-    # A hidden config for tests of Apache Kafka, which may go below the smallest segment otherwise allowed.
+    # An internal config for Apache Kafka's tests, which may be below the minimum segment size.
     if "internal.segment.bytes" in overrides:
         values["segment_bytes"], _ = topic_value("internal.segment.bytes", overrides, brokers)
     return LogConfig(**values)
 
 
 class LogConfigs:
-    """Makes LogConfigs, each once for all topics that set the same.
+    """Caches one LogConfig per distinct set of topic overrides.
 
     Args:
-        brokers: what is set for this broker now.
+        brokers: returns the current broker configs.
     """
 
     __slots__ = ("_brokers", "_known", "_made_for")
@@ -56,7 +56,7 @@ class LogConfigs:
         """Return the LogConfig of a topic with these overrides; raises as topic_log_config()."""
         brokers = self._brokers()
         if self._made_for != (brokers.broker, brokers.cluster):
-            # Copies: the image changes its own in place.
+            # Copy them, because the image modifies its dicts in place.
             self._made_for = (dict(brokers.broker), dict(brokers.cluster))
             self._known.clear()
         key = frozenset(overrides.items())
