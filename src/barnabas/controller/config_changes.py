@@ -1,6 +1,6 @@
-"""Changing configs: what is asked, checked against the definitions, as records; nothing is changed here.
+"""Validates config changes and plans their records, without side effects.
 
-Each resource stands or falls alone and completely: either all its changes are valid, or none is made.
+Each resource succeeds or fails independently and atomically.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -72,7 +72,7 @@ _PER_LISTENER_ONLY: Final = frozenset(
 
 
 class ConfigOperation(IntEnum):
-    """What IncrementalAlterConfigs does to one name (KIP-339)."""
+    """The operation codes of IncrementalAlterConfigs (KIP-339)."""
 
     SET = 0
     DELETE = 1
@@ -82,7 +82,7 @@ class ConfigOperation(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfigAlteration:
-    """One name of one resource; `value` is None for DELETE only."""
+    """A change to one config key. `value` is None only for DELETE."""
 
     name: str
     operation: int = ConfigOperation.SET
@@ -91,7 +91,7 @@ class ConfigAlteration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResourceAlteration:
-    """Changes to one resource; `resource_type` as it came, known or not."""
+    """The changes to one resource. `resource_type` is not validated yet."""
 
     resource_type: int
     resource_name: str
@@ -100,7 +100,7 @@ class ResourceAlteration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResourceResult:
-    """How the changes to one resource went."""
+    """The result for one resource."""
 
     resource_type: int
     resource_name: str
@@ -113,7 +113,7 @@ class ConfigContext:
     """What a config is checked against: the image, this node, and the broker's own configs.
 
     Attributes:
-        check_listeners: raises ApiError when listeners could not be as configs of the broker will have them.
+        check_listeners: raises ApiError if the listeners would not work with the new broker configs.
     """
 
     image: MetadataImage
@@ -162,7 +162,7 @@ def plan_resource(
     Args:
         replace_all: as AlterConfigs does: names that are not given are deleted.
     Raises:
-        ApiError: the resource cannot be changed so.
+        ApiError: the change is invalid.
     """
     kind = _check_request(resource, context)
     key = (kind, resource.resource_name)
@@ -172,7 +172,7 @@ def plan_resource(
         _apply(alteration, key, after, context)
     _check_resource(key, before, after, context)
     names = list(dict.fromkeys([*(a.name for a in resource.alterations), *before]))
-    # A broker hears of what was set anew though it is the same, and reads the files it names again.
+    # Write a broker config even if it is unchanged, so that the broker reloads the files it names.
     given = {a.name for a in resource.alterations if a.name in after}
     records = [
         VersionedRecord(
@@ -185,7 +185,7 @@ def plan_resource(
     ]
     has_elr = not context.is_broker and context.image.features.get(ELR_FEATURE)
     if has_elr and before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS):
-        # Under another minimum the high watermark may pass the eligible replicas.
+        # With a different minimum, the high watermark may advance past the eligible replicas.
         records.append(VersionedRecord(messages.ClearElrRecord(topic_name=resource.resource_name)))
     return records
 
@@ -249,7 +249,7 @@ def _apply(
         values[name] = value
         return
     if alteration.operation not in (ConfigOperation.APPEND, ConfigOperation.SUBTRACT):
-        # Apache Kafka fails here without words; so do we.
+        # Apache Kafka also returns this error without a message.
         raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
     operation = ConfigOperation(alteration.operation).name
     if _type_of(resource[0], name) != LIST:
@@ -283,7 +283,7 @@ def _type_of(kind: ConfigResourceType, name: str) -> str | None:
 
 
 def _fallback(resource: ConfigResource, name: str, context: ConfigContext) -> str | None:
-    """Return what a list is before anything was set on the resource."""
+    """Return the inherited value of a list config that the resource does not override."""
     kind = resource[0]
     definition = CONFIG_TABLES[kind].definition(name)
     if kind is ConfigResourceType.TOPIC:
@@ -307,7 +307,7 @@ def _check_resource(
             brokers_after = _brokers_after(resource[1], after, context)
             check_broker_configs(changed, context.brokers, brokers_after)
             _check_enforceable({name: after[name] for name in changed if name in after}, context)
-            # Unchanged texts, too: the files they name may have changed.
+            # Check unchanged values too: the files they name may have changed.
             if context.check_listeners and any("ssl." in name for name in (*before, *after)):
                 context.check_listeners(brokers_after)
         case ConfigResourceType.GROUP:
@@ -325,7 +325,7 @@ def _check_enforceable(values: Mapping[str, str], context: ConfigContext) -> Non
 
 
 def _brokers_after(name: str, after: Mapping[str, str], context: ConfigContext) -> BrokerConfigs:
-    """Return what is set for this broker when the configs of it, or of all, are `after`."""
+    """Return the broker configs after this broker's overrides, or the cluster's, become `after`."""
     now = context.brokers
     return BrokerConfigs(
         broker=after if name else now.broker, cluster=now.cluster if name else after, static=now.static
@@ -335,7 +335,7 @@ def _brokers_after(name: str, after: Mapping[str, str], context: ConfigContext) 
 def _check_elr(
     name: str, before: Mapping[str, str], after: Mapping[str, str], context: ConfigContext
 ) -> None:
-    """Eligible leader replicas are only right while every broker has one min.insync.replicas (KIP-966)."""
+    """Refuse changes that break ELR, which needs one min.insync.replicas on all brokers (KIP-966)."""
     if not context.image.features.get(ELR_FEATURE):
         return
     if name and before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS):
@@ -413,7 +413,7 @@ def validate_broker_configs(values: Mapping[str, str], *, per_broker: bool) -> N
 
 
 def _is_per_broker(name: str) -> bool:
-    """Whether a config cannot be set for all brokers at once; those of a listener cannot, but for three."""
+    """Return whether a config cannot be a cluster-wide default, like all but three listener configs."""
     if name.startswith(LISTENER_PREFIX):
         definition = broker_definition(name)
         return definition is None or definition.name not in _PER_LISTENER_OF_ALL_BROKERS

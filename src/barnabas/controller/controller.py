@@ -1,8 +1,8 @@
 """The embedded controller: the only writer of the metadata log and of the image.
 
-A request is planned (pure functions that return records), committed (appended and synced), replayed into the
-image, and only then answered; subscribers hear of it in between. A plan that fails has written nothing. What
-a start finds in the log takes the same way, so that a running broker and a restarted one hold the same image.
+A request is planned (pure functions that return records), committed (appended and synced) and replayed into
+the image. Subscribers are then notified, and only then is the response sent. A plan that fails writes
+nothing. Startup uses the same replay, so a running broker and a restarted one have the same image.
 
 Batching several requests into one sync was rejected: administration is rare, and one request already is one
 append whatever it holds.
@@ -88,7 +88,7 @@ class Controller:
     """Plans, commits and replays every change of the metadata.
 
     Attributes:
-        image: the state; read it at any time on the loop.
+        image: the current metadata, readable at any time on the event loop.
         broker_epoch: of this node's registration; -1 before start().
     """
 
@@ -118,16 +118,16 @@ class Controller:
 
     @property
     def metadata_offset(self) -> int:
-        """The offset of the last record in the image; what ApiVersions calls the features' epoch."""
+        """The offset of the last record in the image, which is the features epoch in ApiVersions."""
         return self._log.end_offset - 1
 
     @property
     def log(self) -> MetadataLog:
-        """The log, for what describes the quorum."""
+        """The metadata log, used to describe the quorum."""
         return self._log
 
     def broker_configs(self) -> BrokerConfigs:
-        """Return what is set for this broker now, static and dynamic."""
+        """Return this broker's current static and dynamic configs."""
         kind = ConfigResourceType.BROKER
         return BrokerConfigs(
             broker=self.image.config(kind, str(self._node.node_id)),
@@ -154,23 +154,23 @@ class Controller:
         """Call `subscriber(delta, image)` after each change; it must not raise."""
         self._subscribers.append(subscriber)
 
-    # Start and stop ------------------------------------------------------------------------------
+    # Startup and shutdown ------------------------------------------------------------------------
 
     def load(self, bootstrap: Sequence[VersionedRecord] = ()) -> None:
-        """Read the metadata log into the image and check that this node can go on with it; changes nothing.
+        """Replay the metadata log into the image and check that this node can run on it. Writes nothing.
 
         Args:
-            bootstrap: records to begin an empty log with, when its directory has no first checkpoint.
+            bootstrap: the initial records for an empty log that has no bootstrap snapshot.
         Raises:
-            MetadataError: it cannot; the text is one line that says what to do.
+            MetadataError: the log cannot be used. The message is one line that says what to do.
             ApiError: KAFKA_STORAGE_ERROR.
         """
         self._loaded = self._log.load(self.image, bootstrap, is_standalone=self._node.is_broker)
 
     def start(self) -> MetadataDelta:
-        """Load the log unless load() did, lead it, register this node; return all there is as one delta.
+        """Load the log if needed, become leader and register this node. Return all metadata as one delta.
 
-        Subscribers are not called: whoever starts applies the returned delta once, with everything in it.
+        Subscribers are not called: the caller applies the returned delta itself.
 
         Raises:
             MetadataError: the log cannot be used; nothing was written.
@@ -192,7 +192,7 @@ class Controller:
         for name in self.image.topics:
             self._collisions[collision_form(name)] = name
         self._register(delta, was_clean)
-        self._log.flush()  # once for all of it: nobody was told of any before
+        self._log.flush()  # one fsync is enough: none of these records was exposed yet
         return delta
 
     def _was_stopped_cleanly(self) -> bool:
@@ -212,10 +212,10 @@ class Controller:
         self._write(records, delta)
 
     def stop(self) -> None:
-        """Note in the log that this node goes in good order, and close it. Call after all logs are flushed.
+        """Record a clean shutdown and close the log. Call it after all partition logs are flushed.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; then no clean marker may be written.
+            ApiError: KAFKA_STORAGE_ERROR. The clean shutdown marker must not be written then.
         """
         if self.broker_epoch >= 0:
             records = farewell_records(self._node, self.broker_epoch)
@@ -223,13 +223,13 @@ class Controller:
         self._log.close(self.image)
 
     def abandon(self) -> None:
-        """Close the log without a word, after an error."""
+        """Close the log after an error, without recording a clean shutdown."""
         self._log.close()
 
     # Committing ----------------------------------------------------------------------------------
 
     def commit(self, records: Sequence[VersionedRecord]) -> MetadataDelta:
-        """Append records durably, replay them, tell the subscribers; return what changed.
+        """Append records durably, replay them and notify the subscribers. Return the delta.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR; nothing was replayed.
@@ -255,7 +255,7 @@ class Controller:
             self.image.replay(record, delta)
 
     def tick(self) -> None:
-        """Do what is due by time: a snapshot, unlinking old segments. Call every few seconds."""
+        """Write a snapshot and delete old segments when they are due. Call it every few seconds."""
         self._snapshot_if_due()
         self._log.run_deletions()
 
@@ -279,10 +279,10 @@ class Controller:
     def create_topics(
         self, creations: Sequence[TopicCreation], *, validate_only: bool = False
     ) -> list[TopicCreationResult]:
-        """Create topics, each on its own; results are in the order of `creations`.
+        """Create topics independently of each other; results are in the order of `creations`.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; nobody knows which topics exist until the next start.
+            ApiError: KAFKA_STORAGE_ERROR. Which topics exist is unknown until the next startup.
         """
         try:
             self.check_creations(len(c.assignments) or c.num_partitions for c in creations)
@@ -322,7 +322,7 @@ class Controller:
         return value
 
     def check_creations(self, partition_counts: Iterable[int]) -> None:
-        """Raise POLICY_VIOLATION if new topics of these sizes (-1: the default) are too much at once."""
+        """Raise POLICY_VIOLATION if these partition counts (-1: default) exceed the limit per request."""
         default = self.default_partitions()
         if (
             sum(default if count == -1 else max(count, 1) for count in partition_counts)
@@ -331,7 +331,7 @@ class Controller:
             raise ApiError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")
 
     def check_growths(self, counts: Iterable[tuple[str, int]]) -> None:
-        """Raise POLICY_VIOLATION if growing these topics to these sizes is too much at once."""
+        """Raise POLICY_VIOLATION if the partitions to add exceed the limit per request."""
         topics = self.image.topics
         added = sum(max(count - len(topics[name].partitions), 0) for name, count in counts if name in topics)
         if added > PARTITIONS_PER_REQUEST_MAX:
@@ -385,7 +385,7 @@ class Controller:
     def create_partitions(
         self, growths: Sequence[PartitionsCreation], *, validate_only: bool = False
     ) -> list[NamedResult]:
-        """Grow topics, each on its own; results are in the order of `growths`.
+        """Add partitions to each topic independently; results are in the order of `growths`.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -409,10 +409,10 @@ class Controller:
         return results
 
     def assign_directories(self, placed: Mapping[tuple[bytes, int], bytes]) -> None:
-        """Record where replicas lie, when there are several log directories (KIP-858).
+        """Record the log directory of each replica, when there are several directories (KIP-858).
 
         Args:
-            placed: (topic id, partition) -> directory id; what is recorded already is left out.
+            placed: (topic id, partition) -> directory id. Unchanged assignments are skipped.
         """
         version = partition_record_version(self.image.metadata_version)
         records = []
@@ -481,7 +481,7 @@ class Controller:
         if not validate_only:
             self.commit(records)
 
-    # The rest ------------------------------------------------------------------------------------
+    # Other operations ----------------------------------------------------------------------------
 
     def allocate_producer_ids(self, broker: BrokerRegistration | None = None) -> range:
         """Reserve a block of producer ids for a broker, by default this node; durable when this returns.
@@ -536,7 +536,7 @@ class Controller:
         return results
 
     def cordon(self, log_dirs: Sequence[bytes]) -> None:
-        """Register which log directories get no new replicas; with all, no topic can be made (KIP-1066).
+        """Record which log directories get no new replicas (KIP-1066). If all, topic creation fails.
 
         Args:
             log_dirs: directory ids.
@@ -551,7 +551,7 @@ class Controller:
         """Record that log directories of this node have failed: their partitions have no leader (KIP-858).
 
         Args:
-            log_dirs: directory ids; not all there are.
+            log_dirs: the failed directories' ids. At least one other directory must remain.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -562,10 +562,10 @@ class Controller:
         self.commit(offline_records(self.image, self._node, self.broker_epoch, log_dirs))
 
     def unregister_broker(self, broker_id: int) -> None:
-        """Forget a broker that is gone.
+        """Remove a broker's registration.
 
         Raises:
-            ApiError: BROKER_ID_NOT_REGISTERED; INVALID_REQUEST for this node, which is here to ask.
+            ApiError: BROKER_ID_NOT_REGISTERED; INVALID_REQUEST for this node itself.
         """
         from barnabas.controller.membership import departure_records  # noqa: PLC0415
 

@@ -25,7 +25,7 @@ NO_LEADER = -1
 def leaderless_records(
     image: MetadataImage, node_id: int, offline: Collection[bytes]
 ) -> Iterator[VersionedRecord]:
-    """Yield the records that take a node's lead of partitions that lie in one of the directories."""
+    """Yield the records that remove a node as leader of its partitions in the offline directories."""
     for topic in image.topics.values():
         for partition in topic.partitions.values():
             if partition.leader == node_id and directory_of(partition, node_id) in offline:
@@ -33,7 +33,7 @@ def leaderless_records(
 
 
 def directory_of(partition: PartitionImage, node_id: int) -> bytes | None:
-    """Return the id of the directory that a node's replica lies in; None when that is not known."""
+    """Return the directory id of a node's replica, or None if it is unknown."""
     if node_id not in partition.replicas:
         return None
     directory = partition.directories[partition.replicas.index(node_id)]
@@ -50,7 +50,7 @@ def _without_leader(
             partition_id=partition.partition,
             topic_id=topic.topic_id,
             leader=NO_LEADER,
-            # Without the feature the last in-sync replica stays one, or nobody could ever lead again.
+            # Without ELR the last replica stays in the ISR, or no leader could ever be elected.
             isr=[] if with_elr else None,
             eligible_leader_replicas=[node_id] if with_elr else None,
             last_known_elr=[node_id] if with_elr else None,

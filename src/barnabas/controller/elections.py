@@ -15,7 +15,7 @@ from barnabas.metadata.records import VersionedRecord
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ElectionResult:
-    """How an election of one partition went."""
+    """The election result for one partition."""
 
     topic: str
     partition: int

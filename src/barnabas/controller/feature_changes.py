@@ -16,7 +16,7 @@ from barnabas.protocol import messages
 
 
 class UpgradeType(IntEnum):
-    """How much a feature update may lose."""
+    """The upgrade types of UpdateFeatures."""
 
     UNKNOWN = 0
     UPGRADE = 1
@@ -36,7 +36,7 @@ class FeatureUpdate:
 def plan_features(
     updates: Sequence[FeatureUpdate], *, image: MetadataImage, node_id: int, kraft_version: int
 ) -> list[VersionedRecord]:
-    """Return the records that finalise all updates; one that is wrong fails them all.
+    """Return the records that finalise the updates. One invalid update fails them all.
 
     Raises:
         ApiError: INVALID_UPDATE_VERSION.
@@ -101,7 +101,7 @@ def _plan(
 
 
 def _refuse_metadata_downgrade(update: FeatureUpdate, current: int) -> None:
-    """Records of a newer release could not be read by the older one; this broker keeps what it has."""
+    """Raise for a metadata.version downgrade, because the older release could not read newer records."""
     what = f"Unsupported metadata.version downgrade from {current} to {update.level}."
     if update.upgrade_type == UpgradeType.UNSAFE_DOWNGRADE:
         why = "Unsafe metadata downgrade is not supported in this version."

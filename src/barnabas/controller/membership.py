@@ -59,7 +59,7 @@ def _change(broker: BrokerRegistration, version: int, **fields: Any) -> Versione
 
 
 class Membership:
-    """Tracks which brokers are alive, and commits what follows from that."""
+    """Tracks broker sessions and commits the resulting fencing and leader changes."""
 
     def __init__(self, controller: Controller, clock: Clock, session_timeout_ms: int) -> None:
         self._controller = controller

@@ -19,7 +19,7 @@ _OBSERVER_TIMEOUT_MS: Final = 300_000
 
 
 class MetadataFeed:
-    """Reads for observers, and parks those that have everything."""
+    """Serves observers' fetches, and parks those that are caught up."""
 
     def __init__(self, controller: Controller, clock: Clock, wheel: TimerWheel) -> None:
         self._log = controller.log
@@ -45,12 +45,12 @@ class MetadataFeed:
         self._parked[owner] = timer, wake
 
     def cancel(self, owner: Hashable) -> None:
-        """Forget what `owner` has parked."""
+        """Cancel `owner`'s parked fetch, if any."""
         if owner in self._parked:
             self._parked.pop(owner)[0].cancel()
 
     def wake_all(self) -> None:
-        """End every wait."""
+        """Wake all parked fetches."""
         parked, self._parked = self._parked, {}
         for timer, wake in parked.values():
             timer.cancel()

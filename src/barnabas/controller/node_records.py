@@ -1,6 +1,6 @@
-"""The records with which a node begins: a new log's first ones, its registration, and its leaderships.
+"""The records for a node's lifecycle: bootstrap, registration, leader elections and shutdown.
 
-They are those that Apache Kafka's combined node writes, in its order, so that it finds what it expects.
+They match the records of Apache Kafka's combined node, in the same order, so that it can use the log.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def registration_records(
     """Return the records that register and unfence this node, and its broker epoch.
 
     Args:
-        next_offset: where the first record will lie; a broker's epoch is the offset of its registration.
+        next_offset: the offset of the first record. A broker's epoch is the offset of its registration.
     """
     records: list[VersionedRecord] = []
     if metadata_version >= CONTROLLER_REGISTRATION_SINCE:
@@ -128,7 +128,7 @@ def cordon_record(node: NodeIdentity, broker_epoch: int, log_dirs: Sequence[byte
 
 
 def farewell_records(node: NodeIdentity, broker_epoch: int) -> list[VersionedRecord]:
-    """Return the records of a node that goes in good order."""
+    """Return the records for a clean shutdown: controlled shutdown, then fencing."""
     shutdown = messages.BrokerRegistrationChangeRecord(
         broker_id=node.node_id, broker_epoch=broker_epoch, in_controlled_shutdown=1
     )
@@ -158,11 +158,11 @@ def election_records(
 ) -> Iterator[VersionedRecord]:
     """Yield the records that make a node lead all its partitions.
 
-    After an unclean stop every leader epoch is bumped: records above what was synced may be gone, and what
-    takes their offsets must not look the same to a client.
+    After an unclean shutdown every leader epoch is bumped: unsynced records may be lost, and clients must be
+    able to distinguish the new records that reuse their offsets.
 
     Args:
-        log_dirs: ids of the directories that work, when some may not: what lies elsewhere gets no leader.
+        log_dirs: if given, the ids of the online directories. Partitions elsewhere get no leader.
     """
     version = partition_record_version(image.metadata_version)
     lost: set[bytes] = set()

@@ -91,7 +91,10 @@ class PartitionRules:
         return value
 
     def _elr(self, topic: TopicImage, before: PartitionImage, after: PartitionImage) -> tuple[int, ...]:
-        """Below min ISR the high watermark stands still, so whoever leaves keeps all committed records."""
+        """Return the new ELR.
+
+        Below min ISR the high watermark cannot advance, so a replica that leaves has all committed records.
+        """
         if len(after.isr) >= min(self._config(topic, MIN_INSYNC_REPLICAS), len(after.replicas)):
             return ()
         complete = {*before.eligible_leader_replicas, *before.isr}.intersection(after.replicas)

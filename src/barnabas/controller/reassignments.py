@@ -18,7 +18,7 @@ from barnabas.metadata.records import VersionedRecord
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reassignment:
-    """A partition and the brokers its replicas shall lie on; None cancels what is going on."""
+    """A partition and its target replicas; None cancels the reassignment in progress."""
 
     topic: str
     partition: int
@@ -27,7 +27,7 @@ class Reassignment:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReassignmentResult:
-    """How it went."""
+    """The reassignment result for one partition."""
 
     topic: str
     partition: int
@@ -46,7 +46,7 @@ def plan_reassignments(
     """Return the records that reassign partitions, and a result for each.
 
     Args:
-        may_change_factor: whether the number of replicas may become another (KIP-860).
+        may_change_factor: whether the replication factor may change (KIP-860).
     """
     rules = PartitionRules(image, defaults)
     planned: dict[tuple[str, int], list[VersionedRecord]] = {}  # the last one for a partition wins

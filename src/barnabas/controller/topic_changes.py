@@ -1,4 +1,4 @@
-"""Creating, growing and deleting topics: checked requests in, records and answers out; nothing changes here.
+"""Validates and plans CreateTopics, CreatePartitions and DeleteTopics, without side effects.
 
 The checks, their order and most messages are Apache Kafka's; tests/golden compares them with its responses.
 """
@@ -28,14 +28,14 @@ from barnabas.protocol import messages
 
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
 RECORDS_PER_REQUEST_MAX: Final = 10_000
-"""What one request may write: it goes to disk and takes effect as a whole."""
+"""The most records that one request may write, since they are committed as one unit."""
 
 METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicCreation:
-    """A topic that is asked for.
+    """A topic to create.
 
     Args:
         num_partitions, replication_factor: -1 takes the broker's default.
@@ -52,7 +52,7 @@ class TopicCreation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicCreationResult:
-    """How it went; without error what the topic is, or would be when only validating."""
+    """The result for one topic. On success it describes the topic, even with validate_only."""
 
     name: str
     error: ErrorCode = ErrorCode.NONE
@@ -65,7 +65,7 @@ class TopicCreationResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicDeletionResult:
-    """How a deletion went, for one name or id."""
+    """The deletion result for one name or id."""
 
     name: str | None
     topic_id: bytes
@@ -84,7 +84,7 @@ class PartitionsCreation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamedResult:
-    """How a change to one named thing went."""
+    """The result for one topic."""
 
     name: str
     error: ErrorCode = ErrorCode.NONE
@@ -92,7 +92,7 @@ class NamedResult:
 
 
 def refuse_all(creations: Sequence[TopicCreation], why: str) -> list[TopicCreationResult]:
-    """Return POLICY_VIOLATION for every topic of a request that asks for too much."""
+    """Return POLICY_VIOLATION for every topic of a request that exceeds a limit."""
     return [
         TopicCreationResult(name=creation.name, error=ErrorCode.POLICY_VIOLATION, message=why)
         for creation in creations
@@ -100,12 +100,12 @@ def refuse_all(creations: Sequence[TopicCreation], why: str) -> list[TopicCreati
 
 
 class NewTopicConfigs:
-    """The effective configs of the topics of one request, made once for all that set the same.
+    """Caches the effective configs of one request's topics, per distinct set of overrides.
 
-    A request may ask for thousands of topics, and answers tell some forty configs of each.
+    A request may create thousands of topics, and the response lists about forty configs for each.
 
     Args:
-        brokers: what is set for this broker now.
+        brokers: the current broker configs.
     """
 
     __slots__ = ("_described", "brokers")
@@ -132,10 +132,10 @@ def plan_topic(
     topic_id: bytes,
     collisions: Mapping[str, str],
 ) -> tuple[list[VersionedRecord], TopicCreationResult]:
-    """Return the records that create a topic, and its answer.
+    """Return the records that create a topic, and its result.
 
     Args:
-        collisions: existing names by their form with dots made underscores.
+        collisions: existing topic names, keyed by the name with dots replaced by underscores.
     Raises:
         ApiError: it cannot be created.
     """
@@ -262,7 +262,7 @@ def _manual_assignments(creation: TopicCreation, placement: Placement) -> list[t
 
 
 def validate_assignment(replicas: Sequence[int], placement: Placement, present: Sequence[int] = ()) -> None:
-    """Check the brokers somebody chose for a partition; those `present` already may be cordoned.
+    """Validate a manual replica assignment. Brokers in `present` may be cordoned.
 
     Raises:
         ApiError: INVALID_REPLICA_ASSIGNMENT.
@@ -313,7 +313,7 @@ def plan_partitions(
     """Return the records that add partitions to a topic.
 
     Raises:
-        ApiError: it cannot grow so.
+        ApiError: the topic is unknown, or the count or the assignments are invalid.
     """
     topic = image.topics.get(growth.name)
     if topic is None:
