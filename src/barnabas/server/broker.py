@@ -1,8 +1,8 @@
-"""One broker: settings in, objects wired, a loop that runs.
+"""Builds a broker's components from its settings and runs its event loop.
 
-Read `start` to see what a broker is made of and in which order; nothing is decided here. Listeners are
-bound before the log is read, because their ports are part of what the broker registers; their connections
-wait in the backlog until `run` takes them.
+`start` shows the components and their order; this file only wires them. Listeners are bound before the
+metadata log is read, because the broker registers their ports. Connections wait in the backlog until `run`
+accepts them.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 STOP_DEADLINE_MS = 5_000
-"""How long a stop waits for requests in hand; what is parked is answered at once."""
+"""How long shutdown waits for requests in flight. Parked requests are completed immediately."""
 
 METADATA_TICK_MS = 5_000
 
@@ -84,7 +84,7 @@ class StartError(Exception):
 
 
 class Broker:
-    """A broker in this process. Several may live side by side; signals are the caller's business."""
+    """A broker in this process. Several can run side by side; the caller handles signals."""
 
     def __init__(
         self,
@@ -167,12 +167,12 @@ class Broker:
 
     @property
     def image(self) -> MetadataImage:
-        """The metadata as the broker has it; to be read on its thread, or when it does not run."""
+        """The broker's metadata. Read it only on the broker's thread, or while the broker is not running."""
         return self._controller.image
 
     @property
     def services(self) -> Services:
-        """What requests are served with; to be used on the broker's thread, after startup."""
+        """The components that serve requests. Use them only on the broker's thread, after startup."""
         return self._dispatcher.services
 
     @property
@@ -180,21 +180,21 @@ class Broker:
         """Path of each log directory -> its id."""
         return dict(self._directory_ids)
 
-    # Start -------------------------------------------------------------------------------------
+    # Startup -----------------------------------------------------------------------------------
 
     def start(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
         """Bind, format or load the directories, recover, register; in a cluster, wait to be unfenced.
 
         Args:
-            progress: called every now and then while logs are checked after a crash.
+            progress: called periodically during log recovery.
 
         Raises:
             StartError: nothing is left open.
         """
         if native.fallback_notice:
             _log.info("%s", native.fallback_notice)
-        # Ten thousand logs are millions of objects that stay: walking them again and again finds no garbage
-        # and takes a third of such a start.
+        # Ten thousand logs are millions of long-lived objects. Garbage collection would scan them repeatedly,
+        # find nothing, and take a third of the startup time.
         collecting = gc.isenabled()
         gc.disable()
         try:
@@ -308,7 +308,7 @@ class Broker:
             self._cluster.serve()
 
     def _host(self, formatted: LogDirs, deleted_topic_ids: set[bytes]) -> None:
-        """Bring logs and metadata together: moves, partitions, dynamic configs, compaction."""
+        """Start the components that need both logs and metadata: moves, replicas, configs, compaction."""
         settings = self._settings
         self._moves = LogMoves(
             self._logs,
@@ -370,7 +370,7 @@ class Broker:
         self._moves.tell_all()
 
     def _serve(self, formatted: LogDirs, told: dict[str, Endpoint]) -> None:
-        """Make what requests are answered with, and what is done between them."""
+        """Build the services for the request handlers, and schedule the periodic tasks."""
         settings, cluster = self._settings, self._cluster
         coordinators = self.coordinators = Coordinators(
             settings,
@@ -481,9 +481,9 @@ class Broker:
         services.tiered_statistics = self._tiering.statistics
 
     def _listen_locally(self) -> None:
-        """Let tools on this machine ask; a broker that they cannot ask serves its clients all the same."""
+        """Open the admin socket. A failure is only logged, because clients do not need it."""
         if not isinstance(self._disk, OsDisk):
-            return  # a simulated disk has no place for a socket
+            return  # a simulated disk cannot hold a socket
         commands = LocalCommands()
         commands.local = LocalServices(
             services=self._dispatcher.services,
@@ -499,7 +499,7 @@ class Broker:
 
     @property
     def local_socket_path(self) -> str:
-        """Where tools on this machine ask the broker about itself."""
+        """The path of the admin socket."""
         return f"{os.path.abspath(self._settings.log_dirs[0])}/{SOCKET_FILE}"
 
     def _advertise(self) -> dict[str, Endpoint]:
@@ -523,7 +523,7 @@ class Broker:
                 return directory
         return LogDirectory(self._disk, path, self._failures.metadata_directory_failed)
 
-    # What the parts ask of each other -------------------------------------------------------------
+    # Callbacks between components -----------------------------------------------------------------
 
     def _log_config(self, topic: str) -> LogConfig:
         return self._log_configs.of(self._controller.image.config(ConfigResourceType.TOPIC, topic))
@@ -549,14 +549,14 @@ class Broker:
     def _directory_failed(self, directory: LogDirectory) -> None:
         self._failures.failed(directory)
         if not self._is_hosting:
-            return  # a disk may fail while the broker starts
+            return  # a disk may fail during startup
         self._replicas.log_directory_failed(directory)
         if self.coordinators is not None:
             self.coordinators.partitions_changed()
         if self._logs.cleaner is not None:
             self._logs.cleaner.directory_failed(directory)
 
-    # Chores --------------------------------------------------------------------------------------
+    # Periodic tasks ------------------------------------------------------------------------------
 
     def _schedule_chores(self) -> None:
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
@@ -589,14 +589,14 @@ class Broker:
         return clean and not (self._cluster and self._cluster.failure)
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Run a call on the broker's thread after a while; from that thread, or before it runs."""
+        """Schedule a callback on the broker's thread. Call it from that thread, or before `run`."""
         self._reactor.call_later(delay_ms, callback)
 
     def stop(self, *, now: bool = False) -> None:
-        """Ask `run` to end; from any thread or signal handler.
+        """Make `run` return; safe from any thread or signal handler.
 
         Args:
-            now: do not wait for requests in hand.
+            now: do not wait for requests in flight.
         """
         stop = partial(self._reactor.stop, 0 if now else STOP_DEADLINE_MS)
         if now or self._cluster is None:
@@ -617,7 +617,7 @@ class Broker:
         if self._cold_reads is not None:
             self._cold_reads.close()
         try:
-            # First, since the controller's last word is that this broker went in good order.
+            # Flush first, because stopping the controller records a clean shutdown.
             self._logs.flush()
             self._controller.stop()
             if self.coordinators is not None:

@@ -211,7 +211,10 @@ class ClusterMember:
         self._reactor.run_turn()
 
     def set_misfits_aside(self, logs: LogManager) -> None:
-        """Copy a log again if it may be another partition's, which leader epochs would not reveal."""
+        """Set aside logs that may belong to another partition, so that they are replicated again.
+
+        Leader epochs would not reveal such a mix-up.
+        """
         node_id = self._settings.node_id
         for key in sorted(logs.registry.misfits):
             _log.warning("%s does not end at its checkpointed offset; was it replaced or swapped?", key)
@@ -228,7 +231,7 @@ class ClusterMember:
         """Admit clients and wait to be unfenced."""
         membership = self.controller.membership
         self._reactor.admit_connections(True)
-        # The controller elects no replica whose directory it takes for offline, and would not try again.
+        # The controller does not elect a replica whose directory appears offline, and would not retry.
         self._reactor.call_soon(partial(self.controller.assignments.when_confirmed, membership.unfence))
         self._run_until(lambda: not membership.is_fenced)
         self._is_serving = True

@@ -12,14 +12,14 @@ _YOUNG = (10_000, 5)
 """Requests leave few cycles; looking for them after every 700 objects delayed one response in fifty."""
 
 _SMALL_HEAP_BLOCKS = 500_000
-"""A heap with fewer live objects is quick to visit, so it is collected when it has grown by as many."""
+"""A heap with fewer live blocks is quick to scan, so it is collected whenever it grows by this many."""
 
 _GROWTH_BLOCKS = 10_000_000
 _NEVER = 2**30
 
 
 def tune_collector() -> None:
-    """Call once, after startup."""
+    """Install this collection schedule. Call it once, after startup."""
     gc.freeze()
     baseline = frozen = sys.getallocatedblocks()
 

@@ -1,4 +1,4 @@
-"""From the one table of settings to the configuration object of each component."""
+"""Builds each component's configuration object from the settings."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ _CONTROLLER_PORT: Final = 9093
 
 
 def listener_config(settings: Settings, address: ListenerAddress) -> ListenerConfig:
-    """Return what a listener of clients is made with.
+    """Return the configuration of a client listener.
 
     Raises:
-        TlsConfigError: its TLS cannot be as it is configured.
+        TlsConfigError: its TLS settings are invalid.
     """
     tls_read_bytes = own_or_shared(settings, address.name, "fetch.tls.read.bytes")
     assert isinstance(tls_read_bytes, int)
@@ -58,20 +58,20 @@ def socket_buffer_bytes(settings: Settings, name: str) -> int:
 
 
 def _fetch_mode(settings: Settings, listener: str) -> FetchMode:
-    """Return how fetched bytes are sent. What is checked has to be read; the page cache sends unseen."""
+    """Return how fetched bytes are sent. Verifying CRCs requires reading them, which rules out sendfile."""
     if settings.boolean("fetch.verify.crc"):
         return FetchMode.HEAP
     return FetchMode(own_or_shared(settings, listener, "fetch.mode"))
 
 
 def listener_connections_max(settings: Settings, listener: str) -> int:
-    """Return how many connections a listener may have by itself."""
+    """Return a listener's own connection limit."""
     own = settings.for_listener(listener, "max.connections")
     return own if isinstance(own, int) else settings.integer("max.connections")
 
 
 def listener_creation_rate(settings: Settings, listener: str) -> int:
-    """Return how many connections a second a listener may take by itself."""
+    """Return a listener's own limit on new connections per second."""
     own = settings.for_listener(listener, "max.connection.creation.rate")
     return own if isinstance(own, int) else UNLIMITED
 
@@ -90,7 +90,7 @@ def connection_limits(settings: Settings) -> ConnectionLimits:
             settings.integer("connections.max.memory.bytes"),
             2 * settings.integer("socket.request.max.bytes") + settings.integer("queued.max.request.bytes"),
         ),
-        # Kafka's windows less the one that is being filled.
+        # Kafka's quota windows, minus the current one.
         creation_window_ms=1000
         * max(1, settings.integer("quota.window.num") - 1)
         * settings.integer("quota.window.size.seconds"),
@@ -98,7 +98,7 @@ def connection_limits(settings: Settings) -> ConnectionLimits:
 
 
 def fetch_verifier(settings: Settings) -> FetchVerifier | None:
-    """Return what checks fetches before they are answered; None unless it is switched on."""
+    """Return the CRC verifier for fetch responses, or None unless fetch.verify.crc is set."""
     if not settings.boolean("fetch.verify.crc"):
         return None
     from barnabas.fetch.verifier import FetchVerifier  # noqa: PLC0415 - most brokers need none
@@ -107,7 +107,7 @@ def fetch_verifier(settings: Settings) -> FetchVerifier | None:
 
 
 def log_manager_config(settings: Settings) -> LogManagerConfig:
-    """Return the intervals of the logs' chores."""
+    """Return the log manager's task intervals and limits."""
     return LogManagerConfig(
         flush_offset_checkpoint_interval_ms=settings.integer("log.flush.offset.checkpoint.interval.ms"),
         flush_start_offset_checkpoint_interval_ms=settings.integer(
@@ -156,7 +156,7 @@ def handler_settings(settings: Settings) -> HandlerSettings:
 
 
 def controller_endpoint(settings: Settings) -> Endpoint:
-    """Return the address this node votes under: that of its controller listener, which it never opens."""
+    """Return this node's address as a voter: its controller listener, which is never opened."""
     listener = settings.controller_listener
     if listener is None:
         name = settings.strings("controller.listener.names")[0].upper()

@@ -1,8 +1,7 @@
-"""The coordinators of a broker: made when first asked for, told of changes, stopped in order.
+"""Creates a broker's coordinators on first use, passes metadata changes to them, and stops them in order.
 
-A broker that nobody asks for groups or transactions never loads their code: it is a third of a start. Whoever
-has them on disk gets them loaded right after the start, so that what was committed is known when it is asked
-for.
+Importing their code takes a third of the startup time, so a broker without groups or transactions never does.
+If their internal topics exist, they are loaded right after startup so that the committed state is ready.
 """
 
 from __future__ import annotations
@@ -31,16 +30,16 @@ if TYPE_CHECKING:
 
 
 class Coordinators:
-    """The group coordinator and the transaction coordinator of one broker.
+    """The group, transaction and share coordinators of one broker.
 
     Args:
         current_settings: the settings as they are now, dynamic ones included.
-        services: where handlers find the coordinators, which makes them; asked late.
-        was_clean: the last stop was.
-        metadata_dir: where it is noted what the next start has to look at.
+        services: returns the handlers' services, whose properties create the coordinators.
+        was_clean: whether the last shutdown was clean.
+        metadata_dir: where the marker for unchecked transactions is stored.
 
     Attributes:
-        groups, transactions, shares: None until somebody asks.
+        groups, transactions, shares: None until first used.
     """
 
     def __init__(
@@ -78,7 +77,7 @@ class Coordinators:
         self.shares: ShareGroups | None = None
 
     def make_groups(self) -> GroupCoordinator:
-        """Make the group coordinator; once."""
+        """Create the group coordinator. Called once."""
         from barnabas.server.groups import make_group_coordinator  # noqa: PLC0415
 
         self.groups = make_group_coordinator(
@@ -95,7 +94,7 @@ class Coordinators:
         return self.groups
 
     def make_transactions(self) -> TransactionCoordinator:
-        """Make the transaction coordinator; once."""
+        """Create the transaction coordinator. Called once."""
         from barnabas.server.transactions import make_transaction_coordinator  # noqa: PLC0415
 
         # In a cluster the local logs are no evidence of lost transactions: they may be lagging followers.
@@ -119,7 +118,7 @@ class Coordinators:
         return self.transactions
 
     def make_shares(self) -> ShareGroups:
-        """Make what serves share groups; once."""
+        """Create the share group components. Called once."""
         from barnabas.server.shares import make_share_groups  # noqa: PLC0415
 
         self.shares = make_share_groups(
@@ -132,7 +131,7 @@ class Coordinators:
         return self.shares
 
     def load_soon(self) -> None:
-        """Load what is on disk of groups and transactions, once the loop runs."""
+        """Schedule the loading of each coordinator whose internal topic exists."""
         topics = self._controller.image.topics
         if OFFSETS_TOPIC in topics:
             self._reactor.call_soon(self._load_groups)
@@ -151,7 +150,7 @@ class Coordinators:
         self._services().transactions.load_all()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Tell of a change of the metadata."""
+        """Pass a metadata change to the coordinators."""
         if delta.partitions_changed and self._settings.is_clustered:
             self.load_soon()  # after an election, timeouts and markers must not wait for a request (R19)
         if self.groups is not None:
@@ -162,7 +161,7 @@ class Coordinators:
             self.transactions.metadata_changed()
 
     def partitions_changed(self) -> None:
-        """Tell that partitions went offline."""
+        """Notify the coordinators that partitions went offline."""
         if self.groups is not None:
             self.groups.partitions_changed()
         if self.shares is not None:
@@ -171,7 +170,7 @@ class Coordinators:
             self.transactions.partitions_changed()
 
     def stop(self) -> None:
-        """Answer who waits; transactions first: what they decide would still be written to groups."""
+        """Complete pending requests and stop. Transactions stop first, because they write to groups."""
         if self.transactions is not None:
             self.transactions.stop()
         if self.groups is not None:
@@ -180,10 +179,12 @@ class Coordinators:
             self.shares.runtime.stop()
 
     def note_unchecked(self) -> None:
-        """Have the next start look for lost transactions if this one did not; before a stop counts as clean.
+        """Make the next startup check for lost transactions if this run did not.
+
+        Call it before the clean shutdown marker is written.
 
         Raises:
-            OSError: the disk refuses.
+            OSError: an I/O error.
         """
         if self._settings.is_clustered or TRANSACTION_TOPIC not in self._controller.image.topics:
             return

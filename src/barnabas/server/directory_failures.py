@@ -1,8 +1,7 @@
-"""What follows for the broker as a whole when a log directory fails (F43), besides its partitions' answers.
+"""The broker-wide handling of a log directory failure (F43).
 
-The metadata learn that the directory is gone and that its partitions have no leader, as Apache Kafka's broker
-tells its controller. Without the metadata log, or without any log directory, there is nothing left to serve:
-the broker stops, and its exit code says that it was no clean stop.
+As in Apache Kafka, the failure is reported to the controller, which removes the partitions' leader. If the
+metadata directory or all log directories fail, the broker stops with the exit code of an unclean shutdown.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ _log = logging.getLogger(__name__)
 
 
 class DirectoryFailures:
-    """Tells the controller, or stops the broker.
+    """Reports a failed directory to the controller, or stops the broker.
 
     Args:
-        directory_ids: path -> id of each log directory that worked at the start.
-        call_soon: runs a call in a later turn of the loop: a directory may fail in the middle of anything.
+        directory_ids: path -> id of each log directory that was online at startup.
+        call_soon: defers a call to a later event loop iteration, since a failure can interrupt anything.
         stop: ends the broker.
 
     Attributes:
-        fatal: why the broker stops; None while it does not for such a reason.
+        fatal: the reason for stopping the broker, or None.
     """
 
     __slots__ = ("_call_soon", "_controller", "_directory_ids", "_logs", "_metadata_dir", "_stop", "fatal")
@@ -56,7 +55,7 @@ class DirectoryFailures:
         self.fatal: str | None = None
 
     def failed(self, directory: LogDirectory) -> None:
-        """A directory went offline just now, in the middle of a request or of a change of the metadata."""
+        """Handle a directory that went offline. May be called during a request or a metadata change."""
         if directory.path == self._metadata_dir:
             self._end(f"the directory of the metadata log, {directory.path}, failed")
         elif not any(one.online for one in self._logs.directories):
@@ -65,7 +64,7 @@ class DirectoryFailures:
             self._call_soon(self._tell_controller)
 
     def metadata_directory_failed(self, directory: LogDirectory, error: OSError) -> None:
-        """The same for a metadata.log.dir that is none of log.dirs."""
+        """Handle the failure of a metadata.log.dir that is not in log.dirs."""
         _log.error("%s goes offline: %s: %s", directory.path, directory.failed_while, error)
         self.failed(directory)
 
@@ -87,10 +86,10 @@ class DirectoryFailures:
 
 
 def usable_directories(disk: Disk, directories: Sequence[LogDirectory], metadata_dir: str) -> list[str]:
-    """Return the directories of log.dirs that can be read at a start; the others go offline.
+    """Return the log directories that are readable at startup, and take the others offline.
 
     Raises:
-        LogManagerError: the metadata log's is not among them.
+        LogManagerError: the metadata directory has failed.
     """
     for directory in directories:
         try:
@@ -108,7 +107,7 @@ def usable_directories(disk: Disk, directories: Sequence[LogDirectory], metadata
 def refuse_missing_directory(
     plan: LogDirsPlan, image: MetadataImage, log_dirs: Sequence[LogDirectory]
 ) -> None:
-    """Refuse to take an empty directory for one that holds partitions: its disk is not mounted.
+    """Refuse to format an empty directory that may be the unmounted disk of assigned partitions.
 
     Raises:
         MetadataError: names the directory, and what to do.

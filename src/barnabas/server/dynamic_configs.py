@@ -1,8 +1,8 @@
-"""Broker configs that change while the broker runs, brought to the parts that use them.
+"""Applies dynamic broker configs to the components that use them.
 
-Topics take theirs by themselves: replica makes each log's configuration anew, broker defaults included, when
-configs change. What is here is the rest: limits of connections, producer expiry, cordoned directories. Each
-change applies everything anew, since all of it is cheap and nothing can be forgotten.
+The replica layer rebuilds each log's config itself, including broker defaults. This file handles the rest,
+such as connection limits, TLS, producer expiration and cordoned directories. Every change reapplies all of
+them, which is cheap and cannot miss one.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class DynamicConfigs:
     """Keeps a broker's parts in step with its dynamic configs.
 
     Args:
-        settings: as they were read at start.
+        settings: the static settings from startup.
         directory_ids: path -> id of each log directory.
     """
 
@@ -76,7 +76,7 @@ class DynamicConfigs:
         """Apply a change that touches broker configs.
 
         Args:
-            call_soon: for what changes metadata itself, while this change is still being told to others.
+            call_soon: defers metadata writes until all subscribers have seen this change.
         """
         self._warn_ignored(delta.configs_changed)
         if any(kind is ConfigResourceType.BROKER for kind, _ in delta.configs_changed):
@@ -85,7 +85,7 @@ class DynamicConfigs:
             call_soon(self._register_cordoned)
 
     def start(self) -> None:
-        """Apply what was set before this start, and look at what is to be set from now on."""
+        """Apply the stored dynamic configs, and install the listener check for future changes."""
         self._controller.check_listeners = self.check_listeners
         self._warn_ignored(self._controller.image.configs)
         self._renew_tls(self.current(), at_startup=True)
@@ -137,7 +137,7 @@ class DynamicConfigs:
             )
 
     def check_listeners(self, after: BrokerConfigs) -> None:
-        """Refuse a change after which a TLS listener had no usable key or certificates.
+        """Refuse a change that would leave a TLS listener without a usable key or certificates.
 
         Raises:
             ApiError: INVALID_REQUEST.
@@ -154,7 +154,7 @@ class DynamicConfigs:
                     raise ApiError(ErrorCode.INVALID_REQUEST, str(error)) from None
 
     def _renew_tls(self, now: Settings, *, at_startup: bool = False) -> None:
-        """Give new connections new certificates, also when only the files behind the names have changed."""
+        """Reload the certificates for new connections, even if only the files' contents have changed."""
         for address in self._settings.listeners:
             tls = self._listeners[address.name].traffic.tls
             if tls is None:

@@ -1,7 +1,6 @@
 """Wires up the group coordinator, and finds the configuration of each group.
 
-Imported with the first group request, or behind a start that finds `__consumer_offsets`: a broker without
-groups starts without it.
+Imported with the first group request, or after startup if `__consumer_offsets` exists.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ _GROUP_FIELDS: Final = {
     "consumer.heartbeat.interval.ms": "consumer_heartbeat_interval_ms",
     "consumer.assignment.interval.ms": "group_consumer_assignment_interval_ms",
 }
-"""Configs of a group -> what they stand for in its GroupConfig."""
+"""Group config name -> GroupConfig field."""
 
 
 def make_group_coordinator(
@@ -50,8 +49,8 @@ def make_group_coordinator(
     """Return the coordinator of all groups; it follows the metadata through `metadata_changed`.
 
     Args:
-        settings: as they were read at start.
-        current_settings: with what was changed since then.
+        settings: the static settings from startup.
+        current_settings: returns the settings with dynamic configs applied.
     """
     configs = GroupConfigs(current_settings, controller.image)
     controller.subscribe(configs.metadata_changed)
@@ -77,7 +76,7 @@ def make_group_coordinator(
 
 
 def offsets_topic(settings: Settings) -> TopicCreation:
-    """Return `__consumer_offsets` as it is made when it is first needed."""
+    """Return the specification of `__consumer_offsets`, which is created on first use."""
     return TopicCreation(
         name=OFFSETS_TOPIC,
         num_partitions=settings.integer("offsets.topic.num.partitions"),
@@ -91,7 +90,7 @@ def offsets_topic(settings: Settings) -> TopicCreation:
 
 
 def group_config(settings: Settings) -> GroupConfig:
-    """Return what the broker's settings say for groups that set nothing themselves."""
+    """Return the config of groups without overrides."""
     return GroupConfig(
         group_initial_rebalance_delay_ms=settings.integer("group.initial.rebalance.delay.ms"),
         group_min_session_timeout_ms=settings.integer("group.min.session.timeout.ms"),
@@ -112,7 +111,7 @@ def group_config(settings: Settings) -> GroupConfig:
 
 
 class GroupConfigs:
-    """The configuration of each group; made once for all that set nothing.
+    """Caches each group's config. Groups without overrides share one.
 
     Args:
         settings: reads the broker's settings as they are now.
@@ -144,14 +143,14 @@ class GroupConfigs:
         return known
 
     def metadata_changed(self, delta: MetadataDelta, _image: MetadataImage) -> None:
-        """Forget what was made of configs that may have changed."""
+        """Invalidate the cache if any config changed."""
         if delta.configs_changed:
             self._broker = group_config(self._settings())
             self._of_group.clear()
 
 
 def _within_limits(name: str, text: str, settings: Settings) -> int:
-    """Return what a group's config stands for; limits may have become narrower since it was set."""
+    """Parse a group config and clamp it to the broker's limits, which may have changed since it was set."""
     kind, _, rest = name.partition(".")
     value = GROUP.parse(name, text)
     assert isinstance(value, int)

@@ -1,9 +1,9 @@
-"""The broker's threads beside its loop, each kind for calls that would block it in another way.
+"""The broker's worker thread pools, one for each kind of call that would block the event loop.
 
-One worker for writes and syncs that nobody waits for: checkpoints, sealed segments. Readers for what is not
-in memory (F44). Flushers for syncs that producers wait for (flush.messages), which must not queue behind a
-gigabyte of a sealed segment or behind a consumer's read. A housekeeper that unlinks files, which takes as
-long as they are large. All are made when work first comes: most starts need none.
+One worker runs background writes and syncs, such as checkpoints and sealed segments. Readers load data that
+is not in the page cache (F44). Flushers run the syncs that producers wait for (flush.messages), which must
+not queue behind a large segment's sync or a consumer's read. A housekeeper deletes files, which is slow for
+large ones. Threads start on first use, so most startups create none.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ _SWITCH_INTERVAL_S = 0.0001
 
 
 class HelperThreads:
-    """Threads that a broker's parts give work to.
+    """The worker thread pools of one broker.
 
     Args:
         deliver: runs a call on the loop's thread, from any thread.
-        read_threads: 0 for none; reads run where other work does then.
-        flush_threads: syncs that run at once.
+        read_threads: 0 runs reads on the general worker instead.
+        flush_threads: the most concurrent syncs.
     """
 
     __slots__ = (
@@ -43,7 +43,7 @@ class HelperThreads:
         self._readers = WorkerPool(deliver, threads_max=read_threads) if read_threads else None
         self._flushers = WorkerPool(deliver, threads_max=flush_threads, name="barnabas-flusher")
         self._housekeeper = WorkerPool(deliver, threads_max=1, name="barnabas-housekeeper")
-        # A request uses one at a time, which leaves one for everybody else.
+        # A request uses one thread at a time, which leaves the other for all other requests.
         self._computers = WorkerPool(deliver, threads_max=2, name="barnabas-request")
         self._computing = 0
         self._switch_interval_s = sys.getswitchinterval()
@@ -73,16 +73,16 @@ class HelperThreads:
 
     @property
     def run_syncs(self) -> Callable[[Work, Done], None]:
-        """Runs syncs that somebody waits for."""
+        """Runs the syncs that requests wait for."""
         return self._flushers.run
 
     @property
     def run_housekeeping(self) -> Callable[[Work, Done], None]:
-        """Runs what takes long and may: unlinking segments, looking how old they are."""
+        """Runs slow background work: deleting segments and reading their timestamps."""
         return self._housekeeper.run
 
     def close(self) -> None:
-        """End all threads; reads and syncs that were not begun are dropped, nothing is delivered any more."""
+        """Stop all threads. Queued reads and syncs are dropped, and no more callbacks are delivered."""
         self._computers.close(wait=False)  # they touch no files
         if self._computing:
             sys.setswitchinterval(self._switch_interval_s)

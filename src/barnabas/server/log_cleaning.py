@@ -1,8 +1,7 @@
-"""The log cleaner as a broker has it: made when there is a log to clean, with its processes, configs and end.
+"""Creates the log cleaner on demand, and manages its processes, configs and shutdown.
 
-A start of a broker and a broker without compacted topics load nothing of it: until a compacted log has a
-sealed segment, all that happens is a look at the logs every so often. Each cleaning runs in a child process
-(`storage/compaction/`), which a thread of this one waits for.
+The cleaner is not imported until a periodic check finds a compacted log with a sealed segment. Each
+compaction runs in a child process (`storage/compaction/`), which a worker thread waits for.
 """
 
 from __future__ import annotations
@@ -30,21 +29,21 @@ if TYPE_CHECKING:
     from barnabas.system.worker import WorkerPool
 
 THREADS_MAX: Final = 64
-"""Cleanings at one time; more of `log.cleaner.threads` wait for each other."""
+"""The most concurrent compactions, even if `log.cleaner.threads` is higher."""
 
 FIRST_LOOK_MS: Final = 1_000
-"""After a start, at most: what was left to clean need not wait for the whole `log.cleaner.backoff.ms`."""
+"""The longest delay before the first check, so that a backlog does not wait for `log.cleaner.backoff.ms`."""
 
 IDLE_PROCESS_MS: Final = 60_000
-"""Kept processes are ended after this long without a new run, to free their memory."""
+"""Idle child processes are stopped after this long, to free their memory."""
 
 
 class LogCleaning:
-    """Has a broker's logs cleaned.
+    """Runs the log cleaner for a broker.
 
     Args:
         current_settings: as they are now, dynamic configs included.
-        run_blocking: where directories are synced.
+        run_blocking: runs directory syncs off the event loop.
     """
 
     def __init__(
@@ -75,7 +74,7 @@ class LogCleaning:
         self._idle_timer: Timer | None = None
 
     def start(self) -> None:
-        """Read how far logs are clean, and look after them from now on; the logs are open."""
+        """Load the cleaner checkpoints and schedule the first check. The logs must be open."""
         for directory in self._logs.directories:
             if directory.online:
                 self._logs.registry.checkpoints.load_cleaner_offsets(directory)
@@ -93,13 +92,13 @@ class LogCleaning:
             self._look_later(0)
 
     def stop(self) -> None:
-        """End all cleanings; on the loop, when the broker begins to stop."""
+        """Cancel all compactions. Called on the event loop when shutdown begins."""
         self._is_stopped = True
         if self._cleaner is not None:
             self._cleaner.stop()
 
     def close(self) -> None:
-        """Wait for the threads of cleanings that were ended; when the loop and other threads run no more."""
+        """Wait for the cancelled compactions. Call it after the event loop and other threads have stopped."""
         self.stop()
         if self._threads is not None:
             self._threads.close()
@@ -112,7 +111,7 @@ class LogCleaning:
         self._reactor.call_later(max(1, delay_ms), partial(self._look, self._looks))
 
     def _look(self, number: int) -> None:
-        """Make the cleaner once a log may have to be cleaned; of the looks that are due the last counts."""
+        """Create the cleaner if a log may need compaction. Only the latest scheduled check runs."""
         if self._is_stopped or number != self._looks:
             return
         logs = self._logs.registry.logs.values()
@@ -153,7 +152,7 @@ class LogCleaning:
                 self._idle_timer.cancel()
             self._idle_timer = self._reactor.call_later(IDLE_PROCESS_MS, self._on_idle_timer)
             return ProcessCleaning(task, self._disk, self._idle)
-        # No other process sees a simulated disk, and its time does not pass by sleeping.
+        # A child process cannot see a simulated disk, and sleeping does not advance a simulated clock.
         from barnabas.storage.compaction.cleaning import InProcessCleaning  # noqa: PLC0415
 
         return InProcessCleaning(task, self._disk, self._clock, lambda _: None)
@@ -172,7 +171,7 @@ class LogCleaning:
             return
         concerns_broker = any(kind is ConfigResourceType.BROKER for kind, _ in delta.configs_changed)
         if self._cleaner is not None:
-            # Later: the logs have not heard of their new configs yet.
+            # Deferred, because the logs have not received their new configs yet.
             self._reactor.call_soon(self._cleaner.policies_changed)
             if concerns_broker:
                 self._cleaner.reconfigure(_config(self._current_settings()))

@@ -1,6 +1,6 @@
-"""Where logs lie, as the metadata are told, and what moves of logs need: threads, their word, the quota.
+"""Reports replicas' log directories to the controller, and wires up moves between directories.
 
-Most brokers never move a log: code and threads are there when first one is to move.
+Most brokers never move a log, so that code is imported and its threads are created on first use.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class LogMoves:
     """Makes FutureLogs for a LogManager.
 
     Args:
-        current_settings: with what is dynamic.
+        current_settings: returns the settings with dynamic configs applied.
         directory_ids: path -> id of each log directory.
     """
 
@@ -113,16 +113,16 @@ class LogMoves:
             self._logs.cleaner.abort(key)
 
     def _resume_cleaning(self, key: TopicPartition, way: tuple[LogDirectory, LogDirectory] | None) -> None:
-        """The cleaner leaves alone what moves; here it is only told where the log is now."""
+        """Move the cleaner's checkpoint to the log's new directory. The cleaner skips moving logs itself."""
         if way is not None:
             self._logs.registry.checkpoints.cleaned_part_moved(key, *way)
 
     def settle(self) -> None:
-        """Go on with what the last run had not finished; call when logs and metadata are loaded."""
+        """Resume the moves that the last run left unfinished. Call it after logs and metadata are loaded."""
         self._logs.registry.settle_future_logs(self._assigned)
 
     def tell_all(self) -> None:
-        """As `tell`, of all partitions: somebody may have moved a log while the broker was down."""
+        """Report every partition's directory, since a log may have been moved while the broker was down."""
         self.tell(
             (topic.topic_id, number)
             for topic in self._controller.image.topics.values()
@@ -130,14 +130,14 @@ class LogMoves:
         )
 
     def tell(self, partitions: Iterable[tuple[bytes, int]]) -> None:
-        """Have the metadata say where logs lie, if there is more than one directory (KIP-858).
+        """Report these partitions' log directories to the controller, if it needs them (KIP-858).
 
         Args:
             partitions: (topic id, partition); in a cluster, one without a log may be reported as lost.
         """
-        if len(self._directory_ids) > 1 or self._is_clustered:  # there, a new disk has a new id
+        if len(self._directory_ids) > 1 or self._is_clustered:  # a replaced disk has a new id
             which = list(partitions)
-            # Later: a change is perhaps still being told to others, and a log perhaps about to move.
+            # Deferred: other subscribers may not have seen this change yet, and a log may be about to move.
             self._reactor.call_soon(lambda: self._tell(which))
 
     def _tell(self, partitions: list[tuple[bytes, int]]) -> None:
@@ -155,14 +155,14 @@ class LogMoves:
             _log.error("cannot record log directory assignments: %s", error)
 
     def settings_changed(self, settings: Settings) -> None:
-        """Take over a new quota."""
+        """Apply the current throttle rate."""
         if self._logs.registry.made_future_logs is not None:
             self._logs.registry.made_future_logs.quota.set_rate(
                 settings.optional_integer(QUOTA), self._clock.monotonic_ms()
             )
 
     def close(self) -> None:
-        """Wait for what helpers have in hand; they begin nothing any more."""
+        """Wait for the copies in progress, and start no more."""
         if self._pool is not None:
             self._pool.close()
 
@@ -183,7 +183,10 @@ class LogMoves:
         return next((path for path, known in self._directory_ids.items() if known == directory_id), "")
 
     def _found(self, key: TopicPartition) -> str:
-        """A remote controller hears of a move late, so the disks decide: the log, else its copy."""
+        """Return the directory of the log, or else of its future replica.
+
+        The disks decide, because a remote controller learns of a move late.
+        """
         log, directories = self._logs.registry.logs.get(key), self._logs.directories
         if log is not None:
             return log.directory.path

@@ -65,7 +65,7 @@ class MechanismSettings:
 
     @property
     def prefix(self) -> str:
-        """What Kafka needs before the keys of a login module and of its handler."""
+        """The prefix that Kafka requires for the keys of a login module and its callback handler."""
         return f"listener.name.{self.listener}.{self.mechanism}.".lower()
 
     def prefixed(self, name: str) -> Any:
@@ -73,7 +73,7 @@ class MechanismSettings:
         return self.settings.for_listener(f"{self.listener}.{self.mechanism}", name)
 
     def warn_of_departure(self, advice: str) -> None:
-        """Log that a setup works only here."""
+        """Warn that Apache Kafka would reject this setup."""
         _log.warning("listener %s: Apache Kafka would not accept this setup: %s", self.listener, advice)
 
     def login_options(self) -> dict[str, str]:
@@ -131,7 +131,7 @@ class MechanismSettings:
 
 @dataclass(frozen=True, slots=True)
 class SaslListeners:
-    """Makes the gates of one node. `image` is first called when a client logs in."""
+    """Creates the SaslGate of each listener. `image` is not called until a client logs in."""
 
     settings: Settings
     reactor: Reactor

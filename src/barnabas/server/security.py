@@ -30,7 +30,7 @@ _log = logging.getLogger("barnabas.server.settings")
 
 
 class NodeSecurity:
-    """The security of one node."""
+    """Sets up authentication, authorization and quotas for one node."""
 
     def __init__(self, settings: Settings, reactor: Reactor, clock: Clock) -> None:
         self._settings = settings
@@ -41,7 +41,7 @@ class NodeSecurity:
         self._services: Services | None = None
 
     def handler(self, address: ListenerAddress, inner: ConnectionHandler) -> ConnectionHandler:
-        """Return what authenticates a listener's clients in front of `inner`, or raise ConfigError."""
+        """Wrap `inner` in the listener's authentication handler, or raise ConfigError."""
         try:
             if address.security_protocol.has_sasl:
                 from barnabas.server.sasl_settings import SaslListeners
@@ -110,7 +110,7 @@ def make_authorizer(settings: Settings, image: MetadataImage, clock: Clock) -> A
 
 
 def make_quotas(settings: Settings, image: MetadataImage, clock: Clock) -> ClientQuotas | None:
-    """Return what tracks the image's client quotas; None while it has none."""
+    """Return the client quota tracker, or None if the image has no quotas."""
     if not image.security.quotas:
         return None
     from barnabas.quotas.clients import ClientQuotas, Window

@@ -1,10 +1,9 @@
-"""What follows when a slice could not be read on its way out (F43).
+"""Decides whether a failure to send a file slice was a disk failure (F43).
 
-The consumer's connection is closed by then. Whether the disk is at fault is not known: sendfile may fail for
-reasons of the socket under names that files use, too. So the range is read again, off the loop, by plain
-reads. When those succeed the disk is fine and the consumer, which comes back, gets its records. When they
-fail, the directory goes offline, and what is parked on its partitions is answered KAFKA_STORAGE_ERROR
-(KAFKA-16304). Apache Kafka 4.4 takes any such error for the peer's.
+The consumer's connection is already closed. sendfile reports socket errors and file errors with the same
+codes, so a worker thread reads the range again. If that succeeds, the disk is fine and the consumer gets its
+records after reconnecting. If it fails, the directory goes offline, and requests parked on its partitions
+fail with KAFKA_STORAGE_ERROR (KAFKA-16304). Apache Kafka 4.4 treats every such error as a network error.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ RunBlocking = Callable[[Callable[[], None], Callable[[OSError | None], None]], N
 
 
 class SliceErrors:
-    """Judges slices that failed.
+    """Rereads slices that could not be sent.
 
     Args:
-        run_blocking: runs a call off the loop, then another on it with the OSError, or None.
-        directories: tells the log directories.
+        run_blocking: runs a call in a worker thread, then a callback on the loop with the OSError or None.
+        directories: returns the log directories.
     """
 
     __slots__ = ("_directories", "_run_blocking", "_under_way")
@@ -38,7 +37,7 @@ class SliceErrors:
         self._under_way: set[tuple[str, int, int]] = set()
 
     def failed(self, failed: FileSlice, cause: OSError) -> None:
-        """Find out whether it was the disk. The slice may be released as soon as this returns."""
+        """Start rereading the slice. The caller may release it as soon as this returns."""
         directory = self._directory_of(failed.path)
         key = (failed.path, failed.position, failed.length)
         if directory is None or not directory.online or key in self._under_way:
@@ -62,7 +61,7 @@ class SliceErrors:
 
 
 def _read(leased: LeasedFile, position: int, length: int) -> None:
-    """Read a range, as far as the file goes."""
+    """Read and discard a range, stopping at the end of the file."""
     piece = memoryview(bytearray(min(length, PIECE_BYTES)))
     end = position + length
     while position < end:

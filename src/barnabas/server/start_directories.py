@@ -1,6 +1,6 @@
-"""The log directories at a start: whose they are, whether this broker may go on with them, what they lack.
+"""Validates and prepares the log directories at startup.
 
-All is read and checked before anything is written in any of them: they may be another release's, or an empty
+All directories are checked before any is written, because one may belong to another release or be an empty
 mount point.
 """
 
@@ -27,10 +27,10 @@ _log = logging.getLogger(__name__)
 
 
 class StartDirectories:
-    """Looks at directories that are locked, and prepares them.
+    """Inspects, checks and prepares the locked log directories.
 
     Args:
-        logs: their manager; its directories that do not work are passed over, or go offline.
+        logs: their manager. Directories that fail go offline and are skipped.
     """
 
     __slots__ = ("_clock", "_disk", "_entropy", "_logs", "_settings", "_twins")
@@ -46,10 +46,10 @@ class StartDirectories:
         self._twins: list[tuple[str, TopicPartition]] = []
 
     def inspect(self, metadata_dir: str) -> LogDirsPlan:
-        """Find out whose directories these are and what they lack; changes nothing.
+        """Validate the directories' ownership and plan their formatting, without writing anything.
 
         Raises:
-            MetadataError, LogManagerError: they cannot be used together, or the metadata log's does not work.
+            MetadataError, LogManagerError: they are inconsistent, or the metadata directory has failed.
         """
         is_clustered = self._settings.is_clustered
         usable = usable_directories(self._disk, self._logs.directories, metadata_dir)
@@ -71,13 +71,13 @@ class StartDirectories:
         return plan
 
     def check(self, plan: LogDirsPlan, image: MetadataImage) -> None:
-        """See that what lies in them can be served; changes nothing.
+        """Check that this broker can serve the directories' contents, without writing anything.
 
         Args:
-            image: as the metadata log has it.
+            image: the replayed metadata.
 
         Raises:
-            MetadataError, LogManagerError, UnsupportedLogError: it cannot; the text says what to do.
+            MetadataError, LogManagerError, UnsupportedLogError: it cannot. The message says what to do.
         """
         if image.security.acls and not self._settings.text("authorizer.class.name"):
             _log.warning("the stored ACLs are not enforced, because authorizer.class.name is not set")
@@ -106,10 +106,10 @@ class StartDirectories:
         refuse_missing_directory(plan, image, self._logs.directories)
 
     def prepare(self, plan: LogDirsPlan) -> None:
-        """Format what is empty, set aside what is a partition's twin.
+        """Format the empty directories, and set aside duplicate copies of a partition.
 
         Raises:
-            OSError: a disk refuses.
+            OSError: an I/O error.
         """
         prepare_log_dirs(
             self._disk,

@@ -15,10 +15,10 @@ def own_or_shared(settings: Settings, listener: str, name: str) -> ConfigValue:
 
 
 def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | None:
-    """Return how a listener does TLS; None when it does not.
+    """Return a listener's TLS configuration, or None if it does not use TLS.
 
     Raises:
-        TlsConfigError: it cannot be; the text names the listener.
+        TlsConfigError: the settings are invalid. The message names the listener.
     """
     if not address.security_protocol.has_tls:
         return None

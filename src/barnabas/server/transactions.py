@@ -1,7 +1,6 @@
 """Wires up the transaction coordinator.
 
-Imported with the first request about a transactional id, or behind a start that finds
-`__transaction_state`: a broker without transactions starts without it.
+Imported with the first transactional request, or after startup if `__transaction_state` exists.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ def make_transaction_coordinator(
 
     Args:
         groups: returns the group coordinator, which takes the markers for offsets.
-        was_clean: the last stop was.
+        was_clean: whether the last shutdown was clean.
     """
     return TransactionCoordinator(
         config=transaction_config(settings),
@@ -66,7 +65,7 @@ def make_transaction_coordinator(
 
 
 def transaction_topic(settings: Settings) -> TopicCreation:
-    """Return `__transaction_state` as it is made when it is first needed."""
+    """Return the specification of `__transaction_state`, which is created on first use."""
     return TopicCreation(
         name=TRANSACTION_TOPIC,
         num_partitions=settings.integer("transaction.state.log.num.partitions"),
@@ -82,7 +81,7 @@ def transaction_topic(settings: Settings) -> TopicCreation:
 
 
 def transaction_config(settings: Settings) -> TransactionConfig:
-    """Return what the broker's settings say of transactions."""
+    """Return the transaction coordinator's config."""
     return TransactionConfig(
         transaction_max_timeout_ms=settings.integer("transaction.max.timeout.ms"),
         transactional_id_expiration_ms=settings.integer("transactional.id.expiration.ms"),

@@ -1,11 +1,11 @@
-"""The note that transactions are still to be looked at as after a crash, though the last stop was clean.
+"""A marker file that makes startup check for lost transactions even after a clean shutdown.
 
-A start that was not clean looks for what logs know of transactions and the coordinator does not
-(`coordinator/transactions/lost.py`), once all transactional ids are loaded. A broker that is stopped before
-that leaves this note beside the metadata log, whose directory it cannot do without, and the next start looks.
+After a crash, the broker looks for transactions that the logs contain but the coordinator lacks
+(`coordinator/transactions/lost.py`), once all transactional ids are loaded. If it is stopped before that, it
+leaves this marker in the metadata directory, which every startup requires.
 
-Rejected: to leave the marker of a clean stop away instead. The next start, ours or Apache Kafka's, would read
-the last segment of every log for nothing, and so would each one after it as long as some id cannot be loaded.
+Omitting the clean shutdown marker instead was rejected. The next startup, ours or Apache Kafka's, would
+needlessly recover every log's last segment, and so would each later one while some id cannot be loaded.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ _TEXT: Final = b"the next start looks for transactions that no coordinator knows
 
 
 def is_noted(disk: Disk, directory: str) -> bool:
-    """Whether the note is there.
+    """Return whether the marker exists.
 
     Args:
-        directory: where the metadata log lies.
+        directory: the metadata directory.
     """
     return disk.exists(f"{directory}/{FILE_NAME}")
 
 
 def note(disk: Disk, directory: str, *, unchecked: bool) -> None:
-    """Leave the note, durably, or take it away: a note too many costs a look.
+    """Write the marker durably, or delete it. A stale marker only causes an extra check.
 
     Raises:
-        OSError: the disk refuses.
+        OSError: an I/O error.
     """
     path = f"{directory}/{FILE_NAME}"
     if unchecked:
