@@ -1,7 +1,6 @@
-"""What a dynamic broker config must agree with besides its own definition: other configs, and this broker.
+"""Validates dynamic broker configs against other configs and against this broker's capabilities.
 
-Only what a request changes is checked, so that a value an older release let through does not block
-another change.
+Only the changed keys are checked, so that a value accepted by an older release does not block other changes.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -25,18 +24,20 @@ THREAD_COUNTS: Final = frozenset(
         "remote.log.reader.threads",
     }
 )
-"""Apache Kafka lets them grow to the double at most, and shrink to the half. They mean nothing to one loop,
-but who administers both need not know."""
+"""Apache Kafka allows at most doubling or halving these at a time.
+
+They are validated the same way here, even where they have no effect, so that administration is the same.
+"""
 
 FIXED_HERE: Final = frozenset({"listeners", "listener.security.protocol.map"})
-"""Dynamic in Apache Kafka; this broker opens its listeners when it starts."""
+"""Dynamic in Apache Kafka, but this broker opens its listeners only at startup."""
 
 CLEANER_BUFFER_BYTES_MIN: Final = 1024 * 1024
 ALL_LOG_DIRS: Final = "*"
 
 
 def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: BrokerConfigs) -> None:
-    """Check changed configs of a broker against everything that will hold then.
+    """Check the changed broker configs against the resulting configuration.
 
     Raises:
         ApiError: INVALID_REQUEST.
@@ -52,7 +53,7 @@ def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: Bro
 
 
 def static_problems(static: Mapping[str, str]) -> Iterator[str]:
-    """Yield what the same checks find in static settings."""
+    """Run the same checks on static settings, and yield the error messages."""
     configs = BrokerConfigs(broker={}, cluster={}, static=static)
     for check in (_check_cordoned, _check_cleaner_buffer, _check_retention_ms, _check_roll_ms):
         try:

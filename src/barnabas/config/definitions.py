@@ -1,7 +1,7 @@
-"""The config tables, and how a value comes about: overrides, broker-level fallbacks, defaults.
+"""The config tables, and the resolution of effective values from overrides, broker configs and defaults.
 
-Kafka's order: topic override; then, for the broker config it falls back to, the value set for this broker,
-for all brokers, in the properties file; then the default. The same walk gives DescribeConfigs its source
+The precedence is Kafka's: the topic override; then the corresponding broker config, as set for this broker,
+for the cluster or in the properties file; then the default. The same lookup gives DescribeConfigs its source
 and synonyms and the log its effective value, so the two cannot disagree.
 """
 
@@ -38,11 +38,11 @@ CLIENT_METRICS: Final = ConfigTable(CLIENT_METRICS_KEYS)
 BROKER_SYNONYMS: Final[Mapping[str, tuple[tuple[str, int], ...]]] = {
     synonyms[0][0]: synonyms for synonyms in TOPIC_SYNONYMS.values() if len(synonyms) > 1
 }
-"""Broker config -> itself and coarser ones it yields to when unset, with factors to its unit."""
+"""Broker config -> itself and its fallbacks in coarser units, each with a unit conversion factor."""
 
 
 class ConfigSource(IntEnum):
-    """Where a value comes from; the numbers of the protocol."""
+    """Config sources, with their protocol codes."""
 
     UNKNOWN = 0
     TOPIC_CONFIG = 1
@@ -57,7 +57,7 @@ class ConfigSource(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ConfigSynonym:
-    """One place a value could come from; the first in a list is the one that holds."""
+    """The value of a config at one source. The first synonym in a list takes effect."""
 
     name: str
     value: str | None
@@ -66,7 +66,7 @@ class ConfigSynonym:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfigEntry:
-    """An effective config as CreateTopics and DescribeConfigs answer it. Sensitive values are None."""
+    """An effective config in a CreateTopics or DescribeConfigs response. Sensitive values are None."""
 
     name: str
     value: str | None
@@ -79,14 +79,14 @@ class ConfigEntry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerConfigs:
-    """What is set for a broker, as texts, strongest first: for it, for all brokers, in its properties."""
+    """A broker's raw configs in order of precedence: per-broker, cluster-wide, static."""
 
     broker: Mapping[str, str]
     cluster: Mapping[str, str]
     static: Mapping[str, str]
 
     def layers(self) -> tuple[tuple[ConfigSource, Mapping[str, str]], ...]:
-        """Return (source, values), strongest first."""
+        """Return (source, values) in order of precedence."""
         return (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, self.broker),
             (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, self.cluster),
@@ -94,7 +94,7 @@ class BrokerConfigs:
         )
 
     def synonyms(self, name: str) -> list[ConfigSynonym]:
-        """Return every place the broker config has a value, strongest first, the default last."""
+        """Return a broker config's value at each source, in order of precedence."""
         found: list[ConfigSynonym] = []
         synonyms = BROKER_SYNONYMS.get(name, ((name, 1),))
         of_listener = broker_definition(name) if name.startswith(LISTENER_PREFIX) else None
@@ -116,7 +116,7 @@ class BrokerConfigs:
         """Return the effective value of a broker config and its source.
 
         Raises:
-            UnknownConfigError, ConfigError: no such config; a value of the properties is malformed.
+            UnknownConfigError, ConfigError: no such config, or a malformed static value.
         """
         definition = BROKER.definition(name)
         for synonym, factor in BROKER_SYNONYMS.get(name, ((name, 1),)):
@@ -161,7 +161,7 @@ def documentation(table: ConfigTable, name: str) -> str | None:
 
 
 def _shown(definition: ConfigDefinition | None, text: str) -> str | None:
-    """Return a text as it is described: what is unknown or secret is never shown."""
+    """Return a value for DescribeConfigs; None if the config is unknown or sensitive."""
     if definition is None or definition.sensitive:
         return None
     return text.encode(errors="replace").decode()  # a path need not be UTF-8
@@ -219,10 +219,10 @@ def describe_topic(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list
 
 
 def describe_broker(brokers: BrokerConfigs, *, own: bool = False) -> list[ConfigEntry]:
-    """Return every config of a broker, those of unknown names that are set included.
+    """Return every config of a broker, including unknown keys that are set.
 
     Args:
-        own: with the configs Apache Kafka does not have.
+        own: include the configs that Apache Kafka does not have.
     """
     set_names = [name for _, values in brokers.layers() for name in values]
     names = list(dict.fromkeys((*set_names, *BROKER.names())))
@@ -261,7 +261,7 @@ def describe_broker(brokers: BrokerConfigs, *, own: bool = False) -> list[Config
 
 
 def describe_cluster_default(cluster: Mapping[str, str]) -> list[ConfigEntry]:
-    """Return what is set for all brokers."""
+    """Return the cluster-wide dynamic broker configs."""
     entries = []
     source = ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG
     for name, text in cluster.items():

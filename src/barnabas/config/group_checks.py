@@ -1,9 +1,8 @@
-"""What the configs of a group (resource type GROUP) must agree with: their types, and the broker's limits.
+"""Validates a group's configs (resource type GROUP) against their types and the broker's limits.
 
-The limits are broker configs named after the group's: `consumer.session.timeout.ms` lies between
-`group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`. Whoever narrows them
-later does not invalidate what groups have: values are then taken as the nearest limit (`GroupConfigs` of the
-server).
+The limits are broker configs named after the group's: `consumer.session.timeout.ms` must be between
+`group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`. If the limits are
+narrowed later, existing values are clamped to them (`GroupConfigs` in server/groups.py).
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -58,7 +57,7 @@ def _check_limits(name: str, value: int, brokers: BrokerConfigs) -> None:
 
 
 def _check_session(kind: str, parsed: Mapping[str, Any], brokers: BrokerConfigs) -> None:
-    """A session must outlast the interval of heartbeats, whichever of both a group sets itself."""
+    """Require the effective session timeout to exceed the effective heartbeat interval."""
     session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
     if session not in parsed and heartbeat not in parsed:
         return

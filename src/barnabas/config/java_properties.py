@@ -1,4 +1,4 @@
-"""Java's .properties format: what server.properties and meta.properties are written in."""
+"""Parses Java's .properties format, used by server.properties and meta.properties."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def numbered_properties(text: str) -> Iterator[tuple[int, str, str]]:
         first = number
         if not line or line[0] in "#!":
             continue
-        # An odd number of backslashes at the end goes on in the next line, whose indent does not count.
+        # An odd number of trailing backslashes continues the line; the next line's indent is dropped.
         while (len(line) - len(line.rstrip("\\"))) % 2:
             line = line[:-1]
             if number == len(lines):

@@ -1,7 +1,7 @@
-"""`listeners` and `advertised.listeners`: where to bind, and what clients are told to connect to.
+"""Parses `listeners` and `advertised.listeners`: the addresses to bind and those returned to clients.
 
-Kafka's notation is NAME://host:port, several of them with commas; an IPv6 address stands in brackets. The
-name is a protocol's (PLAINTEXT) or any word that `listener.security.protocol.map` gives a protocol.
+Kafka's notation is a comma-separated list of NAME://host:port, with IPv6 addresses in brackets. NAME is a
+security protocol, such as PLAINTEXT, or a name in `listener.security.protocol.map`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _PORT_MAX: Final = 65535
 
 
 class SecurityProtocol(IntEnum):
-    """How a listener is secured; the numbers of the metadata records."""
+    """Security protocols, with the codes used in metadata records."""
 
     PLAINTEXT = 0
     SSL = 1
@@ -35,7 +35,7 @@ class SecurityProtocol(IntEnum):
 
 
 class ListenersError(ValueError):
-    """A listener that cannot be; the text says which and why."""
+    """An invalid listener. The message says which one and why."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +55,7 @@ class ListenerAddress:
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether it is bound on all interfaces, so that its host tells clients nothing."""
+        """Whether it binds all interfaces, in which case its host cannot be advertised."""
         return self.host in _WILDCARDS
 
     @property
@@ -143,10 +143,10 @@ def _split(entry: str) -> tuple[str, str, int]:
 
 
 def advertised_address(bound: ListenerAddress, advertised: Sequence[ListenerAddress]) -> ListenerAddress:
-    """Return what clients of a bound listener are told.
+    """Return the address to advertise for a bound listener.
 
-    What `advertised.listeners` says of it; else the host it is bound to; else, bound to all interfaces, this
-    machine's name. Port 0 stands for the bound port.
+    This is its entry in `advertised.listeners`, or else the bound address. A wildcard host becomes this
+    machine's name, and port 0 becomes the bound port.
     """
     given = next((address for address in advertised if address.name == bound.name), bound)
     host = os.uname().nodename if given.is_wildcard else given.host
@@ -154,7 +154,7 @@ def advertised_address(bound: ListenerAddress, advertised: Sequence[ListenerAddr
 
 
 def reach_warning(bound: ListenerAddress, told: ListenerAddress) -> str | None:
-    """Return a warning when clients may be told an address they cannot reach; None when all is well."""
+    """Return a warning if clients may be unable to reach the advertised address, or else None."""
     if bound.is_wildcard and told.is_loopback:
         return (
             f"{bound.name} listens on all interfaces but advertises {told.host}:{told.port}:"
@@ -169,10 +169,10 @@ def reach_warning(bound: ListenerAddress, told: ListenerAddress) -> str | None:
 
 
 def check_advertised(addresses: Sequence[ListenerAddress], listeners: Sequence[ListenerAddress]) -> None:
-    """Refuse what can never work.
+    """Refuse advertised listeners that no client could use.
 
     Raises:
-        ListenersError: an address that means "everywhere", or a name that is not listened on.
+        ListenersError: the host is 0.0.0.0, or the name is not in `listeners`.
     """
     names = {listener.name for listener in listeners}
     for address in addresses:

@@ -1,4 +1,4 @@
-"""The status of a key as it was set: one policy for static and dynamic configs.
+"""Decides whether a static or dynamic config is applied, warned about or refused.
 
 Apache Kafka ignores what it does not understand. This broker warns instead, and refuses only where ignoring
 a key could admit clients or lose data that the user meant to protect.
@@ -26,7 +26,7 @@ from barnabas.config.topic_table import TOPIC_SYNONYMS
 from barnabas.config.value_types import ConfigDefinition
 
 RECOVERY_PREFIX: Final = "barnabas.recovery."
-"""Of the dynamic configs that hold decisions about lost records."""
+"""The prefix of the dynamic configs that store recovery decisions after data loss."""
 
 _REPLACED: Final = {
     "host.name": "listeners",
@@ -93,7 +93,7 @@ def unknown_reason(name: str) -> str:
 
 
 def value_status(definition: ConfigDefinition, text: str) -> Status:
-    """Return the definition's status, except that a refused key may be set to a value that asks nothing."""
+    """Return the definition's status, except that an unsupported key may have a harmless value."""
     if definition.status.effect is Effect.REFUSED and (
         text.strip().lower() in ("", (definition.default_text or "").lower())
         or re.fullmatch(_NO_RESTRICTION.get(definition.name, ""), text.strip())

@@ -56,13 +56,13 @@ SHIPPED: Final[Mapping[str, str]] = {
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
 }
-"""What holds before any file is read: one node that does all, as Kafka's own config/server.properties."""
+"""The built-in settings: a single combined node, as in Kafka's own config/server.properties."""
 
 _ASSIGNORS: Final = ("uniform", "range")
-"""Those of consumer groups, by the names they have in coordinator/assignors/assignor.py."""
+"""The consumer group assignors, as named in coordinator/assignors/assignor.py."""
 
 _CODEC_MAX: Final = 4
-"""none, gzip, snappy, lz4, zstd; by number in one config, without importing them."""
+"""The highest codec id (none, gzip, snappy, lz4, zstd), repeated here to avoid importing the codecs."""
 
 
 DEFAULT: Final = SettingSource("default")
@@ -79,7 +79,7 @@ class SettingEntry(NamedTuple):
 
 
 class Settings:
-    """What is set, with the defaults behind it. Getters take Kafka's key."""
+    """The broker's effective settings. Getters take Kafka's key and fall back to its default."""
 
     __slots__ = ("_data_dir", "_parsed", "_provided", "_set", "cluster_id", "system_properties")
 
@@ -156,16 +156,16 @@ class Settings:
 
     @property
     def static_values(self) -> dict[str, str]:
-        """What a user gave, as texts: what DescribeConfigs calls STATIC_BROKER_CONFIG."""
+        """The raw static values, which DescribeConfigs reports as STATIC_BROKER_CONFIG."""
         values = texts_of(self._set)
         # The old name of node.id, which tools still look for; Apache Kafka keeps the two equal, too.
         values["broker.id"] = values["node.id"]
         return values
 
     def with_dynamic(self, cluster: Mapping[str, str], broker: Mapping[str, str]) -> Settings:
-        """Return the settings as dynamic configs change them: those for all brokers, then those for this one.
+        """Return the settings with the cluster-wide and then the per-broker dynamic configs applied.
 
-        What is malformed, as a log of another broker may hold it, is left as it was.
+        Malformed values, which another broker may have stored, are ignored.
         """
         values = dict(self._set)
         for given, source in ((cluster, _DYNAMIC_DEFAULT), (broker, _DYNAMIC)):
@@ -188,7 +188,7 @@ class Settings:
         )
 
     def for_listener(self, listener: str, name: str) -> ConfigValue:
-        """Return what `listener.name.<listener>.<name>` sets; None when it sets nothing."""
+        """Return the value of `listener.name.<listener>.<name>`, or None if it is not set."""
         given = self._set.get(f"{LISTENER_PREFIX}{listener.lower()}.{name}")
         return None if given is None else BROKER.parse(name, given[0])
 
@@ -233,7 +233,7 @@ class Settings:
 
     @property
     def advertised_listeners(self) -> tuple[ListenerAddress, ...]:
-        """What `advertised.listeners` says; empty when it says nothing."""
+        """The advertised client listeners; empty if `advertised.listeners` is not set."""
         controllers = {name.upper() for name in self.strings("controller.listener.names")}
         advertised = parse_listeners(
             self.strings("advertised.listeners"), self._protocols(), shared_ports=True
@@ -288,11 +288,11 @@ def load_settings(
     Args:
         files: server.properties files; later ones win.
         environ: variables as Kafka's container images read them.
-        overrides: "key=value" texts; the strongest.
+        overrides: "key=value" strings, which have the highest precedence.
         read_text: returns a file's text; None reads the file system.
         listen: HOST:PORT to move the client listener to.
         container: the advertised host and the port of an additional listener on all interfaces.
-        data_dir: a literal path and its source. It yields to an override; a BUILT_IN one to every source.
+        data_dir: a literal path and its source. An override wins over it; if BUILT_IN, any source does.
 
     Raises:
         SettingsError: a file cannot be read, a value is invalid, or a key is refused.
@@ -422,7 +422,7 @@ def _check_listeners(settings: Settings, provided: frozenset[str]) -> None:
 
 
 def _check_supported(settings: Settings) -> None:
-    """Refuse what this broker would silently not do."""
+    """Refuse settings that this broker would otherwise silently ignore."""
     if not settings.strings("process.roles"):
         raise SettingsError("process.roles must be broker,controller (standalone) or broker (in a cluster)")
     voters = settings.strings("controller.quorum.voters")
@@ -446,7 +446,7 @@ def _check_supported(settings: Settings) -> None:
 
 
 def _check_groups(settings: Settings) -> None:
-    """Refuse settings of consumer groups that contradict each other, and assignors that are not there."""
+    """Refuse contradictory consumer group settings and unknown assignors."""
     unknown = [name for name in settings.strings("group.consumer.assignors") if name not in _ASSIGNORS]
     if unknown:
         raise SettingsError(

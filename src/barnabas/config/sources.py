@@ -22,7 +22,7 @@ class SettingsError(Exception):
 
 
 class SettingSource(NamedTuple):
-    """Where a value comes from, for people: `default`, a file's path, `KAFKA_LOG_DIRS`, `--override`."""
+    """The origin of a value, for display: `default`, a file's path, `KAFKA_LOG_DIRS`, `--override`."""
 
     text: str
 

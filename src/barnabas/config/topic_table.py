@@ -203,5 +203,4 @@ TOPIC_SYNONYMS: dict[str, tuple[tuple[str, int], ...]] = {
     ),
     "unclean.leader.election.enable": (("unclean.leader.election.enable", 1),),
 }
-"""Topic config -> broker configs it falls back to, strongest first, with the factor that brings the broker's
-unit (hours, minutes) to the topic's (milliseconds)."""
+"""Topic config -> its fallback broker configs in order of precedence, with factors to the topic's unit."""

@@ -1,8 +1,8 @@
-"""How a config value is declared, parsed, validated and printed; Kafka's ConfigDef in small.
+"""Declares, parses, validates and prints config values: a small version of Kafka's ConfigDef.
 
-Error texts are those of Apache Kafka, and tests/golden compares them with its recordings. A validator is a
-short text in the table (`1..`, `in a,b`, `list of a,b`), so that a table is plain data that costs a start
-nothing until a value is checked.
+Error messages are Apache Kafka's, and tests/golden compares them with its recorded responses. A validator is
+a short string in the table (`1..`, `in a,b`, `list of a,b`), so a table is plain data that adds no startup
+time.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ MEDIUM: Final = "MEDIUM"
 LOW: Final = "LOW"
 
 REQUIRED: Final = "\0"
-"""Stands in a default's place where there is none: the config must be given."""
+"""The default of a required config."""
 
 DefinitionRow = tuple[str, str, str | None, str, str, str]
 """name, type, default as text or None for null or REQUIRED, importance, validator, flags.
@@ -56,7 +56,7 @@ PROTOCOL_TYPE_IDS: Final = {
 """Type -> its number in a DescribeConfigs response."""
 
 _INTEGER_BITS: Final = {SHORT: 16, INT: 32, LONG: 64}
-# Kept as text, which re compiles on first use and remembers: hardly any start needs one, or re itself.
+# Kept as strings, which re compiles and caches on first use. Most startups need none of them.
 _DOUBLE_TEXT: Final = r"[+-]?(NaN|Infinity|([0-9]+\.?([0-9]*)|\.[0-9]+)([eE][+-]?[0-9]+)?)[fFdD]?\Z"
 _THROTTLED: Final = r"[0-9]+:[0-9]+\Z"
 _DURATION: Final = r"(?ai)P(?=[0-9T])([0-9]+D)?(T(?=[0-9])([0-9]+H)?([0-9]+M)?([0-9]+([.,][0-9]{0,9})?S)?)?\Z"
@@ -66,7 +66,7 @@ ConfigValue = bool | int | float | str | tuple[str, ...] | None
 
 
 class ConfigError(Exception):
-    """A value that its definition does not allow; the text names config and value as Kafka does."""
+    """An invalid config value. The message names the config and the value, as Kafka's does."""
 
 
 class UnknownConfigError(ConfigError):
@@ -75,7 +75,7 @@ class UnknownConfigError(ConfigError):
 
 @dataclass(frozen=True, slots=True)
 class ConfigDefinition:
-    """One config: what it may be and how it may change."""
+    """One config's type, default, validator and flags."""
 
     name: str
     type: str
@@ -110,7 +110,7 @@ class ConfigDefinition:
 
     @property
     def per_broker_only(self) -> bool:
-        """Dynamic, but only for one broker, not as a default of all."""
+        """Whether it is dynamic only per broker, and not as a cluster-wide default."""
         return "broker" in self.flags
 
     @property
@@ -119,10 +119,10 @@ class ConfigDefinition:
         return "internal" in self.flags
 
     def parse(self, text: str) -> ConfigValue:
-        """Return the value of `text`, checked.
+        """Parse and validate `text`.
 
         Raises:
-            ConfigError: wrong type or outside of what is allowed.
+            ConfigError: wrong type, or rejected by the validator.
         """
         value = parse_type(self.name, text, self.type)
         if not self.validator:
@@ -134,7 +134,7 @@ class ConfigDefinition:
 
 
 class ConfigTable:
-    """The definitions of one kind of resource, by name. Rows turn into objects when asked for."""
+    """The config definitions of one resource type, by name. Each is built from its row on first use."""
 
     __slots__ = ("_definitions", "_rows")
 
@@ -149,7 +149,7 @@ class ConfigTable:
         return len(self._rows)
 
     def names(self) -> list[str]:
-        """Return all names, in the table's order, which is the alphabet's."""
+        """Return all names in table order."""
         return list(self._rows)
 
     def definition(self, name: str) -> ConfigDefinition:
@@ -167,15 +167,15 @@ class ConfigTable:
         return found
 
     def parse(self, name: str, text: str) -> ConfigValue:
-        """Return the checked value of `text` for a name; raises as those do."""
+        """Parse and validate a config's value, or raise ConfigError."""
         return self.definition(name).parse(text)
 
 
 def parse_type(name: str, text: str, type_name: str) -> ConfigValue:
-    """Return `text` as a value of a type, without looking at what is allowed.
+    """Parse `text` as a type, without running the validator.
 
     Raises:
-        ConfigError: it is no such value.
+        ConfigError: it is not a value of that type.
     """
     trimmed = text.strip()
     if type_name in _INTEGER_BITS:
@@ -230,10 +230,10 @@ def java_double_text(value: float) -> str:
 
 
 def validate(name: str, value: ConfigValue, validator: str) -> None:
-    """Check a parsed value against a validator text of a table.
+    """Check a parsed value against a validator string.
 
     Raises:
-        ConfigError: the value is outside of it.
+        ConfigError: the value is rejected.
     """
     kind, _, rest = validator.partition(" ")
     if ".." in kind:
@@ -293,7 +293,7 @@ def _validate_non_empty(name: str, value: Any, rest: str) -> None:  # noqa: ARG0
 
 
 def _validate_non_null(name: str, value: Any, rest: str) -> None:
-    """A text is never null."""
+    """Do nothing: a parsed string is never null."""
 
 
 def _validate_throttled(name: str, value: Any, rest: str) -> None:  # noqa: ARG001
