@@ -1,16 +1,16 @@
-"""Running a module of this package in a process of its own: messages in, lines out.
+"""Runs a module of this package in a child process, exchanging lines with it.
 
-For work that would hold the interpreter's lock for long. The child gets each message, a line, on standard
-input and responds in lines on standard output; its errors go where the broker's do. It is
-minded by the thread that reads the lines, and may be killed from any other.
+This is for work that would hold the GIL for long. The child reads one message per line from standard input
+and responds in lines on standard output; it shares the broker's standard error. The thread that reads the
+lines owns the child, and any thread may kill it.
 
-A child that outlives the broker would work beside the next one's. Its standard input is a pipe whose other
-end only the broker has: when the broker is gone, however it went, the kernel closes it, and the child ends
-at once, whatever it is at. PR_SET_PDEATHSIG was rejected: it follows the thread that made the child, not the
+A child must not outlive the broker, or it would run alongside the next broker's. Only the broker holds the
+other end of its standard input, so the kernel closes that pipe however the broker exits, and the child then
+exits immediately. PR_SET_PDEATHSIG was rejected: it tracks the thread that created the child, not the
 process.
 
-It leads a process group of its own: what a terminal sends to all in the foreground (Ctrl-C) is the broker's
-to act on. Ignoring the signal in the child was rejected: it may come while the interpreter is still starting.
+The child has its own process group, so that Ctrl-C in a terminal reaches only the broker. Ignoring the signal
+in the child was rejected: it may arrive while the interpreter is still starting.
 """
 
 import fcntl
@@ -25,7 +25,7 @@ from contextlib import ExitStack, suppress
 import barnabas
 
 LINE_BYTES_MAX = 64 * 1024 * 1024
-"""A longer line ends the child: an answer names segments, and there are not that many."""
+"""A longer line ends the child's output. A response only lists segments, so it is far shorter."""
 
 _READ_BYTES = 64 * 1024
 
@@ -42,16 +42,16 @@ class ChildProcess:
 
     def __init__(self, module: str) -> None:
         self._module = module
-        self._lock = threading.Lock()  # between killing and reaping, or another process could be hit
+        self._lock = threading.Lock()  # orders kill and reap, so that a reused pid is never killed
         self._is_killed = False
         self._input = self._output = -1
         self.pid = 0
 
     def run(self, message: bytes) -> Iterator[bytes]:
-        """Start the child, hand it the message, and yield its lines until it ends. Once only.
+        """Start the child, send it the message, and yield its lines until it exits. Call it only once.
 
         Args:
-            message: one line, without its end.
+            message: one line, without the newline.
         Raises:
             OSError: it cannot be started.
         """
@@ -61,7 +61,7 @@ class ChildProcess:
             self.close()
 
     def ask(self, message: bytes) -> Iterator[bytes]:
-        """As `run`, but the child stays for further messages until `close`. Stop at its last line."""
+        """Like `run`, but keep the child for more messages. The caller stops at the response's last line."""
         with self._lock:
             if self._is_killed:
                 return
@@ -79,14 +79,14 @@ class ChildProcess:
             self._reap()
 
     def kill(self) -> None:
-        """End it at once, or keep it from starting; from any thread, any time."""
+        """Kill the child, or prevent it from starting. Safe from any thread at any time."""
         with self._lock:
             self._is_killed = True
             if self.pid:
                 os.kill(self.pid, signal.SIGKILL)
 
     def _spawn(self) -> tuple[int, int]:
-        """Start it; return what is written to it, and what it is read from."""
+        """Start the child; return the descriptors for its standard input and output."""
         with ExitStack() as childs_ends, ExitStack() as our_ends:
             stdin, to_child = os.pipe()
             childs_ends.callback(os.close, stdin)
@@ -102,7 +102,7 @@ class ChildProcess:
         with self._lock:
             try:
                 os.waitpid(self.pid, 0)
-            except ChildProcessError:  # somebody else in this process waits for all children
+            except ChildProcessError:  # other code in this process reaped it
                 pass
             finally:
                 self.pid = 0
@@ -144,7 +144,7 @@ def _lines(fd: int, line_bytes_max: int) -> Iterator[bytes]:
 
 
 def _write_all(fd: int, message: bytes) -> None:
-    """Hand the message over; a child that has ended already shows when it is read from."""
+    """Write the message. If the child has already exited, the next read detects that."""
     rest = memoryview(message)
     try:
         while rest:
@@ -159,7 +159,7 @@ def read_message() -> bytes:
 
 
 def read_messages() -> Iterator[bytes]:
-    """In the child: yield the messages as they arrive, and end with the parent from now on."""
+    """In the child: yield messages as they arrive, and exit when the parent does."""
     messages: queue.SimpleQueue[bytes] = queue.SimpleQueue()
 
     def receive() -> None:
@@ -173,13 +173,13 @@ def read_messages() -> Iterator[bytes]:
 
 
 def write_line(line: bytes) -> None:
-    """In the child: say something, one line without its end."""
+    """In the child: write one line to the parent, adding the newline."""
     rest = memoryview(line + b"\n")
     while rest:
         rest = rest[os.write(1, rest) :]
 
 
 def be_humble(niceness: int) -> None:
-    """In the child: let everybody else go first."""
+    """In the child: lower the CPU priority."""
     with suppress(OSError):  # sandboxes refuse it
         os.nice(niceness)

@@ -1,17 +1,17 @@
-"""Reads of what is not in memory, kept off the loop (F44, KAFKA-7504).
+"""Loads file ranges into the page cache in worker threads, so the loop does not block (F44, KAFKA-7504).
 
-Before a range is sent or read, its owner asks `is_ready`, which costs a system call or two and never waits.
-What is cold goes to a helper thread by `read`; the owner does something else until its callback comes. A
-helper gets an open file and a range, and nothing else of the broker; the range's lease is held here until the
-helper is back, so that a connection may die meanwhile.
+Before sending or reading a range, the caller checks `is_ready`, which takes a system call or two and never
+blocks. `read` passes a cold range to a worker thread and calls back when it is loaded. The worker gets only
+an open file and a range. The file's lease is held here until the worker finishes, so the connection may close
+in the meantime.
 
-A reader that goes through a file in order would stop at every range. So its ranges are remembered as a
-stream, and further helpers read ahead of it, in steps that double up to `cold.read.ahead.bytes`. Only a
-second range in a row makes a stream: whoever reads here and there costs the disk no more than was asked for.
-Half the helpers at most read ahead; the other half is for those who wait.
+A sequential reader would otherwise stall at every range, so its ranges are tracked as a stream and workers
+read ahead of it, in steps that double up to `cold.read.ahead.bytes`. Read-ahead begins only with the second
+consecutive range, so random reads cause no extra I/O. At most half of the workers read ahead; the rest are
+kept for waiting requests.
 
-Rejected: asking for every range whether it is cold and leaving read-ahead to the kernel. Its read-ahead is
-started by whoever touches a marked page, which would be the loop.
+Relying on the kernel's read-ahead was rejected: it runs in the thread that touches a marked page, which would
+be the event loop.
 """
 
 from __future__ import annotations
@@ -26,11 +26,13 @@ from barnabas.system.region import FileSlice, LeasedFile
 from barnabas.system.worker import Done, Work
 
 BACK_BYTES_MAX = 1024 * 1024
-"""How far behind its last range a stream may go on: a slice may end inside a batch, and the next one then
-begins with that batch."""
+"""How far a range may overlap the previous one and still continue its stream.
+
+A slice may end inside a batch, and the next one then starts with that batch.
+"""
 
 AHEAD_BYTES_MIN = 256 * 1024
-"""The first step of a stream; smaller ones would be used up before they are there."""
+"""A stream's first read-ahead step. A smaller one would be consumed before it was loaded."""
 
 STREAMS_PER_FILE_MAX = 8
 
@@ -38,13 +40,14 @@ Ready = Callable[[OSError | None], None]
 
 
 class ColdReadError(Exception):
-    """Going on would wait for the disk: bring `ranges` in, then try again. Not a failure of anything.
+    """Not a failure: the operation would block on the disk. Load `ranges`, then retry it.
 
-    Whoever catches it calls `release` when the ranges are in, or are not wanted.
+    The code that catches it must call `release` once the ranges are loaded or no longer needed.
 
     Attributes:
-        ranges: (file, position, length, work); each file is held open. `work` is what a helper does in place
-            of only bringing the range in; it may read the file, keep what it finds, and touch nothing else.
+        ranges: (file, position, length, work), with each file held open. If given, `work` runs in the worker
+            thread instead of the plain load. It may read the file and store its result, but must touch
+            nothing else.
     """
 
     def __init__(self, leased: LeasedFile, position: int, length: int, work: Work | None = None) -> None:
@@ -53,13 +56,13 @@ class ColdReadError(Exception):
         self.ranges = [(leased, position, length, work)]
 
     def joined(self, other: ColdReadError) -> ColdReadError:
-        """Take over another one's ranges; return this one."""
+        """Move another error's ranges into this one, and return this one."""
         self.ranges += other.ranges
         other.ranges = []
         return self
 
     def release(self) -> None:
-        """Hold the files open no longer; calling twice is harmless."""
+        """Release the file leases. Calling it twice is harmless."""
         ranges, self.ranges = self.ranges, []
         for leased, *_ in ranges:
             leased.release()
@@ -67,21 +70,21 @@ class ColdReadError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ColdReadStatistics:
-    """What was cold.
+    """Page cache hits, misses and read-ahead.
 
     Attributes:
         hits: ranges that were in memory when they were to be sent or read.
         misses: ranges that were not.
-        waits: reads that somebody waited for, and are over.
-        waiting: the same, now. At most one per connection, since a connection has one request in hand.
-        wait_us: time that was waited, in all.
+        waits: completed reads that a request waited for.
+        waiting: such reads in progress. At most one per connection, which has one request in flight.
+        wait_us: the total wait time.
         wait_us_max: the longest wait.
-        failures: reads that the disk refused.
-        read_bytes: brought in for somebody who waited.
-        ahead_bytes: brought in ahead of a sequential reader.
-        ahead_now: reads ahead that are under way.
-        ahead_max: bound of `ahead_now`.
-        streams: sequential readers that are remembered.
+        failures: reads that failed with an I/O error.
+        read_bytes: bytes loaded for waiting requests.
+        ahead_bytes: bytes loaded by read-ahead.
+        ahead_now: read-aheads in progress.
+        ahead_max: the limit on `ahead_now`.
+        streams: sequential readers being tracked.
     """
 
     hits: int
@@ -99,28 +102,28 @@ class ColdReadStatistics:
 
 
 class _Stream:
-    """One reader's way through a file."""
+    """The read-ahead state of one sequential reader of a file."""
 
     __slots__ = ("ahead_end", "is_ahead", "read_end", "step")
 
     def __init__(self, read_end: int) -> None:
         self.read_end = read_end  # where the last range ended
-        self.ahead_end = read_end  # up to where helpers have been sent
+        self.ahead_end = read_end  # end of the requested read-ahead
         self.step = 0
-        self.is_ahead = False  # a helper is on its way
+        self.is_ahead = False  # a read-ahead is in progress
 
 
 class ColdReads:
-    """Asks for ranges, has them brought in, and reads ahead. For the loop's thread.
+    """Checks whether ranges are cached, loads them, and reads ahead. Use it only on the event loop.
 
     Args:
-        run: runs work on some thread and hands its outcome back on the loop; `WorkerPool.run`.
-        threads: how many works `run` runs at once.
-        ahead_bytes_max: `cold.read.ahead.bytes`; 0 reads nothing ahead.
+        run: runs work in a worker thread and delivers its result on the loop; `WorkerPool.run`.
+        threads: the number of worker threads.
+        ahead_bytes_max: `cold.read.ahead.bytes`; 0 disables read-ahead.
 
     Attributes:
         hits: see ColdReadStatistics.
-        misses: the same; counted also by who finds out by trying.
+        misses: see ColdReadStatistics. Callers also increment it when a nonblocking read fails.
     """
 
     __slots__ = (
@@ -150,8 +153,8 @@ class ColdReads:
         self._clock = clock
         self._ahead_max = max(1, threads // 2)
         self._ahead_bytes_max = ahead_bytes_max
-        self._streams: dict[LeasedFile, list[_Stream]] = {}  # the longest unseen first
-        self._held: set[_Ticket] = set()  # whose files are held open
+        self._streams: dict[LeasedFile, list[_Stream]] = {}  # least recently added first
+        self._held: set[_Ticket] = set()  # reads in progress, which hold leases
         self._is_closed = False
         self.hits = 0
         self.misses = 0
@@ -165,10 +168,10 @@ class ColdReads:
         self._ahead_now = 0
 
     def is_ready(self, leased: LeasedFile, position: int, length: int) -> bool:
-        """Tell whether a range can be sent without waiting for the disk; keeps the read-ahead going.
+        """Return whether a range can be sent without blocking on the disk. Also advances read-ahead.
 
         Raises:
-            OSError: the file cannot be asked at all.
+            OSError: the file cannot be queried.
         """
         if not leased.file.is_cached(position, length):
             self.misses += 1
@@ -177,7 +180,7 @@ class ColdReads:
         return True
 
     def was_ready(self, leased: LeasedFile, position: int, length: int) -> None:
-        """Take note of a range that was found in memory, also by trying to read it."""
+        """Record a page cache hit, and advance read-ahead if the range continues a stream."""
         self.hits += 1
         if leased in self._streams:
             stream = self._find_stream(leased, position, length)
@@ -193,7 +196,7 @@ class ColdReads:
             self.was_ready(part.leased, part.position, part.length)
 
     def read(self, leased: LeasedFile, position: int, length: int, ready: Ready) -> None:
-        """Bring a range in; call `ready` on the loop when it is there, or with the error that hindered it.
+        """Load a range, then call `ready` on the event loop with None or the I/O error.
 
         Never calls `ready` before it returns. The file is held open meanwhile.
         """
@@ -205,9 +208,9 @@ class ColdReads:
             self._read_ahead(leased, stream, position + length)
 
     def read_all(self, cold: ColdReadError, ready: Callable[[], None]) -> None:
-        """Bring in what a look-up met, and let go of it; call `ready` when all is there or has failed.
+        """Load and release the ranges of a ColdReadError; call `ready` when all have loaded or failed.
 
-        Whoever tries again meets what failed.
+        Errors are not reported here: the caller's retry runs into them.
         """
         ranges = list(cold.ranges)
         left = len(ranges)
@@ -224,14 +227,14 @@ class ColdReads:
         cold.release()
 
     def close(self) -> None:
-        """Let go of the files of reads whose helpers are gone. Call when `run` runs nothing any more."""
+        """Release the leases of unfinished reads. Call it after the worker threads have stopped."""
         self._is_closed = True
         while self._held:
             self._held.pop().leased.release()
         self._streams.clear()
 
     def statistics(self) -> ColdReadStatistics:
-        """Return what was cold, and what is under way."""
+        """Return a snapshot of the counters."""
         return ColdReadStatistics(
             hits=self.hits,
             misses=self.misses,
@@ -247,7 +250,7 @@ class ColdReads:
             streams=sum(map(len, self._streams.values())),
         )
 
-    # Helpers go and come back
+    # Worker threads
 
     def _wait_for(
         self, leased: LeasedFile, position: int, length: int, ready: Ready, work: Work | None = None
@@ -263,7 +266,7 @@ class ColdReads:
         self._run(ticket.bring_in, done)
 
     def _is_back(self, ticket: _Ticket, error: OSError | None) -> bool:
-        """Let go of a ticket's file; False when `close` has done that."""
+        """Release a finished read's lease; return False if `close` already has."""
         if ticket not in self._held:
             return False
         self._held.remove(ticket)
@@ -290,13 +293,13 @@ class ColdReads:
             return
         self._ahead_bytes += ticket.got
         if error is not None or ticket.got < ticket.length:
-            # The end of the file, or a disk that fails: the reader will find out by itself.
+            # End of file or an I/O error, which the reader will find out for itself.
             self._forget_stream(ticket.leased, stream)
 
     # Streams
 
     def _read_ahead(self, leased: LeasedFile, stream: _Stream, read_end: int) -> None:
-        """Note how far a stream's reader is; send a helper on when half of what lies ahead is used up."""
+        """Advance a stream, and read further ahead once half of the last step is consumed."""
         stream.read_end = read_end
         stream.ahead_end = max(stream.ahead_end, read_end)
         if (
@@ -315,7 +318,7 @@ class ColdReads:
         self._start(ticket, partial(self._is_read_ahead, ticket, stream))
 
     def _find_stream(self, leased: LeasedFile, position: int, length: int) -> _Stream | None:
-        """Return the stream that a range goes on with."""
+        """Return the stream that a range continues, if any."""
         for stream in self._streams.get(leased, ()):
             if stream.read_end - BACK_BYTES_MAX <= position <= stream.ahead_end and (
                 position + length > stream.read_end
@@ -325,7 +328,7 @@ class ColdReads:
 
     def _add_stream(self, leased: LeasedFile, read_end: int) -> None:
         streams = self._streams.pop(leased, [])
-        self._streams[leased] = streams  # the latest seen is the last
+        self._streams[leased] = streams  # move the file to the end
         if len(streams) >= STREAMS_PER_FILE_MAX:
             del streams[0]
         streams.append(_Stream(read_end))
@@ -341,7 +344,7 @@ class ColdReads:
 
 
 class _Ticket:
-    """What a helper gets, and what it brings back."""
+    """One read for a worker thread, and the number of bytes that it loaded."""
 
     __slots__ = ("_work", "got", "leased", "length", "position")
 
@@ -353,7 +356,7 @@ class _Ticket:
         self._work = work
 
     def bring_in(self) -> None:
-        """Run by a helper thread."""
+        """Load the range. Runs in a worker thread."""
         if self._work is not None:
             self._work()
             self.got = self.length

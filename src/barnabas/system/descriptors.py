@@ -25,7 +25,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 SHORTAGES: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS))
-"""Errors that pass and say nothing about the disk."""
+"""Transient errors that do not indicate a disk failure."""
 
 _HEADROOM: Final = 48
 _FILE_SHARE_MAX: Final = 512
@@ -119,7 +119,7 @@ class DescriptorTable:
         self._lock = threading.RLock()
         self._by_path: dict[str, set[FileEntry]] = {}  # a file's entries, and those of a directory's files
         self._suspendable: dict[FileEntry, int] = {}  # to its number, oldest first
-        self._pinned: set[FileEntry] = set()  # no path leads to these any more
+        self._pinned: set[FileEntry] = set()  # deleted or replaced, so they cannot be reopened
         self._spares: list[Descriptor] = []
         self._next_warning_s = 0.0
 
@@ -169,7 +169,7 @@ class DescriptorTable:
         os.unlink(path)
 
     def make_room_for_connection(self, listener_fd: int) -> None:
-        """See that the next descriptor is one that a connection may keep.
+        """Ensure that the next descriptor is below the connections' ceiling, suspending files if needed.
 
         Raises:
             OSError: EMFILE, connections have used up their share; or another shortage.
@@ -225,7 +225,10 @@ class DescriptorTable:
             self._pinned.add(entry)
 
     def _pin(self, path: str) -> None:
-        """Keep files open whose name is about to go. A stalled consumer must not pin the whole budget."""
+        """Keep files open that are about to lose their path, up to a limit.
+
+        The limit stops a stalled consumer from pinning the whole budget.
+        """
         for entry in self._at(path):
             is_affordable = len(self._pinned) < limit() // 16
             if is_affordable:

@@ -1,4 +1,4 @@
-"""Files, injected, so that a simulated disk can lose, tear or reorder what was not synced.
+"""The file system interface, injected so that a simulated disk can lose, tear or reorder unsynced writes.
 
 The interface is what a log needs and no more: positioned reads and writes on open files, and the few
 directory operations whose order matters for a crash. Every write is complete or raises OSError. A shortage of
@@ -37,7 +37,7 @@ class DiskFile(Protocol):
     path: str
 
     def fileno(self) -> int:
-        """The descriptor, to be used at once; a simulated file has none and raises OSError."""
+        """Return the descriptor, valid only for immediate use. A simulated file raises OSError."""
 
     def size(self) -> int:
         """The file's length now."""
@@ -49,40 +49,40 @@ class DiskFile(Protocol):
         """Fill `buffer` and return how many bytes there were; fewer only at the end of the file."""
 
     def try_read_at(self, position: int, length: int) -> Buffer | None:
-        """As `read_at`, but None when that would wait for the disk, which then begins to load some."""
+        """Like `read_at`, but return None instead of blocking on the disk. That may start loading it."""
 
     def try_read_into(self, position: int, buffer: memoryview) -> int | None:
-        """As `read_into`, but None when that would wait for the disk, which then begins to load some."""
+        """Like `read_into`, but return None instead of blocking on the disk. That may start loading it."""
 
     def is_cached(self, position: int, length: int) -> bool:
-        """Tell whether a range within the file could be read without waiting for the disk.
+        """Return whether a range can be read without blocking on the disk.
 
-        True where that cannot be found out. Beyond the end of the file: False. For the loop's thread only.
+        True if that cannot be determined, False past the end of the file. Call it only on the event loop.
         """
 
     def bring_in(self, position: int, length: int) -> int:
-        """Wait until a range is in memory; return its bytes, fewer at the end of the file.
+        """Load a range into the page cache; return the bytes loaded, fewer at the end of the file.
 
-        The one call that any thread may make, as long as the file stays open.
+        This is the only method that any thread may call, provided that the file stays open.
         """
 
     def write_at(self, position: int, parts: Sequence[Buffer]) -> int:
-        """Write all parts one behind the other and return their length."""
+        """Write the parts consecutively and return their total length."""
 
     def truncate(self, size: int) -> None:
-        """Cut or zero-extend to `size`."""
+        """Truncate or zero-extend to `size`."""
 
     def sync(self) -> None:
         """Make the content and length durable (fdatasync)."""
 
     def sync_volume(self) -> bool:
-        """Make everything that was written to the file's volume durable, names of files included (syncfs).
+        """Make all writes to the file's volume durable, including directory entries (syncfs).
 
         Returns:
-            False when the system has no such call, or one that tells no errors: nothing is promised then.
+            False if the system has no syncfs that reports errors. Nothing is guaranteed then.
 
         Raises:
-            OSError: something written to the volume since this file was opened, by whomever, may be lost.
+            OSError: any write to the volume since this file was opened, by any process, may be lost.
         """
 
     def close(self) -> None:
@@ -130,16 +130,16 @@ class Disk(Protocol):
     def mtime_ms(self, path: str) -> int: ...
 
     def set_mtime_ms(self, path: str, mtime_ms: int) -> None:
-        """Say when a file was last modified: a copy is as old as what it was made of."""
+        """Set a file's modification time, so that a copy keeps the age of its original."""
 
     def size(self, path: str) -> int:
         """Return a file's length without opening it."""
 
     def identity(self, path: str) -> tuple[int, int]:
-        """Return what tells a file or directory from another that gets its name later."""
+        """Return an id that distinguishes a file or directory from a later one with the same name."""
 
     def space(self, path: str) -> tuple[int, int]:
-        """Return how large the volume of a path is, and how much of it may still be used, in bytes."""
+        """Return the total and usable bytes of the path's volume."""
 
     def lock(self, path: str) -> DiskFile | None:
         """Create and lock a file exclusively; None when another process holds it. Closing releases it."""
@@ -183,7 +183,7 @@ class OsFile:
             if error.errno not in SHORTAGES:
                 raise
             data = b""
-        # A short read before the end is legal (signals, 2 GiB limit): go on until none comes.
+        # A short read before the end is legal (signals, 2 GiB limit), so continue until EOF.
         while len(data) < length and (more := self._call(os.pread, length - len(data), position + len(data))):
             data += more
         return data
@@ -208,7 +208,7 @@ class OsFile:
         got, length = 0, len(buffer)
         held = self._entry.descriptor or retrying(TABLE.resume, self._entry)
         try:
-            while self._can_refuse:  # one turn, unless the file ends or turns cold within
+            while self._can_refuse:  # one iteration, unless the range hits EOF or an uncached page
                 count = os.preadv(held.fd, [buffer[got:] if got else buffer], position + got, RWF_NOWAIT)
                 got += count
                 if got == length or count == 0:
@@ -295,7 +295,7 @@ class OsDisk:
         return OsFile(path, retrying(os.open, path, flags, _FILE_MODE), self._page_cache, flags)
 
     def open_readonly(self, path: str) -> OsFile:
-        # Nonblocking, or a pipe in a file's place would hold the caller until somebody writes to it.
+        # Nonblocking, because opening a pipe at this path would block until it has a writer.
         flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK
         return OsFile(path, retrying(os.open, path, flags), self._page_cache, flags)
 
@@ -362,10 +362,10 @@ def _mode(path: str) -> int:
 
 
 def rewrite(file: DiskFile, content: bytes) -> None:
-    """Give an open file this content, not synced; one that has it is left alone.
+    """Overwrite an open file with this content unless it already has it. Does not sync.
 
-    Never by cutting it to nothing first: ext4 takes that for somebody who wants the new content on the disk
-    at once, and a start that follows a crash does it for each of ten thousand logs.
+    It never truncates to zero first, because ext4 then flushes the new content immediately, and recovery
+    after a crash does this for each of ten thousand logs.
     """
     size = file.size()
     if size == len(content) and file.read_at(0, size) == content:
@@ -379,8 +379,8 @@ def rewrite(file: DiskFile, content: bytes) -> None:
 class FileReplacements:
     """Small files that are replaced together, so that all of them share their syncs.
 
-    Between `add` and `rename_all` everything must be synced, and again behind it: each file is then, whatever
-    happens, the old or the new one, whole. `write_file_durably` does the same for one.
+    Sync everything between `add` and `rename_all`, and again afterwards. After a crash, each file then has
+    either its old or its new content. `write_file_durably` does the same for one file.
     """
 
     __slots__ = ("_disk", "_paths")
@@ -400,7 +400,7 @@ class FileReplacements:
         return [path + TEMPORARY_SUFFIX for path in self._paths]
 
     def rename_all(self) -> int:
-        """Put the new files into their places and return how many there were."""
+        """Rename the temporary files into place and return their number."""
         for path in self._paths:
             self._disk.rename(path + TEMPORARY_SUFFIX, path)
         count = len(self._paths)
@@ -418,7 +418,7 @@ def write_file_durably(disk: Disk, path: str, content: bytes) -> None:
 
 
 def replace_file(disk: Disk, path: str, content: bytes) -> None:
-    """As `write_file_durably`, but the new content is certain only once the directory is synced."""
+    """Like `write_file_durably`, but the rename is durable only once the directory is synced."""
     temporary = path + TEMPORARY_SUFFIX
     _write_whole(disk, temporary, content, sync=True)
     disk.rename(temporary, path)

@@ -1,9 +1,8 @@
-"""Writers of one small file on two threads: one at a time, and never an older content over a newer one.
+"""Serializes writes to one small file from two threads, so that older content never replaces newer.
 
-The loop takes a number for each content, in the order in which they came about. A helper thread that comes
-late with an older one writes nothing; the loop, when it cannot wait for the helper's turn, writes itself and
-waits at most for the write under way. A queue alone was rejected: it orders the writers, but what must be on
-the disk before the loop goes on would stand behind whatever else the thread does.
+The event loop numbers each version of the content. A worker thread that is late with an older version writes
+nothing. When the loop cannot wait for the worker, it writes the file itself and waits at most for the write
+in progress. A plain queue was rejected: an urgent write would wait behind the worker's other tasks.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from threading import Lock
 
 
 class FileTurns:
-    """The turns of one file."""
+    """Orders the writes to one file."""
 
     __slots__ = ("_lock", "_number", "_written")
 
@@ -23,12 +22,12 @@ class FileTurns:
         self._written = 0
 
     def take_number(self) -> int:
-        """Return the number of the newest content. For the loop's thread."""
+        """Return the version number for new content. Call it only on the event loop."""
         self._number += 1
         return self._number
 
     def write(self, number: int, write: Callable[[], None]) -> None:
-        """Call `write` unless a newer content is there; from any thread.
+        """Call `write` unless a newer version has been written. Safe from any thread.
 
         Raises:
             OSError: what `write` raises; the content counts as not written.

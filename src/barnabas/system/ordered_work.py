@@ -1,8 +1,7 @@
-"""Work done by several threads whose outcomes are taken in order, a bounded number of them ahead.
+"""Runs calls in parallel threads and returns their results in order, with bounded lookahead.
 
-For a start that follows a crash: segments are read and checked side by side, and what comes of it is taken
-in as if one thread had done all. The threads end with the work. Whoever needs it imports it then: threads
-cost a start more than it has to give.
+Log recovery uses it to check segments in parallel and apply the results as if sequentially. The threads exit
+when the work is done. Import it lazily, because threading adds to the startup time.
 """
 
 import threading
@@ -14,24 +13,24 @@ from barnabas.system.worker import start_thread
 T = TypeVar("T")
 
 _WAIT_S = 0.25
-"""How often whoever waits is called back."""
+"""The interval between `while_waiting` callbacks."""
 
 
 class OrderedWork(Generic[T]):
-    """Calls that run on threads.
+    """A list of calls that run in worker threads.
 
     Args:
-        calls: touch nothing that anybody else touches meanwhile.
+        calls: must not share mutable state with each other or with the caller.
         threads: at least one.
-        ahead_max: outcomes that may wait to be taken.
+        ahead_max: the most results that may wait to be taken.
     """
 
     def __init__(self, calls: Sequence[Callable[[], T]], *, threads: int, ahead_max: int) -> None:
         self._calls = calls
         self._ahead_max = max(ahead_max, threads)
         self._changed = threading.Condition()
-        self._begun = 0  # calls that some thread has taken
-        self._wanted = 0  # number of the first outcome that may still be asked for
+        self._begun = 0  # calls that have been started
+        self._wanted = 0  # index of the first result that may still be taken
         self._outcomes: dict[int, tuple[T | None, BaseException | None]] = {}
         self._closed = False
         self._threads = [
@@ -41,7 +40,7 @@ class OrderedWork(Generic[T]):
         ]
 
     def take(self, number: int, while_waiting: Callable[[], None]) -> T:
-        """Return the outcome of one call, or raise what it raised; lower ones are forgotten.
+        """Wait for a call and return its result or raise its error. Earlier results are discarded.
 
         Args:
             while_waiting: called a few times a second.
@@ -64,7 +63,7 @@ class OrderedWork(Generic[T]):
         return value  # type: ignore[return-value]
 
     def close(self) -> None:
-        """Begin nothing more and wait for what was begun."""
+        """Start no more calls, and wait for those in progress."""
         with self._changed:
             self._closed = True
             self._outcomes.clear()
@@ -78,7 +77,7 @@ class OrderedWork(Generic[T]):
             error: BaseException | None = None
             try:
                 value = self._calls[number]()
-            except Exception as raised:  # raised again where the outcome is taken
+            except Exception as raised:  # `take` raises it again
                 error = raised
             with self._changed:
                 if number >= self._wanted:

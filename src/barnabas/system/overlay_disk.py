@@ -1,11 +1,10 @@
-"""A disk over another one that is only ever read: what is written stays in memory.
+"""A copy-on-write disk: reads come from an underlying disk, and writes stay in memory.
 
-With it the code that opens, recovers and reads logs runs on a data directory without changing a byte of it,
-whatever it believes to repair: so a stopped, crashed or running broker's files can be looked at by the very
-code that serves them. A copy of the directory was rejected: it may be terabytes.
+It lets the broker's own code open, recover and read the logs of a stopped, crashed or running broker without
+changing a byte. Copying the directory was rejected, because it may hold terabytes.
 
-What is kept of a changed file is where it differs: how much of the file below still counts, and what was
-written over or behind it.
+For a changed file it stores only the difference: the length of the underlying file that is still valid, and
+the ranges written since.
 """
 
 import errno
@@ -20,11 +19,11 @@ def _missing(path: str) -> FileNotFoundError:
 
 
 class OverlayDisk:
-    """A Disk whose changes nobody else sees.
+    """A Disk whose changes exist only in memory.
 
     Args:
-        below: what is read. Another process may change it meanwhile: files are looked at as they come.
-        is_hidden: paths that listings leave out, to look at a part of a large directory only.
+        below: the underlying disk. It is not a snapshot: other processes' changes are visible.
+        is_hidden: selects paths to omit from listings, to open only part of a large directory.
     """
 
     __slots__ = ("_below", "_changed", "_is_hidden", "_made_dirs")
@@ -32,7 +31,7 @@ class OverlayDisk:
     def __init__(self, below: Disk, is_hidden: Callable[[str], bool] = lambda _: False) -> None:
         self._below = below
         self._is_hidden = is_hidden
-        # None: gone, whatever lies below.
+        # None marks a deleted file.
         self._changed: dict[str, _Content | None] = {}
         self._made_dirs: set[str] = set()
 
@@ -59,7 +58,7 @@ class OverlayDisk:
         return self._below.open_readonly(path)
 
     def closed(self, path: str, content: "_Content") -> None:
-        """Forget a file that was not changed, so that what lies below is seen again."""
+        """Close a handle. An unchanged file is then dropped, so the underlying one is visible again."""
         content.handles -= 1
         if not content.handles:
             content.close()
@@ -98,7 +97,7 @@ class OverlayDisk:
         """Replace a file.
 
         Raises:
-            OSError: `source` is a directory of the disk below.
+            OSError: `source` is a directory of the underlying disk.
         """
         if self._below.is_dir(source):
             raise PermissionError(f"{source} is opened read-only")
@@ -118,16 +117,16 @@ class OverlayDisk:
         self._changed[path] = None
 
     def remove_dir(self, path: str) -> None:
-        """Remove a directory that was made here."""
+        """Remove a directory that was created in the overlay."""
         if path not in self._made_dirs:
             raise PermissionError(f"{path} is opened read-only")
         self._made_dirs.discard(path)
 
     def sync_dir(self, path: str) -> None:
-        """Nothing is durable here, and nothing has to be."""
+        """Do nothing: the overlay is not durable."""
 
     def mtime_ms(self, path: str) -> int:
-        """Return the time of the file below; 0 for one made here."""
+        """Return the underlying file's modification time; 0 for a file created in the overlay."""
         if self.exists(path) and self._below.exists(path):
             return self._below.mtime_ms(path)
         if not self.exists(path):
@@ -135,7 +134,7 @@ class OverlayDisk:
         return 0
 
     def set_mtime_ms(self, path: str, mtime_ms: int) -> None:
-        """Nothing here goes by it: see `mtime_ms`."""
+        """Do nothing: the overlay does not store modification times."""
 
     def size(self, path: str) -> int:
         """Return a file's length."""
@@ -147,15 +146,15 @@ class OverlayDisk:
         return content.size_own
 
     def identity(self, path: str) -> tuple[int, int]:
-        """Return what the disk below has there."""
+        """Return the identity of the underlying file."""
         return self._below.identity(path)
 
     def space(self, path: str) -> tuple[int, int]:
-        """Return how large the volume below is, and how much of it is free."""
+        """Return the total and usable bytes of the underlying volume."""
         return self._below.space(path)
 
     def lock(self, path: str) -> DiskFile | None:
-        """Lock nothing: nobody else can see what is done here."""
+        """Open the file without locking it, since no other process sees the overlay."""
         return self.open(path, create=True)
 
 
@@ -163,10 +162,10 @@ class _Content:
     """One changed file.
 
     Attributes:
-        path_below: where it lies below; empty for one made here.
-        kept_bytes: how much of the file below still counts; None: as much as it has.
-        pieces: (position, bytes) written since, the later over the earlier.
-        moved: whether it has another name than below.
+        path_below: the underlying file's path; empty for a file created in the overlay.
+        kept_bytes: the length of the underlying file that is still valid; None for all of it.
+        pieces: the (position, bytes) written, in order. Later ones take precedence.
+        moved: whether it was renamed.
     """
 
     __slots__ = ("_below", "_is_new", "handles", "kept_bytes", "moved", "path_below", "pieces", "size_own")
@@ -183,12 +182,12 @@ class _Content:
 
     @property
     def is_changed(self) -> bool:
-        """Whether it differs from the file below of its name."""
+        """Whether it differs from the underlying file at its path."""
         return self._is_new or self.moved or self.kept_bytes is not None
 
     @property
     def below(self) -> DiskFile | None:
-        """The file it is made of, open."""
+        """The open underlying file."""
         return self._below
 
     def reopen(self, disk: Disk) -> None:
@@ -206,7 +205,7 @@ class _Content:
         return self.size_own
 
     def part(self) -> None:
-        """Let the file differ from here on: later growth of the one below does not count."""
+        """Freeze the size before the first change, so that later growth of the underlying file is ignored."""
         if self.kept_bytes is None:
             self.kept_bytes = self.size_own = self.size()
 
@@ -250,10 +249,10 @@ class OverlayFile:
         self._is_open = True
 
     def fileno(self) -> int:
-        """The descriptor of the file below.
+        """Return the underlying file's descriptor.
 
         Raises:
-            OSError: it was changed, so no descriptor has its bytes.
+            OSError: the file was changed, so no descriptor has its content.
         """
         if self._content.is_changed or self._content.below is None:
             raise OSError(f"{self.path} was changed in memory only")
@@ -272,15 +271,15 @@ class OverlayFile:
         return self._content.read_into(position, buffer)
 
     def try_read_at(self, position: int, length: int) -> Buffer | None:
-        """As `read_at`: whoever looks at files may wait."""
+        """The same as `read_at`: offline tools may block."""
         return self.read_at(position, length)
 
     def try_read_into(self, position: int, buffer: memoryview) -> int | None:
-        """As `read_into`: whoever looks at files may wait."""
+        """The same as `read_into`: offline tools may block."""
         return self.read_into(position, buffer)
 
     def is_cached(self, position: int, length: int) -> bool:
-        """As the file below says, unless it was changed: what was written here is in memory."""
+        """Ask the underlying file. A changed file always counts as cached."""
         if self._content.is_changed or self._content.below is None:
             return position + length <= self.size()
         return self._content.below.is_cached(position, length)
@@ -297,10 +296,10 @@ class OverlayFile:
         self._content.truncate(size)
 
     def sync(self) -> None:
-        """Nothing is durable here."""
+        """Do nothing: the overlay is not durable."""
 
     def sync_volume(self) -> bool:
-        """Nothing is durable here, and nothing is promised."""
+        """Return False: the overlay is not durable."""
         return False
 
     def close(self) -> None:

@@ -1,15 +1,14 @@
-"""What the operating system holds of a file in memory: asking without waiting, and having it read in.
+"""Checks without blocking whether a file range is in the page cache, and loads it.
 
-Two questions, because neither is enough. cachestat(2) counts a whole range's pages for the price of a system
-call, without side effects, but counts those still on their way from the disk, too. A read with RWF_NOWAIT
-knows the difference, for one page, and a miss starts loading that page: asking it twice about the same byte
-says nothing. So a range is there when cachestat counts all of it and the last byte, which a disk delivers
-last, can be read. Where the kernel has no cachestat (below 6.5, or a sandbox forbids it) one byte of every
-stretch is asked for.
+The check combines two calls. cachestat(2) counts a whole range's pages in one system call without side
+effects, but includes pages that are still being read. A read with RWF_NOWAIT excludes those, but covers one
+page, and a miss starts loading that page, so repeating it proves nothing. A range therefore counts as cached
+when cachestat counts all of it and its last byte, which the disk delivers last, can be read. Without
+cachestat (before Linux 6.5, or in a sandbox), one byte in every STRETCH_BYTES is probed.
 
-Reading in is sendfile to /dev/null: it waits for the pages as a read does and copies nothing, at a twentieth
-of a read's processor time. posix_fadvise(WILLNEED) was rejected: it does not wait, and fills the cache with
-single pages where the kernel's own read-ahead makes large ones, which cost ten times less to fill and count.
+Loading uses sendfile to /dev/null, which waits for the pages like a read but copies nothing, at a twentieth
+of the CPU time. posix_fadvise(WILLNEED) was rejected: it does not wait, and it fills the cache with single
+pages, which cost ten times more to fill and count than the large ones from the kernel's read-ahead.
 """
 
 from __future__ import annotations
@@ -25,11 +24,13 @@ PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _PAGE_MASK: Final = PAGE_BYTES - 1
 
 _CACHESTAT_CALL: Final = 451
-"""The number of the system call, the same on all machines Python and Linux share."""
+"""The system call number, which is the same on all Linux architectures that Python supports."""
 
 STRETCH_BYTES: Final = 128 * 1024
-"""Without cachestat one byte of this many is asked for: what the kernel reads ahead by default, so a stretch
-is nearly always whole in memory or not at all."""
+"""The distance between probes without cachestat.
+
+It is the kernel's default read-ahead size, so such a range is nearly always fully cached or not at all.
+"""
 
 _BRING_IN_BYTES: Final = 1024 * 1024
 
@@ -40,7 +41,7 @@ class PageCache:
     __slots__ = ("_answer", "_answer_at", "_call", "_question", "_question_at")
 
     def __init__(self) -> None:
-        self._question: Any = None  # None until first asked
+        self._question: Any = None  # None until first used
         self._answer: Any = None
         self._question_at = 0
         self._answer_at = 0
@@ -48,18 +49,18 @@ class PageCache:
 
     @property
     def has_cachestat(self) -> bool:
-        """Whether the kernel counts pages for us, as far as is known."""
+        """Whether cachestat is available, as far as is known yet."""
         if self._question is None:
             self._load()
         return self._call is not None
 
     def holds(self, fd: int, position: int, length: int) -> bool:
-        """Tell whether a range can be read or sent without waiting for the disk.
+        """Return whether a range can be read or sent without blocking on the disk.
 
-        True where the file system cannot be asked; False for what lies beyond the file's end.
+        True if the file system does not support the check; False past the end of the file.
 
         Raises:
-            OSError: the descriptor is none.
+            OSError: the descriptor is invalid.
         """
         if self._question is None:
             self._load()
@@ -85,7 +86,7 @@ class PageCache:
         self._question = (ctypes.c_uint64 * 2)()  # offset, length
         self._answer = (
             ctypes.c_uint64 * 5
-        )()  # pages in memory, dirty, under writeback, evicted, recently so
+        )()  # pages cached, dirty, under writeback, evicted, recently evicted
         self._question_at = ctypes.addressof(self._question)
         self._answer_at = ctypes.addressof(self._answer)
         call = features.LINUX_LIBC.syscall
@@ -95,10 +96,10 @@ class PageCache:
 
     @staticmethod
     def bring_in(fd: int, position: int, length: int) -> int:
-        """Read a range into memory and wait for it; return its bytes, fewer at the file's end.
+        """Load a range into the page cache; return the bytes loaded, fewer at the end of the file.
 
         Raises:
-            OSError: the disk refuses.
+            OSError: an I/O error.
         """
         if not (features.IS_LINUX and features.HAS_SENDFILE):  # elsewhere sendfile needs a socket
             return _read_through(fd, position, length)
@@ -120,7 +121,7 @@ class PageCache:
 
 
 def _read_through(fd: int, position: int, length: int) -> int:
-    """As `bring_in`, where the file system cannot splice."""
+    """Like `bring_in`, with plain reads, for file systems that cannot splice."""
     scratch = memoryview(bytearray(min(length, _BRING_IN_BYTES)))
     done = 0
     while done < length:

@@ -1,8 +1,8 @@
-"""A range of a file that travels from the log to the socket without its bytes being read.
+"""File slices: ranges of a log file that reach the socket without being read into memory.
 
-It lies below both `net` and `storage`, so that neither imports the other. A slice leases its file:
-retention, truncation, deletion and close may drop their own hold on the file at any time, and the
-descriptor still stays open until the last response that needs it has gone out or died (F22).
+This module is below both `net` and `storage`, so that neither imports the other. A slice leases its file.
+Retention, truncation, deletion and close may release the owner's lease at any time, and the descriptor stays
+open until the last response that needs it is sent or dropped (F22).
 """
 
 import errno
@@ -12,11 +12,11 @@ from typing import Final
 from barnabas.system.disk import Buffer, DiskFile, OsFile
 
 GUARD_PIECE_BYTES: Final = 64 * 1024
-"""Of a guarded slice, what is compared at once."""
+"""The chunk size in which a guarded slice is checksummed."""
 
 
 class LeasedFile:
-    """An open file that closes when its owner and all slices have let go.
+    """A reference-counted open file, which closes when its owner and all slices have released it.
 
     Attributes:
         is_plain: the C extension may use the file's descriptor instead of its methods.
@@ -35,7 +35,7 @@ class LeasedFile:
         self._holders += 1
 
     def release(self) -> None:
-        """Let go; the last one closes the file."""
+        """Release one lease. The last release closes the file."""
         assert self._holders > 0, f"released too often: {self.file.path}"
         self._holders -= 1
         if self._holders == 0:
@@ -43,17 +43,17 @@ class LeasedFile:
 
     @property
     def holders(self) -> int:
-        """Owner and slices that hold the file now; 0 when it is closed."""
+        """The number of leases, including the owner's; 0 once the file is closed."""
         return self._holders
 
 
 class SliceGuard:
-    """What the pieces of a slice were when they were checked; compares them when they are read to be sent.
+    """The checksums of a verified slice, used to detect changes before it is sent.
 
     Args:
-        checksum: of bytes, going on from a value.
-        values: of each GUARD_PIECE_BYTES from the slice's position on; the last may be of a shorter piece.
-        checked_bytes: of all pieces together. The slice may be shorter, never longer.
+        checksum: a running checksum, called as checksum(data, initial value).
+        values: one checksum per GUARD_PIECE_BYTES of the slice. The last chunk may be shorter.
+        checked_bytes: the total length covered. The slice may be shorter, but never longer.
     """
 
     __slots__ = ("_checksum", "_values", "checked_bytes")
@@ -66,19 +66,19 @@ class SliceGuard:
         self.checked_bytes = checked_bytes
 
     def holds(self, offset: int, piece: Buffer) -> bool:
-        """Whether a whole piece at `offset` in the slice is what it was."""
+        """Return whether the whole chunk at `offset` in the slice still matches its checksum."""
         return self._checksum(piece, 0) == self._values[offset // GUARD_PIECE_BYTES]
 
 
 class FileSlice:
     """`length` bytes of a file from `position`, held open until released.
 
-    Whoever ends up with a slice releases it once: the transport when the bytes are out or the
-    connection is gone, or whoever decides not to send it.
+    Its last holder releases it: the transport once it is sent or the connection closes, or the code that
+    decides not to send it.
 
     Attributes:
-        guard: what was checked and must not have changed since; None when nothing was.
-        leased: the file, for whoever must hold it open longer than the slice.
+        guard: the checksums that reads must match; None if the slice was not verified.
+        leased: the file, for callers that need a lease beyond the slice's lifetime.
     """
 
     __slots__ = ("_released", "guard", "leased", "length", "position")
@@ -104,14 +104,14 @@ class FileSlice:
         return self.leased.file.fileno()
 
     def read(self) -> bytes:
-        """Return the bytes; fewer than `length` when the file was cut meanwhile."""
+        """Return the bytes; fewer than `length` if the file has been truncated."""
         if self.guard is not None:
             content = bytearray(self.length)
             return bytes(content[: self.read_into(0, memoryview(content))])
         return self.leased.file.read_at(self.position, self.length)
 
     def try_read_into(self, offset: int, buffer: memoryview) -> int | None:
-        """As `read_into`, but None when that would wait for the disk (F44)."""
+        """Like `read_into`, but return None instead of blocking on the disk (F44)."""
         wanted = min(len(buffer), self.length - offset)
         file = self.leased.file
         if self.guard is not None:
@@ -122,7 +122,7 @@ class FileSlice:
         """Fill `buffer` from `offset` within the slice; return the bytes read, 0 past the file's end.
 
         Raises:
-            OSError: the disk refuses; or EBADMSG, the bytes are not those that were checked.
+            OSError: an I/O error, or EBADMSG if the bytes have changed since they were verified.
         """
         wanted = min(len(buffer), self.length - offset)
         file = self.leased.file
@@ -137,7 +137,7 @@ class FileSlice:
         buffer: memoryview,
         read_into: Callable[[int, memoryview], int | None],
     ) -> int | None:
-        """Read whole pieces, compare them, and give what was asked for of them."""
+        """Read and verify the enclosing chunks, then copy out the requested range."""
         first = offset - offset % GUARD_PIECE_BYTES
         end = offset + len(buffer)
         last = min(-(-end // GUARD_PIECE_BYTES) * GUARD_PIECE_BYTES, guard.checked_bytes)
@@ -147,7 +147,7 @@ class FileSlice:
         if got is None:
             return None
         if got < len(pieces):
-            return 0  # cut meanwhile
+            return 0  # the file was truncated
         for at in range(0, got, GUARD_PIECE_BYTES):
             if not guard.holds(first + at, pieces[at : at + GUARD_PIECE_BYTES]):
                 raise OSError(errno.EBADMSG, "the bytes have changed since they were checked", self.path)
@@ -156,7 +156,7 @@ class FileSlice:
         return len(buffer)
 
     def release(self) -> None:
-        """Give the lease back; only the first call counts."""
+        """Release the lease. Later calls do nothing."""
         if not self._released:
             self._released = True
             self.leased.release()

@@ -1,8 +1,7 @@
-"""syncfs(2): one call makes everything durable that was written to a volume, names included.
+"""syncfs(2): makes all writes to a volume durable in one call, including directory entries.
 
-Ten thousand partitions that changed are some thirty thousand syncs one by one, and one here. The price is
-that what others have written to the volume is waited for as well. Python's `os` has `sync` alone, which names
-no volume and returns no error; so libc is called.
+For ten thousand changed partitions it replaces about thirty thousand fsyncs, but it also waits for other
+processes' writes. It is called through libc, because `os.sync` takes no volume and reports no errors.
 """
 
 import os
@@ -10,21 +9,20 @@ import os
 from barnabas.system import features
 
 _TELLS_ERRORS_SINCE = (5, 8)
-"""Linux before it returned 0 whatever had become of the data."""
+"""Before this Linux version, syncfs returned 0 even after a writeback error."""
 
 
 def sync_volume(fd: int) -> bool:
-    """Sync the volume that an open file lies on; blocks, other threads run on.
+    """Sync the volume that contains an open file. Blocks, with the GIL released.
 
     Args:
-        fd: errors of writing back are told that happened since it was opened, so one opened at the start of a
-            broker misses none.
+        fd: writeback errors since it was opened are reported, so one opened at startup misses none.
 
     Returns:
-        False when the system cannot; nothing is promised then.
+        False if the system does not support it. Nothing is guaranteed then.
 
     Raises:
-        OSError: what was written to the volume may be lost.
+        OSError: writes to the volume may be lost.
     """
     syncfs = getattr(features.LINUX_LIBC, "syncfs", None)
     if syncfs is None or kernel_version(os.uname().release) < _TELLS_ERRORS_SINCE:
