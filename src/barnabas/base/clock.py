@@ -1,7 +1,7 @@
-"""Time, as an argument.
+"""The clock interface, and the system clock.
 
-Nothing above `base` reads a clock of its own: code takes `now_ms` or a Clock, so that the same code
-runs in production and under a clock that a test moves by hand.
+No code above `base` reads the system time directly. It takes `now_ms` or a Clock, so that tests can control
+time.
 """
 
 import time
@@ -9,7 +9,7 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """Where the time comes from."""
+    """A source of wall-clock and monotonic time."""
 
     def wall_ms(self) -> int:
         """Milliseconds since 1970, as record timestamps count them; may jump."""
@@ -18,7 +18,7 @@ class Clock(Protocol):
         """Milliseconds from an arbitrary start; never goes back. Deadlines use this one."""
 
     def monotonic_us(self) -> int:
-        """The same in microseconds, for measuring how long something took."""
+        """Monotonic time in microseconds, for measuring durations."""
 
 
 class SystemClock:
@@ -37,5 +37,5 @@ class SystemClock:
 
 
 def sleep_ms(duration_ms: int) -> None:
-    """Pause this thread; for helper threads and processes, never for a loop."""
+    """Sleep. Only for worker threads and child processes, never for an event loop."""
     time.sleep(duration_ms / 1000)

@@ -31,7 +31,7 @@ def bucket_of(duration_us: int) -> int:
 
 
 class DurationHistogram:
-    """Durations of one kind.
+    """A histogram of durations in microseconds.
 
     Attributes:
         counts: durations by bucket.
@@ -50,19 +50,19 @@ class DurationHistogram:
         self.sum_us += duration_us
 
     def statistics(self) -> HistogramStatistics:
-        """Return what was counted."""
+        """Return a snapshot of the histogram."""
         return statistics_of(self.counts, self.sum_us)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistogramStatistics:
-    """What a histogram holds: only buckets that are not empty, as (bucket, count)."""
+    """A histogram snapshot, with the non-empty buckets as (bucket, count)."""
 
     sum_us: int
     buckets: tuple[tuple[int, int], ...]
 
 
 def statistics_of(counts: Sequence[int], sum_us: int) -> HistogramStatistics:
-    """Return what was counted."""
+    """Return a histogram snapshot of these bucket counts."""
     buckets = tuple((bucket, count) for bucket, count in enumerate(counts) if count)
     return HistogramStatistics(sum_us=sum_us, buckets=buckets)

@@ -5,7 +5,7 @@ from typing import Protocol
 
 
 class Entropy(Protocol):
-    """Where random bits come from."""
+    """A source of random numbers."""
 
     def random_bytes(self, length: int) -> bytes:
         """Return `length` random bytes."""

@@ -1,14 +1,14 @@
-"""Error codes of the protocol and the two kinds of error a broker raises on purpose.
+"""The protocol's error codes, and the two kinds of exception that a broker raises deliberately.
 
-ApiError goes into a response; ProtocolError closes the connection. Any other exception is a fault of
-ours: dispatch logs it with its context and answers UNKNOWN_SERVER_ERROR.
+An ApiError goes into a response, and a ProtocolError closes the connection. Any other exception is an
+internal error, which the dispatcher logs with its context and returns as UNKNOWN_SERVER_ERROR.
 """
 
 from enum import IntEnum
 
 
 class ErrorCode(IntEnum):
-    """What a response says of an error; the names and numbers of Apache Kafka 4.4."""
+    """The error codes of Apache Kafka 4.4."""
 
     UNKNOWN_SERVER_ERROR = -1
     NONE = 0
@@ -155,11 +155,11 @@ _MESSAGE_CHARS_MAX = 8000
 
 
 class ApiError(Exception):
-    """An error that is answered to the client, for one partition, resource or request.
+    """An error that is returned to the client, for one partition, resource or request.
 
     Args:
         code: what goes on the wire.
-        message: for error_message fields and the log; None lets the client use its own words.
+        message: for error_message fields and the log. With None, the client shows its default message.
     """
 
     def __init__(self, code: ErrorCode, message: str | None = None) -> None:
@@ -174,11 +174,11 @@ class ApiError(Exception):
 
 
 class ProtocolError(Exception):
-    """The peer broke the protocol: its connection is closed and the cause logged once."""
+    """The peer violated the protocol. Its connection is closed, and the cause is logged once."""
 
 
 class DecodeError(ProtocolError):
-    """Bytes that are no message: truncated, malformed, or larger than any budget allows."""
+    """A message is truncated, malformed or too large."""
 
 
 class TooManyEntriesError(DecodeError):

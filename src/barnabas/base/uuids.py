@@ -1,7 +1,7 @@
 """Kafka's uuids: 16 bytes on the wire, 22 characters of unpadded base64url in text.
 
-They are plain `bytes` here: topic ids are dictionary keys on the hot path, and bytes hash fastest. binascii
-does what base64 would, whose import costs a start 2 ms.
+They are plain `bytes` here, because topic ids are dictionary keys on the hot path and bytes hash fastest.
+binascii is used instead of base64, whose import adds 2 ms to startup.
 """
 
 import binascii
@@ -17,7 +17,7 @@ METADATA_TOPIC_ID = bytes(15) + b"\x01"
 _TO_URL: Final = bytes.maketrans(b"+/", b"-_")
 _FROM_URL: Final = bytes.maketrans(b"-_", b"+/")
 
-# Kafka keeps the first 100 ids for itself (0 none, 1 metadata topic, 2.. directory ids).
+# Kafka reserves the first 100 ids (0 none, 1 metadata topic, 2.. directory ids).
 _RESERVED = frozenset(i.to_bytes(UUID_BYTES, "big") for i in range(100))
 
 
@@ -38,10 +38,10 @@ def uuid_text(uuid: bytes) -> str:
 
 
 def uuid_from_text(text: str) -> bytes:
-    """Return the 16 bytes behind a 22-character text.
+    """Parse a uuid's 22-character text into its 16 bytes.
 
     Raises:
-        ValueError: the text is no uuid.
+        ValueError: the text is not a uuid.
     """
     try:
         raw = binascii.a2b_base64(text.encode("ascii").translate(_FROM_URL) + b"==", strict_mode=True)
