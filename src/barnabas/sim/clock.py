@@ -1,4 +1,4 @@
-"""A clock that moves only when told to."""
+"""A clock that tests advance manually."""
 
 
 class ManualClock:
@@ -24,15 +24,15 @@ class ManualClock:
         return self._monotonic_us
 
     def advance_ms(self, milliseconds: int) -> None:
-        """Let time pass; never backwards."""
+        """Advance both clocks by a non-negative duration."""
         self.advance_us(milliseconds * 1000)
 
     def advance_us(self, microseconds: int) -> None:
-        """Let time pass; never backwards."""
+        """Advance both clocks by a non-negative duration."""
         assert microseconds >= 0, microseconds
         self._wall_us += microseconds
         self._monotonic_us += microseconds
 
     def set_wall_ms(self, wall_ms: int) -> None:
-        """Make the wall clock jump, either way; monotonic time stays."""
+        """Set the wall clock forwards or backwards, without changing monotonic time."""
         self._wall_us = wall_ms * 1000

@@ -1,20 +1,20 @@
-"""A file system in memory that can lose power.
+"""An in-memory file system that simulates power loss.
 
-It keeps two states: what a reader sees now, and what is certain to survive. Writes and truncations of a file
-become certain by its `sync`, names of a directory by `sync_dir`; `crash` decides by a seed what happened to
-the rest, which is everything a real disk may do:
+It keeps two states: what readers see now, and what is durable. A file's writes and truncations become durable
+with `sync`, and a directory's entries with `sync_dir`. `crash` uses a seed to decide the fate of the rest,
+covering everything that a real disk may do:
 
-- of a file's unsynced writes each is kept, dropped, or torn, independently, so they also come in another
-  order. A torn one ends at a byte, or lacks some of its sectors, or has but grown the file, with zeros;
-- of each directory's unsynced changes a prefix is kept, as journaling file systems do, independently of other
-  directories and of what is in the files. Of the later ones those may be kept that name a file which was
-  synced since, as file systems do that log a synced file with its name;
-- a synced file whose name was not synced may be gone, a name may be there whose content is not.
+- Each unsynced write is independently kept, dropped or torn, which also reorders writes. A torn write stops
+  at some byte, lacks some sectors, or only extends the file with zeros.
+- A prefix of each directory's unsynced changes is kept, as in a journaling file system, independently of
+  other directories and of file contents. A later change may also be kept if its file has been synced since,
+  as in file systems that log a synced file with its name.
+- A synced file may be missing if its name was not synced, and a name may exist without its content.
 
-A sync that returned is never lost: disks that lie about that are not in the model.
+A completed sync is never lost: disks that ignore flushes are not modelled.
 
-It has a page cache to play with, too: what `evict` takes out of it must be brought in again, and
-`on_operation` hears "stall" when somebody reads it without.
+It also simulates a page cache. After `evict`, a blocking read of those pages calls `on_operation` with
+"stall".
 
 Rejected: a real file system with failpoints, which cannot reorder and is too slow for thousands of seeds.
 """
@@ -27,23 +27,23 @@ from barnabas.base.clock import Clock
 from barnabas.system.disk import Buffer
 
 SPACE_BYTES = 1 << 40
-"""What a MemoryDisk says it has."""
+"""The volume size that a MemoryDisk reports."""
 
 PAGE_BYTES = 4096
-"""The grain in which content is in memory or not."""
+"""The granularity of the simulated page cache."""
 
 SECTOR_BYTES = 512
-"""The grain in which a write that was under way reached the disk."""
+"""The granularity of torn writes."""
 
 
 class SeededRandom(Protocol):
-    """What `crash` draws from; `random.Random` is one."""
+    """The random source for `crash`, such as `random.Random`."""
 
     def randrange(self, stop: int, /) -> int: ...
 
 
 class _Inode:
-    """A file's content, now and for certain."""
+    """A file's current and durable content."""
 
     __slots__ = ("cold_pages", "content", "durable", "locked", "mtime_ms", "pending", "syncs")
 
@@ -59,15 +59,15 @@ class _Inode:
 
 
 class _Directory:
-    """A directory's names, now and for certain."""
+    """A directory's current and durable entries."""
 
     __slots__ = ("durable", "entries", "pending")
 
     def __init__(self) -> None:
         self.entries: dict[str, _Inode | _Directory] = {}
         self.durable: dict[str, _Inode | _Directory] = {}
-        # Each change is the names it sets (None removes) in this directory, and how often the file it names
-        # had been synced.
+        # Each change has the entries that it sets (None removes one), and their files' sync count at the
+        # time.
         self.pending: list[tuple[dict[str, _Inode | _Directory | None], int]] = []
 
     def change(self, names: dict[str, "_Inode | _Directory | None"]) -> None:
@@ -76,7 +76,7 @@ class _Directory:
 
 
 def _syncs(names: dict[str, _Inode | _Directory | None]) -> int:
-    """How often the file that a change names was synced."""
+    """Return the total sync count of the files that a change names."""
     return sum(node.syncs for node in names.values() if isinstance(node, _Inode))
 
 
@@ -89,7 +89,7 @@ def _apply(entries: dict[str, _Inode | _Directory], names: dict[str, _Inode | _D
 
 
 class MemoryFile:
-    """An open file; goes on working after its name is gone, until a crash."""
+    """An open file. It remains usable after being unlinked, until a crash."""
 
     __slots__ = ("_disk", "_generation", "_inode", "_open", "_unlock", "path")
 
@@ -219,8 +219,8 @@ class MemoryDisk:
         on_operation: called before each read, write, truncate, sync, create, make_dirs, rename, unlink,
             sync_dir, sync_volume and bring_in, and for a "stall" and a "refuse" (see `evict`), with
             (what, path); may raise OSError to make it fail. For failing disks and for counting.
-        syncs_volumes: whether it knows `sync_volume`.
-        generation: how many times it crashed; files opened before fail with EIO.
+        syncs_volumes: whether it supports `sync_volume`.
+        generation: the number of crashes. Files opened before a crash fail with EIO.
     """
 
     def __init__(self, clock: Clock | None = None) -> None:
@@ -231,7 +231,7 @@ class MemoryDisk:
         self.syncs_volumes = True
 
     def operation(self, what: str, path: str) -> None:
-        """Tell `on_operation`; for MemoryFile."""
+        """Call `on_operation`; used by MemoryFile."""
         if self.on_operation is not None:
             self.on_operation(what, path)
 
@@ -377,18 +377,18 @@ class MemoryDisk:
     # Page cache ----------------------------------------------------------------------------------
 
     def evict(self, path: str) -> None:
-        """Let a file be on the disk only: a plain read of such a page stalls, a try is refused."""
+        """Drop a file from the page cache: a blocking read then stalls, and a nonblocking one fails."""
         inode = self._file(path)
         inode.cold_pages.update(_pages(0, len(inode.content)))
 
     # Crashing ------------------------------------------------------------------------------------
 
     def crash(self, random: SeededRandom, *, keep_all: bool = False) -> None:
-        """Lose power, or with `keep_all` only the process: what is there afterwards is durable.
+        """Simulate a power loss, or with `keep_all` a process crash. Whatever survives is then durable.
 
         Args:
-            random: decides about everything that was not synced.
-            keep_all: the kernel lives on, so every write is kept; open files and locks are still gone.
+            random: decides the fate of unsynced changes.
+            keep_all: the kernel survives, so every write is kept. Open files and locks are still lost.
         """
         self.generation += 1
         _settle(self._root, random, keep_all, set())
@@ -432,10 +432,10 @@ def _settle_file(inode: _Inode, random: SeededRandom, keep_all: bool) -> None:
 
 
 def _settle_write(content: bytearray, position: int, data: bytes, fate: int, random: SeededRandom) -> None:
-    """Bring to the disk what is left of a write.
+    """Apply the part of an unsynced write that survives the crash.
 
     Args:
-        fate: 2 and 3 tear it at a byte, 4 lets sectors go, 5 leaves the file's new length and nothing else.
+        fate: 2 and 3 tear it at a byte, 4 drops random sectors, 5 keeps only the new file length.
     """
     end = position + len(data)
     if fate in (2, 3):
