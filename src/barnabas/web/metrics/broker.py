@@ -176,9 +176,9 @@ def families(
     """Yield all metrics of a broker.
 
     Args:
-        statistics: what the broker's command of that name tells.
-        times, recent: of its requests, since its start and in the last minutes.
-        flushes: the same of its logs' syncs.
+        statistics: the result of the broker's `statistics` command.
+        times, recent: request durations since startup and in the last few minutes.
+        flushes: the same pair for log flushes.
     """
     yield single(
         "barnabas_build_info",

@@ -43,10 +43,10 @@ _FIGURES: Final = (
 def cleaner_families(
     cleaner: Mapping[str, Any] | None, directories: Sequence[tuple[str, bool]]
 ) -> Iterator[Metric]:
-    """Yield metrics of the cleaner; zeros while there was nothing to clean, and it was not made.
+    """Yield the cleaner's metrics, which are zero until the cleaner has been created.
 
     Args:
-        directories: path of each log directory, and whether it works.
+        directories: each log directory's path, and whether it is online.
     """
     told: Mapping[str, Any] = cleaner or {"uncleanable": [[path, 0, 0] for path, _ in directories]}
     for name, figure in _FIGURES:

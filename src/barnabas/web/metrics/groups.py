@@ -55,7 +55,7 @@ Samples = Mapping[tuple[str, ...], float]
 
 
 def group_families(groups: Mapping[str, Any] | None) -> Iterator[Metric]:
-    """Yield metrics of groups; none while nobody has used one."""
+    """Yield the group metrics, or none if no group has been used yet."""
     if groups is None:
         return
     yield from _counts(groups)
@@ -82,7 +82,7 @@ def _counts(groups: Mapping[str, Any]) -> Iterator[Metric]:
 
 
 def _tag(state: str) -> str:
-    """How Kafka's bean names a state: its words in lower case, with hyphens."""
+    """Return a state's name in Kafka's MBeans: lower case, with hyphens."""
     return "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in state).removeprefix("-")
 
 

@@ -68,7 +68,7 @@ _OF_A_PARTITION: Final = {
 
 
 def partition_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
-    """Yield traffic by topic, figures by partition, and the gauges that count partitions."""
+    """Yield traffic by topic, metrics by partition, and the gauges that count partitions."""
     columns = {name: position for position, name in enumerate(statistics["partition_columns"])}
     rows = statistics["partitions"]
     yield from _traffic(columns, rows, statistics["retired_traffic"])

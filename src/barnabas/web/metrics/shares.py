@@ -30,7 +30,7 @@ _METRICS: Final = Catalogue.of(SHARE_ROWS)
 
 
 def share_families(shares: Mapping[str, Any] | None) -> Iterator[Metric]:
-    """Yield metrics of share groups; none while nobody has used one."""
+    """Yield the share group metrics, or none if no share group has been used yet."""
     if shares is None:
         return
     progress, lag = {}, {}

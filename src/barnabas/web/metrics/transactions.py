@@ -22,7 +22,7 @@ _LOADING: Final = ("Initial", "Loading")
 
 
 def transaction_families(transactions: Mapping[str, Any] | None) -> Iterator[Metric]:
-    """Yield metrics of transactions; none while nobody has used one."""
+    """Yield the transaction metrics, or none if no transaction has been used yet."""
     if transactions is None:
         return
     ids = {(state,): count for state, count in transactions["by_state"].items()}
