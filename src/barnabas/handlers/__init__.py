@@ -1,1 +1,1 @@
-"""One file per API; dispatch routes a request to its file."""
+"""Request handlers, one module per API, and the dispatcher that calls them."""

@@ -1,4 +1,4 @@
-"""Steps that end, and free their request, as soon as their connection is evicted (`net/memory_limit.py`).
+"""Aborts a request's steps and frees its memory when its connection is evicted (`net/memory_limit.py`).
 
 Otherwise a request's steps outlast its connection, and a peer could queue any number of them.
 """

@@ -30,7 +30,7 @@ Reply = Callable[[messages.SaslAuthenticateResponse], None]
 
 @dataclass(slots=True, kw_only=True)
 class CertificateGate:
-    """Names the clients of a TLS listener after their certificates."""
+    """Derives the principal of a TLS client from its certificate."""
 
     inner: ConnectionHandler
     rules: PrincipalRules
@@ -149,7 +149,7 @@ class SaslSession:
         self._requests_left = LOGIN_REQUESTS_MAX
 
     def close(self) -> None:
-        """Cancel what waits with a login's message, which no limit counts once its connection is closed."""
+        """Cancel pending login work, whose memory no limit counts once the connection is closed."""
         self.deadline.cancel()
         if self._cancel_wait is not None:
             self._cancel_wait()
@@ -217,7 +217,7 @@ class SaslSession:
         reply(response)
 
     def authenticate(self, message: bytes, reply: Reply) -> None:
-        """Take the client's next message of a login that has begun."""
+        """Process the client's next SASL message."""
         exchange = self._exchange
         assert exchange is not None
         try:

@@ -65,9 +65,9 @@ class NamedLeaders:
         self._node_ids: dict[int, None] = {}
 
     def add(self, node_id: int) -> None:
-        """Name a leader."""
+        """Add a leader."""
         self._node_ids[node_id] = None
 
     def endpoints(self) -> list[BrokerEndpoint]:
-        """Return those that have an endpoint on this listener, in the order they were named."""
+        """Return the leaders' endpoints on this listener, in the order they were added."""
         return [at for node_id in self._node_ids if (at := broker_endpoint(self._context, node_id))]

@@ -55,7 +55,7 @@ class Chunking:
         return len(entries) > self.size or self._weight(request, path) > self.size
 
     def chunks(self, parent: Any, path: Sequence[str]) -> Iterator[tuple[Any, int]]:
-        """Yield each chunk and the number of levels on which it continues the previous one's last entry."""
+        """Yield each chunk, with the number of nesting levels at which it continues the previous chunk."""
         name, below = path[0], path[1:]
         taken: list[Any] = []
         room = self.size

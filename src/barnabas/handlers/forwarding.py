@@ -41,7 +41,7 @@ FORWARDED: Final = (
 _CONFIGS: Final = (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS)
 
 _PASSED_LOCALLY: Final = (ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-"""This broker may not have heard of a new topic yet."""
+"""This broker's metadata may not include a new topic yet."""
 
 Serve = Callable[[RemoteController, RequestContext, Any], Steps[None]]
 

@@ -38,7 +38,7 @@ class _Reservation(NamedTuple):
 
 
 class Metering:
-    """The client quotas of one broker at work.
+    """Enforces the client quotas of one broker.
 
     Attributes:
         throttled, throttled_ms: responses that had a throttle time, and its sum, by quota key.
@@ -88,7 +88,7 @@ class Metering:
         connection.resume()
 
     def unmute_all(self) -> None:
-        """End every wait, because the quotas have changed or the broker is stopping."""
+        """Unmute all connections and refund reservations, after a quota change or at shutdown."""
         for connection in list(self._reserved):
             self._refund(connection)
         for connection in list(self._muted):
@@ -108,7 +108,7 @@ class Metering:
         return reserved.size_bytes + max(0, int(bucket.credit(self.quotas.clock.monotonic_ms())))
 
     def charge_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> int:
-        """Pay for records. Return 0 if they may be sent, or else the time for which they are reserved."""
+        """Charge a fetch. Return 0 if it may be sent now, or else the ms until its reservation is due."""
         now_ms = self.quotas.clock.monotonic_ms()
         reserved = self._refund(connection)
         if not size_bytes:
@@ -126,7 +126,7 @@ class Metering:
         return wait_ms
 
     def pay_for_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> bool:
-        """Pay for records if they may be sent now and no reservation is involved; else change nothing."""
+        """Charge a fetch and return True if it needs no wait or reservation; otherwise change nothing."""
         now_ms = self.quotas.clock.monotonic_ms()
         if connection in self._reserved or (size_bytes and bucket.wait_ms(now_ms, size_bytes)):
             return False
@@ -207,7 +207,7 @@ class MeteredContext(RequestContext):
         return self._metering.fetch_bytes_max(self.connection, self._buckets[FETCH])
 
     def charge_fetch(self, size_bytes: int) -> int:
-        """Pay for records and return 0, or return how long it takes until they are affordable (F39)."""
+        """Charge a fetch. Return 0, or the ms until the quota covers it (F39)."""
         self._waits[FETCH] = self._metering.charge_fetch(self.connection, self._buckets[FETCH], size_bytes)
         return self._waits[FETCH]
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 REQUESTS_MAX: Final = 16
 BYTES_MAX: Final = 1024 * 1024
-"""A request behind n others may have an nth of this, because waiting requests keep their frames in memory."""
+"""With n requests waiting, the next may be at most an nth of this, since their frames stay in memory."""
 
 
 def survive_failover(context: "RequestContext", batches: "Sequence[AppendPartition | Partition]") -> bool:
@@ -41,7 +41,7 @@ def survive_failover(context: "RequestContext", batches: "Sequence[AppendPartiti
 
 
 class Pipeline:
-    """The requests of one connection that only wait, oldest first. It exists while there is one."""
+    """One connection's appended but unacknowledged requests, oldest first. Exists only while non-empty."""
 
     __slots__ = ("_connection", "_requests_max", "_responses")
 

@@ -98,7 +98,7 @@ def _join_group(handle: Handle, context: RequestContext, request: m.JoinGroupReq
 
 
 def _controller_write(handle: Handle, context: RequestContext, request: Any) -> m.Message | None:
-    """Apache Kafka's controller drops a change whose deadline has passed before its turn comes."""
+    """Fail a change whose timeout has already expired, as Apache Kafka's controller does."""
     entries = request.topic_partitions if request.api_key == ApiKey.ELECT_LEADERS else request.topics
     if request.timeout_ms <= 0 and (entries != [] or getattr(request, "topic_names", None)):
         raise ApiError(

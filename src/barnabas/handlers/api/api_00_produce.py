@@ -58,7 +58,7 @@ def handle(context: RequestContext, request: messages.ProduceRequest) -> message
 
 
 def _is_quick(pending: _PendingProduce) -> bool:
-    """Return whether the batches are small and need neither a codec nor the syncs of a first append."""
+    """Return whether the batches are small and need neither a codec nor a first append's fsyncs."""
     hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0
     for one in pending.known:
@@ -190,7 +190,7 @@ class _PendingProduce:
                 known.append(AppendPartition(name, topic_id, partition.index, records))
 
     def append(self, refused: Mapping[int, AppendPartitionResult] | None = None) -> None:
-        """Append to all partitions but those that are refused."""
+        """Append to all partitions except the refused ones."""
         partitions = self.known
         if refused:
             self.refused = refused

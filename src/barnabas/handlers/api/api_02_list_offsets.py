@@ -1,12 +1,12 @@
 """ListOffsets (key 2), v1-11.
 
-Finds offsets by timestamp, and the first and last offset.
+Returns offsets by timestamp, or the earliest or latest offset.
 
 Behaviour
-- Special timestamps: -1 latest, -2 earliest, -3 largest timestamp (v7, KIP-734), -4 earliest local
-  (v8, KIP-405), -5 latest tiered (v9, KIP-1005), -6 earliest pending upload (v11, KIP-1023); below the
-  version that knows one, UNSUPPORTED_VERSION.
-- A partition named twice is INVALID_REQUEST.
+- Special timestamps: -1 latest, -2 earliest, -3 largest timestamp (v7, KIP-734), -4 earliest local (v8,
+  KIP-405), -5 latest tiered (v9, KIP-1005), -6 earliest pending upload (v11, KIP-1023); older versions get
+  UNSUPPORTED_VERSION.
+- A duplicate partition gets INVALID_REQUEST.
 - read_committed consumers (v2) see the last stable offset as the latest.
 """
 
@@ -48,9 +48,9 @@ _FIRST_FLEXIBLE = 6
 
 
 def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> None:
-    """Ask the replica layer for what is asked rightly; answer in request order.
+    """Look up the valid partitions and respond in request order.
 
-    A search by time that meets what is not in memory is answered later (F44).
+    A timestamp search that needs data outside the page cache responds asynchronously (F44).
     """
     if request.isolation_level not in _ISOLATION_LEVELS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
@@ -110,8 +110,10 @@ def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
 def _encode_latest(
     hosted: HostedPartitions, params: ListOffsetsParams, request: messages.ListOffsetsRequest
 ) -> bytes:
-    """Return the response's body. Lag exporters ask for every partition, and objects would double the"
-    " cost."""
+    """Encode the response body directly.
+
+    Lag exporters request every partition, and message objects would double the cost.
+    """
     is_flexible, has_epochs = params.version >= _FIRST_FLEXIBLE, params.version >= _FIRST_WITH_LEADER_EPOCH
     no_tags = b"\0" * is_flexible
     pack, kept = Struct(">ihqqi" + "x" * is_flexible).pack, slice(None if has_epochs else -4)
@@ -139,7 +141,7 @@ def _encode_latest(
 def error_response(
     request: messages.ListOffsetsRequest, error: ApiError, version: int
 ) -> messages.ListOffsetsResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     count = sum(len(topic.partitions) for topic in request.topics)
     return _response(request, iter([ListOffsetsResult(error_code=error.code)] * count), version)
 

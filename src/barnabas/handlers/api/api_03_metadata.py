@@ -1,19 +1,18 @@
 """Metadata (key 3), v0-13.
 
-Tells which brokers there are and which of them leads each partition.
+Returns the brokers and the leader of each partition.
 
 Behaviour
-- Asked for no topic in particular (v0 an empty list, later null) it tells of all.
-- An unknown topic is created when client (v4) and `auto.create.topics.enable` both allow it. The answer
-  already names its leader, where Apache Kafka's says UNKNOWN_TOPIC_OR_PARTITION once and has the client
-  come back. Under `compatibility.strict` it is created later, as there. Internal topics are never
-  created this way.
-- A standalone broker names no leader for a partition that it has yet to open; see new_partitions.
-- Brokers are told with the address of the listener the request came in on.
+- A null topic list (an empty one in v0) means all topics.
+- An unknown topic is created if both the client (v4) and `auto.create.topics.enable` allow it. The response
+  already has its leaders, whereas Apache Kafka returns UNKNOWN_TOPIC_OR_PARTITION once and the client
+  retries. `compatibility.strict` restores Kafka's behaviour. Internal topics are never created this way.
+- A standalone broker reports no leader for a partition that it has yet to open; see new_partitions.
+- Broker addresses are those of the listener that received the request.
 - Topics are joined from cached bytes; see metadata_bytes.
 Versions
 - 1 racks, controller, internal topics; 2 cluster id; 5 offline replicas; 7 leader epochs (KIP-320);
-  8 authorized operations (KIP-430); 10 topic ids in answers, 12 in requests (KIP-516)
+  8 authorized operations (KIP-430); 10 topic ids in responses, 12 in requests (KIP-516)
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
-    """Describe the brokers, and all topics or the ones asked for."""
+    """Describe the brokers and the requested topics."""
     context.connection.outlives_peer = True  # no long poll, though a busy loop may pause it
     context.run(request, _respond(context, request))
 
@@ -80,7 +79,7 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
             known = list(compress(known, visible))
         found = [*known]
     elif ids:
-        # Names beside ids are passed over, as Apache Kafka does.
+        # If any topic is given by id, names are ignored, as in Apache Kafka.
         found = yield from map_in_steps(partial(_by_id, context), list(ids))
     else:
         names = list(distinct)
@@ -109,7 +108,7 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
 def error_response(
     request: messages.MetadataRequest, error: ApiError, version: int
 ) -> messages.MetadataResponse:
-    """Every topic asked for failed for the same reason."""
+    """Return the same error for every topic."""
     return messages.MetadataResponse(
         error_code=error.code,
         topics=[
@@ -173,7 +172,7 @@ def _by_name(
 def _create_missing(
     context: RequestContext, request: messages.MetadataRequest, names: list[str]
 ) -> Steps[dict[str, ErrorCode]]:
-    """Create unknown topics where that is wanted; return the result of each attempt."""
+    """Auto-create unknown topics if allowed; return the result of each attempt."""
     services = context.services
     if not (request.allow_auto_topic_creation and services.settings.auto_create_topics_enable):
         return {}
@@ -211,7 +210,7 @@ def _why_missing(name: str) -> ErrorCode:
 def _encoded(
     context: RequestContext, request: messages.MetadataRequest, found: list[TopicImage | bytes]
 ) -> Steps[list[bytes]]:
-    """Return the bytes of each topic, from the cache when they were made before."""
+    """Return each topic's encoded bytes, from the cache if possible."""
     image = context.services.image
     key = (ApiKey.METADATA, context.api_version, OPERATIONS_NOT_ASKED)
     topics = []

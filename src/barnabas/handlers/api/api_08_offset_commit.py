@@ -1,16 +1,14 @@
 """OffsetCommit (key 8), v2-10.
 
-Keeps how far a group has come in each partition.
+Stores a group's committed offsets.
 
 Behaviour
-- Topics and partitions that do not exist are answered each on its own, the rest is committed: one batch, all
-or
-  nothing. A request of which nothing is left does not reach the group.
-- A group that does not exist is made by whoever commits without being a member (generation -1).
-- Metadata above `offset.metadata.max.bytes`, counted in UTF-16 units, is OFFSET_METADATA_TOO_LARGE.
+- Unknown topics and partitions fail individually; the rest are committed atomically in one batch. If all are
+  unknown, the request does not reach the coordinator.
+- A commit from a non-member (generation -1) creates a missing group.
+- Metadata longer than `offset.metadata.max.bytes`, in UTF-16 code units, gets OFFSET_METADATA_TOO_LARGE.
 Versions
-- 2-4 a retention of the client's own; 6 leader epochs (KIP-320); 7 static members (KIP-345); 9 consumer
-groups
+- 2-4 client-specified retention; 6 leader epochs (KIP-320); 7 static members (KIP-345); 9 consumer groups
   (KIP-848), GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH; 10 topic ids (KIP-848)
 """
 
@@ -30,7 +28,7 @@ TopicAnswer = messages.OffsetCommitResponseOffsetCommitResponseTopic
 def handle(
     context: RequestContext, request: messages.OffsetCommitRequest
 ) -> messages.OffsetCommitResponse | None:
-    """Commit; answered when it is in the log."""
+    """Respond when the offset records are committed."""
     failed = _take_out_unknown(context, request)
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)
@@ -51,12 +49,12 @@ def handle(
 def error_response(
     request: messages.OffsetCommitRequest, error: ApiError, version: int
 ) -> messages.OffsetCommitResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     return messages.OffsetCommitResponse(topics=[_failed(topic, error.code) for topic in request.topics])
 
 
 def _take_out_unknown(context: RequestContext, request: messages.OffsetCommitRequest) -> list[TopicAnswer]:
-    """Give each topic both its name and its id, and take out of the request what does not exist."""
+    """Resolve topic names and ids. Remove unknown partitions from the request and return their errors."""
     image = context.services.image
     by_id = context.api_version >= _FIRST_WITH_TOPIC_IDS
     failed: list[TopicAnswer] = []
@@ -82,7 +80,7 @@ def _take_out_unknown(context: RequestContext, request: messages.OffsetCommitReq
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
             )
         )
-    # What has failed, and topics that came without partitions: they are not answered.
+    # Drop topics that have no partitions left, or came without any.
     request.topics = [topic for topic in request.topics if topic.partitions]
     return failed
 
@@ -103,7 +101,7 @@ def _failed(topic: Topic, error: ErrorCode) -> TopicAnswer:
 def _merged(
     failed: list[TopicAnswer], response: messages.OffsetCommitResponse, *, by_id: bool
 ) -> messages.OffsetCommitResponse:
-    """Return one answer with the failed partitions first, each topic once."""
+    """Merge the failed partitions into the response, ahead of the others and with one entry per topic."""
     merged: dict[bytes | str, TopicAnswer] = {}
     for topic in (*failed, *response.topics):
         present = merged.setdefault(topic.topic_id if by_id else topic.name, topic)

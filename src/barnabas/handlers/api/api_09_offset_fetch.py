@@ -1,16 +1,15 @@
 """OffsetFetch (key 9), v1-10.
 
-Tells how far groups have come.
+Returns the committed offsets of groups.
 
 Behaviour
-- A partition without a commit answers offset -1 and no error, and so does a group that does not exist.
-- Null topics ask for all that the group has.
-- Groups of one request are answered each on its own, together when the last one is known.
-- An offset that was committed for another topic of the same name, since deleted, is not told.
+- A partition without a committed offset, or of a missing group, gets offset -1 and no error.
+- Null topics means all of the group's offsets.
+- Each group has its own result. The response is sent when all are ready.
+- An offset committed for a deleted topic of the same name is not returned.
 Versions
-- 2 all topics, an error for the whole; 5 leader epochs; 7 RequireStable (KIP-447); 8 several groups
-(KIP-709); 9
-  members of consumer groups say who they are (KIP-848); 10 topic ids
+- 2 all topics, top-level error; 5 leader epochs; 7 RequireStable (KIP-447); 8 several groups (KIP-709);
+  9 member id and epoch (KIP-848); 10 topic ids
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ TopicAnswer = messages.OffsetFetchResponseOffsetFetchResponseTopics
 def handle(
     context: RequestContext, request: messages.OffsetFetchRequest
 ) -> messages.OffsetFetchResponse | None:
-    """Answer when each group's coordinator has."""
+    """Read each group's offsets from its shard, and respond when all are ready."""
     version = context.api_version
     asked = request.groups if version >= _FIRST_WITH_GROUPS else [_only_group(request)]
     if not asked:
@@ -63,7 +62,7 @@ def handle(
 def error_response(
     request: messages.OffsetFetchRequest, error: ApiError, version: int
 ) -> messages.OffsetFetchResponse:
-    """Every group failed for the same reason."""
+    """Return the same error for every group."""
     if version >= _FIRST_WITH_GROUPS:
         return messages.OffsetFetchResponse(
             groups=[_group_error(group, error, version) for group in request.groups]
@@ -98,7 +97,7 @@ def _ask(
 
 
 def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[TopicAnswer]:
-    """Give topics their names and ids; take those with unknown ids out of the request, and answer them."""
+    """Resolve topic names and ids. Remove unknown ids from the request and return their errors."""
     unknown: list[TopicAnswer] = []
     for topic in group.topics or ():
         known = image.topics_by_id.get(topic.topic_id) if by_id else image.topics.get(topic.name)
@@ -115,7 +114,7 @@ def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[
 
 
 def _with_ids(image: MetadataImage, topics: list[TopicAnswer]) -> list[TopicAnswer]:
-    """Give topics their ids; those that do not exist any more cannot be told."""
+    """Fill in topic ids, and drop topics that no longer exist."""
     for topic in topics:
         known = image.topics.get(topic.name)
         topic.topic_id = NULL_UUID if known is None else known.topic_id
@@ -123,7 +122,7 @@ def _with_ids(image: MetadataImage, topics: list[TopicAnswer]) -> list[TopicAnsw
 
 
 def _only_group(request: messages.OffsetFetchRequest) -> Group:
-    """Return the request of a version with one group in the shape of the later ones."""
+    """Convert a single-group request (before v8) to the multi-group form."""
     topics = None
     if request.topics is not None:
         topics = [
@@ -158,7 +157,7 @@ def _response_of_one(group: GroupAnswer) -> messages.OffsetFetchResponse:
 
 
 def _group_error(group: Group, error: ApiError, version: int) -> GroupAnswer:
-    """Return a group's error; the first versions can only tell it of each partition."""
+    """Return a group's error. Version 1 can only report it per partition."""
     if version >= _FIRST_WITH_ERROR_OF_GROUP:
         return GroupAnswer(group_id=group.group_id, error_code=error.code)
     topics = [

@@ -1,12 +1,11 @@
 """FindCoordinator (key 10), v0-6.
 
-Tells which broker coordinates a group or a transactional id.
+Returns the coordinator of a group, a transactional id or a share partition.
 
 Behaviour
-- The first one for a group makes `__consumer_offsets`, the first one for a transactional id
-  `__transaction_state`, whether or not topics are created automatically. It is answered at once, where Apache
-  Kafka says COORDINATOR_NOT_AVAILABLE and has the client come back.
-- Each key is answered on its own. A group id may be empty.
+- The first request creates `__consumer_offsets` or `__transaction_state`, regardless of topic auto-creation.
+  It succeeds immediately, whereas Apache Kafka returns COORDINATOR_NOT_AVAILABLE and the client retries.
+- Each key has its own result. A group id may be empty.
 - The key of a share coordinator is `group:topic id:partition`.
 - An unknown key type is INVALID_REQUEST.
 Versions
@@ -32,7 +31,7 @@ _SHARE = 2
 def handle(
     context: RequestContext, request: messages.FindCoordinatorRequest
 ) -> messages.FindCoordinatorResponse:
-    """Answer every key."""
+    """Find the coordinator of every key."""
     services = context.services
     if request.key_type == _GROUP:
         services.groups.ensure_topic()
@@ -48,7 +47,7 @@ def handle(
 def error_response(
     request: messages.FindCoordinatorRequest, error: ApiError, version: int
 ) -> messages.FindCoordinatorResponse:
-    """The same error for every key, in the shape that the request's version has for its keys."""
+    """Return the same error for every key, in the layout of the request's version."""
     if version >= _FIRST_WITH_BATCH:
         return messages.FindCoordinatorResponse(
             coordinators=[_failed(key, error) for key in request.coordinator_keys]

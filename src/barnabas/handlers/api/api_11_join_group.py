@@ -1,14 +1,15 @@
 """JoinGroup (key 11), v0-9.
 
-Makes a client a member of a group and has it wait until the group's next generation begins.
+Adds a member to a group and waits for the group's next generation.
 
 Behaviour
-- Answered when all members have joined, or the rebalance timeout is over. The leader is told of all members.
-- A newcomer without an id gets one and MEMBER_ID_REQUIRED (79), and comes back with it.
-- Members of a consumer group (KIP-848) that is being upgraded or downgraded come this way, too.
+- The response is sent when all members have joined or the rebalance times out. Only the leader gets the
+  member list.
+- A new member gets MEMBER_ID_REQUIRED (79) with an id, and rejoins with that id.
+- Classic members of a consumer group (KIP-848) also use this API during an upgrade or downgrade.
 Versions
-- 1 rebalance timeout (before: the session's); 4 member id required (KIP-394); 5 static members (KIP-345);
-  7 protocol type, no name instead of an empty one; 8 reason (KIP-800); 9 skip assignment (KIP-814)
+- 1 rebalance timeout (earlier, the session timeout); 4 member id required (KIP-394); 5 static members
+  (KIP-345); 7 protocol type, nullable protocol name; 8 reason (KIP-800); 9 skip assignment (KIP-814)
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _FIRST_WITHOUT_EMPTY_NAMES = 7
 
 
 def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messages.JoinGroupResponse | None:
-    """Join, and answer when the group's members are known."""
+    """Join the group, and respond when the join phase completes."""
     version = context.api_version
     if not request.group_id:
         refused = messages.JoinGroupResponse(
@@ -54,11 +55,10 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
 def error_response(
     request: messages.JoinGroupRequest, error: ApiError, version: int
 ) -> messages.JoinGroupResponse:
-    """The answer to a request that failed."""
     return _named(messages.JoinGroupResponse(error_code=error.code), version)
 
 
 def _named(response: messages.JoinGroupResponse, version: int) -> messages.JoinGroupResponse:
-    """No protocol is an empty name in old versions, and null in others."""
+    """Represent a missing protocol name as empty before v7 and as null from v7 on."""
     response.protocol_name = response.protocol_name or ("" if version < _FIRST_WITHOUT_EMPTY_NAMES else None)
     return response

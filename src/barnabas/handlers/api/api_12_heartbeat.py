@@ -1,10 +1,10 @@
 """Heartbeat (key 12), v0-4.
 
-Tells that a member lives, and tells the member when to join again.
+Keeps a member's session alive and signals rebalances.
 
 Behaviour
-- REBALANCE_IN_PROGRESS (27): join again. ILLEGAL_GENERATION (22), UNKNOWN_MEMBER_ID (25): begin anew.
-- While groups are loaded from the log all is well: members keep their generation and get whole sessions then.
+- REBALANCE_IN_PROGRESS (27): rejoin. ILLEGAL_GENERATION (22), UNKNOWN_MEMBER_ID (25): reset and rejoin.
+- Heartbeats succeed during loading, since members keep their generation and get a full session afterwards.
 Versions
 - 3 static members (KIP-345)
 """
@@ -36,6 +36,6 @@ def handle(context: RequestContext, request: messages.HeartbeatRequest) -> None:
 def error_response(
     request: messages.HeartbeatRequest, error: ApiError, version: int
 ) -> messages.HeartbeatResponse:
-    """The answer to a request that failed."""
+    """Return the error, except that COORDINATOR_LOAD_IN_PROGRESS becomes a success."""
     is_loading = error.code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     return messages.HeartbeatResponse(error_code=ErrorCode.NONE if is_loading else error.code)

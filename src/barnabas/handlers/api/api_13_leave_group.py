@@ -1,11 +1,11 @@
 """LeaveGroup (key 13), v0-5.
 
-Removes members from a group, which the others then share anew.
+Removes members from a group and triggers a rebalance.
 
 Behaviour
-- Each member is answered on its own. One with an empty id is found by its group instance id, which is how
-  tools remove static members.
-- Where there is no such group, all members are unknown (25).
+- Each member has its own result. One with an empty id is found by its group instance id, which is how tools
+  remove static members.
+- If the group does not exist, every member gets UNKNOWN_MEMBER_ID (25).
 Versions
 - 3 several members at once, static ones too (KIP-345); 5 reasons (KIP-800)
 """
@@ -22,7 +22,7 @@ _FIRST_WITH_BATCH = 3
 
 
 def handle(context: RequestContext, request: messages.LeaveGroupRequest) -> None:
-    """Let members go."""
+    """Remove the members from the group."""
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     version = context.api_version
@@ -40,7 +40,7 @@ def handle(context: RequestContext, request: messages.LeaveGroupRequest) -> None
 def error_response(
     request: messages.LeaveGroupRequest, error: ApiError, version: int
 ) -> messages.LeaveGroupResponse:
-    """The answer to a request that failed; for a group that is not there it is an answer for each member."""
+    """Return a top-level error. From v3 on, UNKNOWN_MEMBER_ID is reported per member instead."""
     if error.code is ErrorCode.UNKNOWN_MEMBER_ID and version >= _FIRST_WITH_BATCH:
         return messages.LeaveGroupResponse(
             members=[
@@ -56,7 +56,7 @@ def error_response(
 
 
 def _in_version(response: messages.LeaveGroupResponse, version: int) -> messages.LeaveGroupResponse:
-    """Old versions have one error for the request and its only member."""
+    """Before v3, report the single member's error as the top-level error."""
     if version >= _FIRST_WITH_BATCH or response.error_code or not response.members:
         return response
     return messages.LeaveGroupResponse(error_code=response.members[0].error_code)

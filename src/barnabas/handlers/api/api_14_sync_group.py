@@ -1,10 +1,10 @@
 """SyncGroup (key 14), v0-5.
 
-Hands in the leader's assignment, and gives each member its own.
+Stores the leader's assignment and returns each member's share of it.
 
 Behaviour
-- Members wait until the leader's assignment is in the log, then all are answered; who comes later is at once.
-- REBALANCE_IN_PROGRESS (27): a new rebalance began, join again.
+- Members wait until the leader's assignment is in the log. Later requests complete immediately.
+- REBALANCE_IN_PROGRESS (27): a new rebalance has started, and the member must rejoin.
 Versions
 - 3 static members (KIP-345); 5 protocol type and name, which must be those of the generation
 """
@@ -23,7 +23,7 @@ _FIRST_WITH_PROTOCOL = 5
 
 
 def handle(context: RequestContext, request: messages.SyncGroupRequest) -> None:
-    """Answer when the assignment is there."""
+    """Respond when the member's assignment is available."""
     version = context.api_version
     if version >= _FIRST_WITH_PROTOCOL and (request.protocol_type is None or request.protocol_name is None):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
@@ -46,5 +46,4 @@ def handle(context: RequestContext, request: messages.SyncGroupRequest) -> None:
 def error_response(
     request: messages.SyncGroupRequest, error: ApiError, version: int
 ) -> messages.SyncGroupResponse:
-    """The answer to a request that failed."""
     return messages.SyncGroupResponse(error_code=error.code)

@@ -1,11 +1,11 @@
 """DescribeGroups (key 15), v0-6.
 
-Tells state and members of classic groups.
+Returns the state and members of classic groups.
 
 Behaviour
-- A group that is not there is a dead one; from version 6 on that is the error GROUP_ID_NOT_FOUND. A consumer
-  group (KIP-848) is not there for this API.
-- Groups whose partition is still loaded are answered COORDINATOR_LOAD_IN_PROGRESS, the others meanwhile.
+- A missing group is reported as Dead, with GROUP_ID_NOT_FOUND from version 6 on. A consumer group (KIP-848)
+  counts as missing.
+- Groups whose partition is still loading get COORDINATOR_LOAD_IN_PROGRESS; the others are described.
 Versions
 - 3 authorized operations (KIP-430); 4 instance ids (KIP-345); 6 errors with a message (KIP-1043)
 """
@@ -49,7 +49,7 @@ def handle(context: RequestContext, request: messages.DescribeGroupsRequest) -> 
 def error_response(
     request: messages.DescribeGroupsRequest, error: ApiError, version: int
 ) -> messages.DescribeGroupsResponse:
-    """Every group failed for the same reason."""
+    """Return the same error for every group."""
     return messages.DescribeGroupsResponse(
         groups=[_failed(group_id, error, version) for group_id in request.groups]
     )

@@ -1,11 +1,11 @@
 """ListGroups (key 16), v0-5.
 
-Tells the groups this broker coordinates.
+Lists the groups that this broker coordinates.
 
 Behaviour
-- States and types to filter by are taken in any case; one that nobody knows matches no group.
-- While groups are still loaded the list would lack some: it is COORDINATOR_LOAD_IN_PROGRESS then, which
-  clients try again.
+- State and type filters are case-insensitive. An unknown value matches no group.
+- While a shard is loading, the list would be incomplete, so the error is COORDINATOR_LOAD_IN_PROGRESS and
+  clients retry.
 Versions
 - 4 states (KIP-518); 5 types (KIP-848)
 """
@@ -28,7 +28,7 @@ def handle(
     """
     groups = context.services.made_groups
     if groups is None:
-        # Nobody has used a group yet: there is no reason to import what coordinates them.
+        # No group has been used yet, so avoid importing the coordinator.
         return messages.ListGroupsResponse()
     from barnabas.coordinator.groups.admin import list_groups  # noqa: PLC0415
 
@@ -51,5 +51,4 @@ def handle(
 def error_response(
     request: messages.ListGroupsRequest, error: ApiError, version: int
 ) -> messages.ListGroupsResponse:
-    """The answer to a request that failed."""
     return messages.ListGroupsResponse(error_code=error.code)

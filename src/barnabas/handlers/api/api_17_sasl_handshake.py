@@ -23,5 +23,4 @@ def handle(context: RequestContext, request: messages.SaslHandshakeRequest) -> N
 def error_response(
     request: messages.SaslHandshakeRequest, error: ApiError, version: int
 ) -> messages.SaslHandshakeResponse:
-    """The response to a request that failed as a whole."""
     return messages.SaslHandshakeResponse(error_code=error.code)

@@ -1,11 +1,11 @@
 """ApiVersions (key 18), v0-5.
 
-Tells what is served, and the cluster's features.
+Returns the supported API versions and the cluster's features.
 
 Behaviour
-- A version we do not know is answered in version 0 with UNSUPPORTED_VERSION and the list (KIP-511), so
-  that the client can choose a lower one; the response header is always version 0 (P5).
-- Client software name and version must look like names, else INVALID_REQUEST (KIP-511).
+- An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the API list (KIP-511), so
+  that the client can choose a lower one. The response header is always version 0 (P5).
+- An invalid client software name or version gets INVALID_REQUEST (KIP-511).
 Versions
 - 1 throttle time; 3 client software, features (KIP-584); 4 features whose minimum is 0 (KAFKA-17011);
   5 a client may say which cluster and node it expects (KIP-1242)
@@ -37,7 +37,7 @@ SUPPORTED_FEATURES = {
 
 
 def _is_software(text: str) -> bool:
-    """Return whether letters and digits begin and end it, with dashes and dots between at most."""
+    """Return whether the text has only ASCII letters and digits, with dashes and dots allowed inside."""
     return (
         text[:1].isalnum() and text[-1:].isalnum() and text.isascii()
         and text.replace("-", "").replace(".", "").isalnum()
@@ -45,7 +45,7 @@ def _is_software(text: str) -> bool:
 
 
 def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> messages.ApiVersionsResponse:
-    """Return the table of routes, or say what is wrong with the client's own description."""
+    """Validate the client's software name and version, and return the supported APIs."""
     version = context.api_version
     if version >= _FIRST_WITH_SOFTWARE and not (
         _is_software(request.client_software_name) and _is_software(request.client_software_version)
@@ -73,19 +73,18 @@ def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> mes
 def error_response(
     request: messages.ApiVersionsRequest, error: ApiError, version: int
 ) -> messages.ApiVersionsResponse:
-    """The answer to a request that failed."""
     return messages.ApiVersionsResponse(error_code=error.code)
 
 
 def unsupported_version(context: RequestContext) -> messages.ApiVersionsResponse:
-    """The version 0 answer to a version that is not served."""
+    """Return the version 0 response to an unsupported request version."""
     response = _served_apis(context)
     response.error_code = ErrorCode.UNSUPPORTED_VERSION
     return response
 
 
 def _expects_another(context: RequestContext, request: messages.ApiVersionsRequest) -> bool:
-    """Whether the client meant another cluster or node; it says both or neither."""
+    """Whether the client expects another cluster or node. It sends both ids or neither."""
     if request.cluster_id is None or request.node_id < 0:
         return False
     return request.cluster_id != context.services.cluster_id or request.node_id != context.services.node_id

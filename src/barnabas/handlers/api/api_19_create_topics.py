@@ -1,11 +1,11 @@
 """CreateTopics (key 19), v2-7.
 
-Creates topics, each with its own result; a topic is durable when it is answered.
+Creates topics, each with its own result. A topic is durable before the response is sent.
 
 Behaviour
-- A name given twice fails with INVALID_REQUEST, the others go on.
-- validate_only answers what would happen.
-- The answer carries partitions, replication factor and effective configs (v5, KIP-525).
+- A duplicate name fails with INVALID_REQUEST; the other topics are unaffected.
+- validate_only returns the results without creating anything.
+- The response carries partitions, replication factor and effective configs (v5, KIP-525).
 - A standalone broker responds when the partitions are usable; see new_partitions.
 Versions
 - 5 result details; 7 topic ids (KIP-516)
@@ -25,7 +25,7 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> None:
-    """Hand what is asked once to the controller."""
+    """Reject duplicates and pass the other topics to the controller."""
     named = Counter(topic.name for topic in request.topics)
     twice = [name for name, count in named.items() if count > 1]
     creations: list[TopicCreation] = []
@@ -67,7 +67,7 @@ def check_whole(context: RequestContext, request: messages.CreateTopicsRequest) 
 def error_response(
     request: messages.CreateTopicsRequest, error: ApiError, version: int
 ) -> messages.CreateTopicsResponse:
-    """Every topic failed for the same reason."""
+    """Return the same error for every topic."""
     return messages.CreateTopicsResponse(topics=[_failed(topic.name, error) for topic in request.topics])
 
 
@@ -105,7 +105,7 @@ def _result(
         configs=[
             messages.CreateTopicsResponseCreatableTopicConfigs(
                 name=config.name,
-                # What was asked for comes back as it was written, " 5 " for 5.
+                # Echo the requested value verbatim: " 5 " is not normalized to "5".
                 value=creation.configs.get(config.name, config.value),
                 read_only=config.read_only,
                 config_source=config.source,

@@ -3,8 +3,8 @@
 Deletes topics by name or, from version 6, by id.
 
 Behaviour
-- Each topic has its own result; a topic asked for twice fails with INVALID_REQUEST.
-- `delete.topic.enable=false` answers TOPIC_DELETION_DISABLED (73), below version 3 INVALID_REQUEST.
+- Each topic has its own result; a duplicate fails with INVALID_REQUEST.
+- `delete.topic.enable=false` gives TOPIC_DELETION_DISABLED (73), or INVALID_REQUEST before version 3.
 Versions
 - 3 TOPIC_DELETION_DISABLED (KIP-322); 5 error messages; 6 topic ids (KIP-516)
 """
@@ -29,7 +29,7 @@ _Asked = tuple[str | None, bytes]
 
 
 def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> None:
-    """Check what is asked, then let the controller delete the rest."""
+    """Validate the entries and have the controller delete the valid ones."""
     services = context.services
     if not services.settings.delete_topic_enable:
         code = (
@@ -63,7 +63,7 @@ def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> No
 
 
 def _request_error(name: str | None, topic_id: bytes, count: int) -> ApiError | None:
-    """Return what is wrong with the way a topic is asked for; None when nothing is."""
+    """Return the error for a malformed or duplicate entry, or None."""
     if name is not None and topic_id != NULL_UUID:
         return ApiError(ErrorCode.INVALID_REQUEST, "You may not specify both topic name and topic id.")
     if name is None and topic_id == NULL_UUID:
@@ -77,7 +77,7 @@ def _request_error(name: str | None, topic_id: bytes, count: int) -> ApiError | 
 def error_response(
     request: messages.DeleteTopicsRequest, error: ApiError, version: int
 ) -> messages.DeleteTopicsResponse:
-    """Every topic failed for the same reason."""
+    """Return the same error for every topic."""
     states = [(state.name, state.topic_id) for state in request.topics]
     names: list[_Asked] = [(name, NULL_UUID) for name in request.topic_names]
     return messages.DeleteTopicsResponse(

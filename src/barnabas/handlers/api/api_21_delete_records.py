@@ -1,10 +1,11 @@
 """DeleteRecords (key 21), v0-2.
 
-Moves a partition's log start forward; what lies before it can no longer be read.
+Advances a partition's log start offset, which makes earlier records unreadable.
 
 Behaviour
-- Offset -1 stands for the high watermark. The answer is the new log start, once every replica follows it.
-- Unknown topics and partitions answer UNKNOWN_TOPIC_OR_PARTITION with low watermark -1.
+- Offset -1 stands for the high watermark. The response has the new log start offset, once all replicas have
+  it.
+- Unknown topics and partitions get UNKNOWN_TOPIC_OR_PARTITION with low watermark -1.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from barnabas.replica.offset_requests import DeleteRecordsPartition, DeleteRecor
 
 
 def handle(context: RequestContext, request: messages.DeleteRecordsRequest) -> None:
-    """Start the deletion; it answers when the log starts have moved."""
+    """Start the deletion, and respond when the log start offsets have advanced."""
     wanted = [
         DeleteRecordsPartition(topic=topic.name, partition=part.partition_index, offset=part.offset)
         for topic in request.topics
@@ -33,7 +34,7 @@ def handle(context: RequestContext, request: messages.DeleteRecordsRequest) -> N
 def error_response(
     request: messages.DeleteRecordsRequest, error: ApiError, version: int
 ) -> messages.DeleteRecordsResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     count = sum(len(topic.partitions) for topic in request.topics)
     return _response(request, [DeleteRecordsResult(error.code)] * count)
 

@@ -1,13 +1,12 @@
 """InitProducerId (key 22), v0-5.
 
-Gives a producer its id, and with a transactional id its epoch as well.
+Assigns a producer id and epoch.
 
 Behaviour
-- Without a transactional id: a new id with epoch 0, never given before (see
-  coordinator/transactions/producer_ids.py).
-- With one: the id of that transactional id and its next epoch, which fences every older producer. A
-  transaction that is under way is aborted first: CONCURRENT_TRANSACTIONS, until that is done.
-- An id and epoch in the request are what the producer believes to be: PRODUCER_FENCED when that is not so.
+- Without a transactional id: an unused id with epoch 0 (see coordinator/transactions/producer_ids.py).
+- With one: its producer id and the next epoch, which fences older producers. An ongoing transaction is
+  aborted first, and the error is CONCURRENT_TRANSACTIONS until that completes.
+- A stale id or epoch in the request gets PRODUCER_FENCED.
 - INVALID_TRANSACTION_TIMEOUT above transaction.max.timeout.ms.
 - An empty transactional id, or an id without an epoch or the reverse: INVALID_REQUEST.
 Versions
@@ -55,7 +54,6 @@ def handle(
 def error_response(
     request: messages.InitProducerIdRequest, error: ApiError, version: int
 ) -> messages.InitProducerIdResponse:
-    """The answer to a request that failed."""
     code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     return messages.InitProducerIdResponse(error_code=code, producer_id=_NONE, producer_epoch=_NONE)
 

@@ -1,10 +1,10 @@
 """OffsetForLeaderEpoch (key 23), v2-4.
 
-Tells where a leader epoch ends, so that a client notices truncated history (KIP-320).
+Returns the end offset of a leader epoch, so that clients can detect log truncation (KIP-320).
 
 Behaviour
-- The answer names the largest epoch at or below the one asked for, and the offset where it ends; -1 and
-  -1 when there is none.
+- The response has the largest epoch at or below the requested one and its end offset, or -1 and -1 if there
+  is none.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from barnabas.replica.offset_requests import EpochEndOffset, LeaderEpochPartitio
 def handle(
     context: RequestContext, request: messages.OffsetForLeaderEpochRequest
 ) -> messages.OffsetForLeaderEpochResponse:
-    """Ask the replica layer; answer in request order."""
+    """Look up each epoch and respond in request order."""
     wanted = [
         LeaderEpochPartition(
             topic=topic.topic,
@@ -35,7 +35,7 @@ def handle(
 def error_response(
     request: messages.OffsetForLeaderEpochRequest, error: ApiError, version: int
 ) -> messages.OffsetForLeaderEpochResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     count = sum(len(topic.partitions) for topic in request.topics)
     return _response(request, [EpochEndOffset(error_code=error.code)] * count)
 

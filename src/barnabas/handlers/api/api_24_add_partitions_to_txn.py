@@ -1,14 +1,13 @@
 """AddPartitionsToTxn (key 24), v0-5.
 
-Makes partitions a part of a transaction, or tells whether they are.
+Adds partitions to a transaction, or verifies that they are in it.
 
 Behaviour
-- The first partitions begin a transaction. All that a request names are added, or none.
-- Partitions that do not exist are UNKNOWN_TOPIC_OR_PARTITION, those of internal topics
-  TOPIC_AUTHORIZATION_FAILED in versions up to 3; the others of the same transaction are
-  OPERATION_NOT_ATTEMPTED then.
-- With verify_only nothing is added; what is no part of the transaction is TRANSACTION_ABORTABLE.
-- Clients up to KIP-890 send it, in versions up to 3; brokers send it to each other in the versions above.
+- The first partitions begin a transaction. They are added all or none.
+- Unknown partitions get UNKNOWN_TOPIC_OR_PARTITION, and internal topics get TOPIC_AUTHORIZATION_FAILED up to
+  version 3. The transaction's other partitions then get OPERATION_NOT_ATTEMPTED.
+- With verify_only nothing is added; a partition outside the transaction gets TRANSACTION_ABORTABLE.
+- Clients before KIP-890 send versions up to 3. Later versions are used between brokers.
 Versions
 - 2 PRODUCER_FENCED, INVALID_PRODUCER_EPOCH before (KIP-588); 4 several transactions at once, verify_only
   (KIP-890); 5 adding for clients of KIP-890
@@ -35,7 +34,7 @@ Codes = dict[TopicPartition, ErrorCode]
 
 
 def handle(context: RequestContext, request: messages.AddPartitionsToTxnRequest) -> None:
-    """Add or verify; answered when every transaction is."""
+    """Add or verify partitions, and respond when every transaction has a result."""
     if context.api_version < _FIRST_WITH_BATCH:
         _handle_one(context, request)
     else:
@@ -45,7 +44,7 @@ def handle(context: RequestContext, request: messages.AddPartitionsToTxnRequest)
 def error_response(
     request: messages.AddPartitionsToTxnRequest, error: ApiError, version: int
 ) -> messages.AddPartitionsToTxnResponse:
-    """The same error for everything that was asked."""
+    """Return the same error for every partition, or a top-level error from v4 on."""
     if version >= _FIRST_WITH_BATCH:
         return messages.AddPartitionsToTxnResponse(error_code=error.code)
     code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
@@ -144,7 +143,7 @@ def _verify(
 def _is_refused(
     context: RequestContext, partitions: list[TopicPartition], done: Callable[[Codes], None]
 ) -> bool:
-    """Answer when some partition cannot be a part of a transaction; return whether that is so."""
+    """If any partition is invalid, call `done` with the errors and return True."""
     refused = {
         partition: code
         for partition in partitions

@@ -1,10 +1,11 @@
 """AddOffsetsToTxn (key 25), v0-4.
 
-Makes the partition of a group's offsets a part of a transaction, for clients before KIP-890.
+Adds a group's `__consumer_offsets` partition to a transaction, for clients before KIP-890.
 
 Behaviour
 - The group need not exist; its partition of `__consumer_offsets` gets the transaction's marker.
-- Errors: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS while the last one is ended.
+- Errors: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS while the previous transaction
+  completes.
 Versions
 - 2 PRODUCER_FENCED, INVALID_PRODUCER_EPOCH before (KIP-588); 4 TRANSACTION_ABORTABLE (KIP-890)
 """
@@ -21,7 +22,7 @@ _FIRST_WITH_PRODUCER_FENCED = 2
 
 
 def handle(context: RequestContext, request: messages.AddOffsetsToTxnRequest) -> None:
-    """Add the partition; answered when that is in the log."""
+    """Add the partition, and respond when the record is committed."""
     context.services.groups.ensure_topic()
     context.services.transactions.add_offsets(
         request.transactional_id,
@@ -36,6 +37,5 @@ def handle(context: RequestContext, request: messages.AddOffsetsToTxnRequest) ->
 def error_response(
     request: messages.AddOffsetsToTxnRequest, error: ApiError, version: int
 ) -> messages.AddOffsetsToTxnResponse:
-    """The answer to a request that failed."""
     code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     return messages.AddOffsetsToTxnResponse(error_code=code)

@@ -3,16 +3,16 @@
 Commits or aborts a transaction.
 
 Behaviour
-- Answered when the decision is in the log; the markers are written next, and readers of committed records see
-  the end of the transaction at once.
-- Up to version 4 the producer keeps its epoch. Asked again after the end it is told the same; asked for the
-  other outcome, INVALID_TXN_STATE.
-- Since version 5 every end gives the next epoch, or a new producer id when there is no higher epoch, and both
-  are in the answer (KIP-890). A transaction to which nothing was added can be aborted, not committed.
+- The response is sent when the prepare record is committed. The markers, which show the outcome to
+  read_committed consumers, are written right after it.
+- Up to version 4 the producer keeps its epoch. A retry after completion succeeds; one for the opposite
+  outcome gets INVALID_TXN_STATE.
+- From version 5 on, the response has a bumped epoch, or a new producer id if the epoch is exhausted
+  (KIP-890). An empty transaction can be aborted but not committed.
 - CONCURRENT_TRANSACTIONS while markers are still to be written.
 Versions
 - 2 PRODUCER_FENCED, INVALID_PRODUCER_EPOCH before (KIP-588); 4 TRANSACTION_ABORTABLE; 5 producer id and epoch
-  in the answer (KIP-890)
+  in the response (KIP-890)
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _FIRST_OF_KIP_890 = 5
 
 
 def handle(context: RequestContext, request: messages.EndTxnRequest) -> None:
-    """Decide; answered when that is in the log."""
+    """Commit or abort, and respond when the prepare record is committed."""
     context.services.transactions.end(
         request.transactional_id,
         ProducerIdAndEpoch(producer_id=request.producer_id, producer_epoch=request.producer_epoch),
@@ -42,6 +42,5 @@ def handle(context: RequestContext, request: messages.EndTxnRequest) -> None:
 
 
 def error_response(request: messages.EndTxnRequest, error: ApiError, version: int) -> messages.EndTxnResponse:
-    """The answer to a request that failed."""
     code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     return messages.EndTxnResponse(error_code=code)

@@ -1,13 +1,12 @@
 """WriteTxnMarkers (key 27), v1-2.
 
-Appends the markers that end transactions: for coordinators on other brokers, and for tools that end a
-transaction nobody ends.
+Appends commit or abort markers, for coordinators on other brokers and for tools that abort hanging
+transactions.
 
 Behaviour
-- Each partition is answered on its own: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PRODUCER_EPOCH for a producer
-  that is fenced and for a transaction of KIP-890 whose end does not raise the epoch,
-  TRANSACTION_COORDINATOR_FENCED for a coordinator that was succeeded.
-- A marker in `__consumer_offsets` makes the transaction's offsets count, or drops them.
+- Each partition has its own result: UNKNOWN_TOPIC_OR_PARTITION; INVALID_PRODUCER_EPOCH for a fenced producer
+  or a KIP-890 marker that does not bump the epoch; TRANSACTION_COORDINATOR_FENCED for a stale coordinator.
+- A marker in `__consumer_offsets` commits or discards the transaction's offsets.
 Versions
 - 2 the transaction.version of the transaction (KIP-1228)
 """
@@ -29,11 +28,11 @@ _NOT_HERE = (
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
 )
-"""What the coordinator of groups answers when it cannot be asked; who sends markers knows leaders only."""
+"""Group coordinator errors, reported as NOT_LEADER_OR_FOLLOWER because senders only track leaders."""
 
 
 def handle(context: RequestContext, request: messages.WriteTxnMarkersRequest) -> None:
-    """Append all markers; answered when each is committed or refused."""
+    """Append all markers, and respond when each is committed or rejected."""
     answers: list[messages.WriteTxnMarkersResponseWritableTxnMarkerResult | None] = [None] * len(
         request.markers
     )
@@ -56,7 +55,7 @@ def handle(context: RequestContext, request: messages.WriteTxnMarkersRequest) ->
 def error_response(
     request: messages.WriteTxnMarkersRequest, error: ApiError, version: int
 ) -> messages.WriteTxnMarkersResponse:
-    """The same error for every partition."""
+    """Return the same error for every partition."""
     return messages.WriteTxnMarkersResponse(
         markers=[
             _result(

@@ -1,15 +1,14 @@
 """TxnOffsetCommit (key 28), v0-6.
 
-Keeps how far a group has come, from the moment a producer's transaction is committed.
+Stores offsets that take effect when the producer's transaction commits.
 
 Behaviour
-- The offsets are written at once and count with the transaction's marker; till then OffsetFetch tells the
-  older ones, or with RequireStable that they are about to change (KIP-447).
-- The partition of the group's offsets is a part of the transaction: clients of version 5 leave it to the
-  broker to add it, those before have sent AddOffsetsToTxn, and that is verified.
-- Who may commit is the group's to say, as in OffsetCommit. Producers that tell no member id and generation
-  are not asked for any.
-- Topics and partitions that do not exist are answered each on its own, the rest is committed.
+- The offsets are written immediately and stay pending until the marker. Until then OffsetFetch returns the
+  previous offsets, or UNSTABLE_OFFSET_COMMIT with RequireStable (KIP-447).
+- The group's `__consumer_offsets` partition must be in the transaction. From version 5 on the broker adds it;
+  for older clients it verifies that AddOffsetsToTxn did.
+- The group validates the committer as in OffsetCommit, unless the producer sends no member id and generation.
+- Unknown topics and partitions fail individually; the rest are committed.
 Versions
 - 2 leader epochs (KIP-320), COORDINATOR_LOAD_IN_PROGRESS; 3 member id, generation and instance id (KIP-447);
   4 TRANSACTION_ABORTABLE; 5 adds to the transaction (KIP-890); 6 topic ids
@@ -39,7 +38,7 @@ PartitionAnswer = messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartiti
 def handle(
     context: RequestContext, request: messages.TxnOffsetCommitRequest
 ) -> messages.TxnOffsetCommitResponse | None:
-    """Commit; answered when it is in the log.
+    """Respond when the offset records are committed.
 
     Raises:
         ApiError: INVALID_GROUP_ID.
@@ -73,7 +72,7 @@ def handle(
 def error_response(
     request: messages.TxnOffsetCommitRequest, error: ApiError, version: int
 ) -> messages.TxnOffsetCommitResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     code = error.code
     if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < _FIRST_WITH_LOAD_IN_PROGRESS:
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -86,7 +85,7 @@ def error_response(
 
 
 class _Admission:
-    """Whether the offsets' partition is, or becomes, a part of the transaction."""
+    """Adds the `__consumer_offsets` partition to the transaction, or verifies that it is in it."""
 
     __slots__ = ("_context", "_partition", "_request")
 
@@ -96,7 +95,7 @@ class _Admission:
         self._partition = (OFFSETS_TOPIC, context.services.groups.partition_of(request.group_id))
 
     def ask(self, admitted: Callable[[], None], refused: Callable[[ApiError], None]) -> None:
-        """Call one of the two, perhaps before this returns."""
+        """Call `admitted` or `refused`, possibly before this returns."""
         context, request = self._context, self._request
         services = context.services
         adds = context.api_version >= _FIRST_WITH_IMPLICIT_ADD
@@ -132,7 +131,7 @@ class _Admission:
 
 
 def _told_code(code: ErrorCode, version: int) -> ErrorCode:
-    """Return the code for a client, who may be older than what the transaction's coordinator says."""
+    """Translate a coordinator error into one that this request version supports."""
     if code is ErrorCode.PRODUCER_FENCED:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     if code is ErrorCode.TRANSACTION_ABORTABLE and version < _FIRST_WITH_TRANSACTION_ABORTABLE:
@@ -141,7 +140,7 @@ def _told_code(code: ErrorCode, version: int) -> ErrorCode:
 
 
 def _take_out_unknown(context: RequestContext, request: messages.TxnOffsetCommitRequest) -> list[TopicAnswer]:
-    """Give each topic both its name and its id; take out, and answer, what does not exist."""
+    """Resolve topic names and ids. Remove unknown partitions from the request and return their errors."""
     image = context.services.image
     by_id = context.api_version >= _FIRST_WITH_TOPIC_IDS
     failed: list[TopicAnswer] = []
@@ -176,7 +175,7 @@ def _failed(topic: Topic, partitions: list[int], code: ErrorCode) -> TopicAnswer
 def _merged(
     failed: list[TopicAnswer], response: messages.TxnOffsetCommitResponse, *, by_id: bool
 ) -> messages.TxnOffsetCommitResponse:
-    """Return one answer with the failed partitions first, each topic once."""
+    """Merge the failed partitions into the response, ahead of the others and with one entry per topic."""
     merged: dict[bytes | str, TopicAnswer] = {}
     for topic in (*failed, *response.topics):
         present = merged.setdefault(topic.topic_id if by_id else topic.name, topic)

@@ -48,5 +48,4 @@ def _respond(context: RequestContext, wanted: AclFilter) -> Steps[None]:
 def error_response(
     request: messages.DescribeAclsRequest, error: ApiError, version: int
 ) -> messages.DescribeAclsResponse:
-    """The response to a request that failed as a whole."""
     return messages.DescribeAclsResponse(error_code=error.code, error_message=error.message)

@@ -52,7 +52,6 @@ def handle(context: RequestContext, request: messages.CreateAclsRequest) -> mess
 def error_response(
     request: messages.CreateAclsRequest, error: ApiError, version: int
 ) -> messages.CreateAclsResponse:
-    """The response to a request that failed as a whole."""
     return messages.CreateAclsResponse(
         results=[_Result(error_code=error.code, error_message=error.message)] * len(request.creations)
     )

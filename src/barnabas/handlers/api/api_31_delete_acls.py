@@ -49,7 +49,6 @@ def _respond(context: RequestContext, filters: list[AclFilter]) -> Steps[None]:
 def error_response(
     request: messages.DeleteAclsRequest, error: ApiError, version: int
 ) -> messages.DeleteAclsResponse:
-    """The response to a request that failed as a whole."""
     return messages.DeleteAclsResponse(
         filter_results=[_Result(error_code=error.code, error_message=error.message)] * len(request.filters)
     )

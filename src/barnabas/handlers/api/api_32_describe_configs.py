@@ -1,17 +1,17 @@
 """DescribeConfigs (key 32), v1-4.
 
-Tells the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
+Returns the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
 
 Behaviour
-- Each resource has its own result. Keys that do not exist are left out; no keys at all means all of them.
-- Values come from where the broker itself takes them, so what is told is what holds. Secrets and values of
-  names nobody defined are null.
-- Synonyms are every place the value could come from, strongest first; told only when asked for.
-- A group or subscription nobody configured has its defaults.
-- A broker describes itself: its own id, or no name for the default of all brokers.
+- Each resource has its own result. Unknown keys are omitted, and no keys means all keys.
+- Values are resolved as the broker resolves them, so they are the effective ones. Sensitive values and those
+  of undefined keys are null.
+- Synonyms list every source of a value in order of precedence, and are returned only on request.
+- An unconfigured group or subscription has its defaults.
+- A broker resource must be this broker's id, or empty for the cluster-wide defaults.
 Versions
-- 1 synonyms (KIP-226); 3 types and documentation (KIP-569). Broker loggers: KIP-412; client metrics:
-  KIP-714; groups: KIP-848
+- 1 synonyms (KIP-226); 3 types and documentation (KIP-569). Broker loggers: KIP-412; client metrics: KIP-714;
+  groups: KIP-848
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -41,7 +41,7 @@ from barnabas.protocol import messages
 
 _Config = messages.DescribeConfigsResponseDescribeConfigsResourceResult
 _Made = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], list[_Config]]
-"""What topics set and which keys are asked for -> their configs in the response."""
+"""Cache of response configs, by (topic overrides, requested keys)."""
 
 _UNKNOWN_TYPE = 0
 _MALFORMED = (
@@ -53,7 +53,7 @@ _MALFORMED = (
 def handle(
     context: RequestContext, request: messages.DescribeConfigsRequest
 ) -> messages.DescribeConfigsResponse:
-    """Describe each resource by itself; topics that set the same share what is made for the first."""
+    """Describe each resource. Topics with identical overrides share one config list."""
     made: _Made = {}
     return messages.DescribeConfigsResponse(
         results=[_describe(context, request, resource, made) for resource in request.resources]
@@ -63,7 +63,7 @@ def handle(
 def error_response(
     request: messages.DescribeConfigsRequest, error: ApiError, version: int
 ) -> messages.DescribeConfigsResponse:
-    """Every resource failed for the same reason."""
+    """Return the same error for every resource."""
     return messages.DescribeConfigsResponse(
         results=[_failed(resource, error) for resource in request.resources]
     )
@@ -110,7 +110,7 @@ def _configs(
     entries: Sequence[ConfigEntry],
     keys: frozenset[str],
 ) -> list[_Config]:
-    """Return entries as the response has them; only those named, unless no key is named."""
+    """Convert entries to response configs, filtered by `keys` unless that is empty."""
     return [
         _config(
             entry,

@@ -1,11 +1,11 @@
 """AlterConfigs (key 33), v0-2.
 
-Replaces all configs of each resource by those given; what is not given returns to its default.
+Replaces all configs of each resource. Omitted configs revert to their defaults.
 
 Behaviour
-- Each resource stands or falls alone; validate_only checks and changes nothing.
+- Each resource succeeds or fails on its own. validate_only changes nothing.
 - Topics, brokers, groups and client metrics; broker loggers only by IncrementalAlterConfigs.
-- A change is durable and in effect when it is answered.
+- A change is durable and in effect before the response is sent.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.AlterConfigsRequest) -> messages.AlterConfigsResponse:
-    """Hand every resource to the controller."""
+    """Pass every resource to the controller."""
     resources = [
         ResourceAlteration(
             resource_type=resource.resource_type,
@@ -40,7 +40,7 @@ def handle(context: RequestContext, request: messages.AlterConfigsRequest) -> me
 def error_response(
     request: messages.AlterConfigsRequest, error: ApiError, version: int
 ) -> messages.AlterConfigsResponse:
-    """Every resource failed for the same reason."""
+    """Return the same error for every resource."""
     return messages.AlterConfigsResponse(
         responses=[
             _response(resource.resource_type, resource.resource_name, error) for resource in request.resources

@@ -1,14 +1,13 @@
 """AlterReplicaLogDirs (key 34), v1-2.
 
-Says in which log directory a replica shall lie (KIP-113).
+Moves replicas between log directories (KIP-113).
 
 Behaviour
-- A replica that lies elsewhere begins to move; the answer does not wait for the end, which DescribeLogDirs
-  tells.
-- Asked for again, nothing changes; another directory changes where it goes, its own calls the move off.
-- A partition that is not there yet will be made in that directory, and answers REPLICA_NOT_AVAILABLE.
-- A directory that is not named as in log.dirs is LOG_DIR_NOT_FOUND, one that failed KAFKA_STORAGE_ERROR, and
-  so is every move while any directory is offline, since it may hold an earlier copy. A cordoned one is
+- The response does not wait for a move to finish. DescribeLogDirs shows its progress.
+- Repeating a request changes nothing. Another target redirects the move; the current directory cancels it.
+- A partition that is not hosted yet gets REPLICA_NOT_AVAILABLE, and will be created in that directory.
+- A path that is not in log.dirs gets LOG_DIR_NOT_FOUND. An offline directory gets KAFKA_STORAGE_ERROR, as
+  does every move while any directory is offline, since that may hold an earlier copy. A cordoned one gets
   INVALID_REPLICA_ASSIGNMENT (KIP-1066).
 """
 
@@ -24,7 +23,7 @@ from barnabas.storage.topic_partition import TopicPartition
 def handle(
     context: RequestContext, request: messages.AlterReplicaLogDirsRequest
 ) -> messages.AlterReplicaLogDirsResponse:
-    """Answer each replica by where it lies."""
+    """Start, redirect or cancel each replica's move."""
     errors = {}
     for directory in request.dirs:
         for topic in directory.topics:
@@ -36,7 +35,7 @@ def handle(
 def error_response(
     request: messages.AlterReplicaLogDirsRequest, error: ApiError, version: int
 ) -> messages.AlterReplicaLogDirsResponse:
-    """Every replica failed for the same reason."""
+    """Return the same error for every replica."""
     return _response(
         {
             (topic.name, partition): error.code

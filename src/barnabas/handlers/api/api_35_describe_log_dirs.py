@@ -1,16 +1,15 @@
 """DescribeLogDirs (key 35), v1-5.
 
-Tells what lies in each log directory (KIP-113) and how much room there is (KIP-827).
+Returns the replicas in each log directory (KIP-113) and its total and free space (KIP-827).
 
 Behaviour
-- No topics at all (null) means all replicas; an empty list none, only the directories themselves.
+- Null topics means all replicas. An empty list returns only the directories.
 - Unknown topics and partitions are left out.
-- A directory that failed answers KAFKA_STORAGE_ERROR and hides nothing of the others.
-- offset_lag is what a replica is behind the high watermark; 0 for a leader.
-- A copy that is to become the replica of this directory has its own line, with is_future_key, and as its lag
-  what it still lacks of the log.
+- An offline directory gets KAFKA_STORAGE_ERROR; the others are still described.
+- offset_lag is how far a replica is behind the high watermark; 0 for a leader.
+- A future replica has its own entry with is_future_key. Its lag is relative to the current log's end.
 Versions
-- 3 an error for the whole request; 4 total and usable bytes; 5 cordoned directories (KIP-1066)
+- 3 top-level error; 4 total and usable bytes; 5 cordoned directories (KIP-1066)
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ _UNKNOWN = -1
 
 
 def handle(context: RequestContext, request: messages.DescribeLogDirsRequest) -> None:
-    """Describe every directory, with the replicas that are asked for."""
+    """Describe every directory with its requested replicas."""
     context.run(request, _respond(context, request))
 
 
@@ -47,7 +46,7 @@ def _respond(context: RequestContext, request: messages.DescribeLogDirsRequest) 
 def error_response(
     request: messages.DescribeLogDirsRequest, error: ApiError, version: int
 ) -> messages.DescribeLogDirsResponse:
-    """The answer to a request that failed; versions without an error code tell of no directory."""
+    """Return a top-level error. Versions without that field get an empty list."""
     return messages.DescribeLogDirsResponse(error_code=error.code)
 
 
@@ -75,7 +74,7 @@ def _describe(
     try:
         result.total_bytes, result.usable_bytes = directory.disk.space(directory.path)
     except OSError:
-        # What is unknown is told as -1; a directory that fails is noticed where it is used.
+        # Leave the sizes at -1. A failing directory is detected by its reads and writes.
         return result
     return result
 

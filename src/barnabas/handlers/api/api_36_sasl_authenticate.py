@@ -24,5 +24,4 @@ def handle(context: RequestContext, request: messages.SaslAuthenticateRequest) -
 def error_response(
     request: messages.SaslAuthenticateRequest, error: ApiError, version: int
 ) -> messages.SaslAuthenticateResponse:
-    """The response to a request that failed as a whole."""
     return messages.SaslAuthenticateResponse(error_code=error.code, error_message=error.message)

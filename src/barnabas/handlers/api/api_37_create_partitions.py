@@ -1,10 +1,10 @@
 """CreatePartitions (key 37), v0-3.
 
-Grows topics; new partitions are durable and led when they are answered (KIP-195).
+Adds partitions to topics (KIP-195). They are durable and have leaders before the response is sent.
 
 Behaviour
-- A topic named twice fails with INVALID_REQUEST, the others go on.
-- validate_only answers what would happen.
+- A duplicate topic fails with INVALID_REQUEST; the others are unaffected.
+- validate_only returns the results without creating anything.
 - A standalone broker responds when the partitions are usable; see new_partitions.
 """
 
@@ -23,7 +23,7 @@ from barnabas.security.resources import Operation, Resource
 
 
 def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
-    """Hand what is asked once to the controller."""
+    """Reject duplicates and pass the other topics to the controller."""
     named = Counter(topic.name for topic in request.topics)
     growths = [_growth(topic) for topic in request.topics if named[topic.name] == 1]
     results = context.services.controller.create_partitions(growths, validate_only=request.validate_only)
@@ -49,7 +49,7 @@ def check_whole(context: RequestContext, request: messages.CreatePartitionsReque
 def error_response(
     request: messages.CreatePartitionsRequest, error: ApiError, version: int
 ) -> messages.CreatePartitionsResponse:
-    """Every topic failed for the same reason."""
+    """Return the same error for every topic."""
     return messages.CreatePartitionsResponse(results=[_result(topic.name, error) for topic in request.topics])
 
 

@@ -1,12 +1,12 @@
 """DeleteGroups (key 42), v0-3.
 
-Forgets groups without members, and what they committed.
+Deletes empty groups and their offsets.
 
 Behaviour
-- A group is deleted by records, tombstones of its offsets and of itself; it is answered when they are
-  committed. Thousands of offsets take several batches.
+- The response is sent when the tombstones of the offsets and the group are committed. Thousands of offsets
+  take several batches.
 - A share group loses its state in the share coordinator first.
-- A group with members stays: NON_EMPTY_GROUP. One that is not there is GROUP_ID_NOT_FOUND.
+- A group with members gets NON_EMPTY_GROUP, and a missing one GROUP_ID_NOT_FOUND.
 Versions
 - 3 error messages
 """
@@ -24,7 +24,7 @@ _Result = messages.DeleteGroupsResponseDeletableGroupResult
 
 
 def handle(context: RequestContext, request: messages.DeleteGroupsRequest) -> None:
-    """Delete each group, in its own shard; one that is named twice is deleted once and answered once."""
+    """Delete each group in its shard. A duplicate id gets a single result."""
     groups = context.services.groups
 
     def delete(group_id: str) -> Steps[_Result]:
@@ -57,7 +57,7 @@ def handle(context: RequestContext, request: messages.DeleteGroupsRequest) -> No
 def error_response(
     request: messages.DeleteGroupsRequest, error: ApiError, version: int
 ) -> messages.DeleteGroupsResponse:
-    """Every group failed for the same reason."""
+    """Return the same error for every group."""
     return messages.DeleteGroupsResponse(
         results=[_Result(group_id=group_id, error_code=error.code) for group_id in request.groups_names]
     )

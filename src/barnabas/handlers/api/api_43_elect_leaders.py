@@ -1,13 +1,13 @@
 """ElectLeaders (key 43), v0-2.
 
-Makes preferred or any replicas lead (KIP-183, KIP-460).
+Triggers preferred or unclean leader elections (KIP-183, KIP-460).
 
 Behaviour
 - A partition that has the requested kind of leader gets ELECTION_NOT_NEEDED.
-- Asked for all partitions (null), it returns those that needed an election, in a list of every topic.
-- An unknown kind of election is INVALID_REQUEST, for the request and for each partition.
+- For all partitions (null), every topic is listed, with only the partitions that needed an election.
+- An unknown election type is INVALID_REQUEST, for the request and for each partition.
 Versions
-- 1 kinds of election; 0 knows preferred ones only
+- 1 election types; version 0 has only preferred elections
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -24,7 +24,7 @@ _FIRST_WITH_KINDS = 1
 
 
 def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> messages.ElectLeadersResponse:
-    """Ask the controller for each partition."""
+    """Have the controller run the elections."""
     if request.election_type not in _KINDS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
     topics = request.topic_partitions
@@ -37,7 +37,7 @@ def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> me
 def error_response(
     request: messages.ElectLeadersRequest, error: ApiError, version: int
 ) -> messages.ElectLeadersResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     topics = request.topic_partitions or []
     failed = [
         ElectionResult(topic=topic.topic, partition=number, error=error.code, message=error.message)
@@ -45,7 +45,7 @@ def error_response(
         for number in topic.partitions
     ]
     response = _response([topic.topic for topic in topics], failed)
-    if version >= _FIRST_WITH_KINDS:  # the first that has an error for the whole request
+    if version >= _FIRST_WITH_KINDS:  # v1 also added the top-level error
         response.error_code = error.code
     return response
 

@@ -3,9 +3,9 @@
 Sets, deletes, appends to and subtracts from single configs of a resource (KIP-339).
 
 Behaviour
-- Each resource stands or falls alone; validate_only checks and changes nothing.
-- Broker loggers (KIP-412) are this process's; their levels last until it ends.
-- A change is durable, except for loggers, and in effect when it is answered.
+- Each resource succeeds or fails on its own. validate_only changes nothing.
+- Broker loggers (KIP-412) belong to this process, and their levels last until it exits.
+- A change is durable, except for loggers, and in effect before the response is sent.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -26,7 +26,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.IncrementalAlterConfigsRequest
 ) -> messages.IncrementalAlterConfigsResponse:
-    """Alter loggers here, leave the rest to the controller; answer in request order."""
+    """Alter loggers locally and pass the rest to the controller. Results are in request order."""
     resources = [_alteration(resource) for resource in request.resources]
     kept = [r for r in resources if r.resource_type != ConfigResourceType.BROKER_LOGGER]
     results = iter(
@@ -46,7 +46,7 @@ def handle(
 def error_response(
     request: messages.IncrementalAlterConfigsRequest, error: ApiError, version: int
 ) -> messages.IncrementalAlterConfigsResponse:
-    """Every resource failed for the same reason."""
+    """Return the same error for every resource."""
     return messages.IncrementalAlterConfigsResponse(
         responses=[
             _response(resource.resource_type, resource.resource_name, error) for resource in request.resources

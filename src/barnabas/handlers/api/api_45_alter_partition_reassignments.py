@@ -1,12 +1,12 @@
 """AlterPartitionReassignments (key 45), v0-1.
 
-Says on which brokers a partition's replicas shall lie (KIP-455).
+Reassigns a partition's replicas to other brokers (KIP-455).
 
 Behaviour
-- Each partition has its own result. With one broker, the only right assignment is that broker.
-- Cancelling (null replicas) what is not going on is NO_REASSIGNMENT_IN_PROGRESS.
+- Each partition has its own result. With one broker, the only valid assignment is that broker.
+- Cancelling (null replicas) a partition that is not being reassigned gets NO_REASSIGNMENT_IN_PROGRESS.
 Versions
-- 1 may refuse another number of replicas (KIP-860)
+- 1 can forbid changing the replication factor (KIP-860)
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.AlterPartitionReassignmentsRequest
 ) -> messages.AlterPartitionReassignmentsResponse:
-    """Hand all partitions to the controller."""
+    """Pass all partitions to the controller."""
     wanted = [
         Reassignment(
             topic=topic.name,
@@ -41,7 +41,6 @@ def handle(
 def error_response(
     request: messages.AlterPartitionReassignmentsRequest, error: ApiError, version: int
 ) -> messages.AlterPartitionReassignmentsResponse:
-    """The answer to a request that failed as a whole."""
     failed = [
         ReassignmentResult(
             topic=topic.name, partition=part.partition_index, error=error.code, message=error.message

@@ -1,6 +1,6 @@
 """ListPartitionReassignments (key 46), v0.
 
-Tells which partitions are being moved (KIP-455).
+Lists the ongoing partition reassignments (KIP-455).
 
 Behaviour
 - Null topics mean all. Partitions that are not being moved, unknown ones too, are left out.
@@ -19,7 +19,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.ListPartitionReassignmentsRequest
 ) -> messages.ListPartitionReassignmentsResponse:
-    """List what has replicas to add or to remove."""
+    """List the partitions that have adding or removing replicas."""
     topics: dict[str, messages.ListPartitionReassignmentsResponseOngoingTopicReassignment] = {}
     for name, partition in _asked(context, request):
         if not (partition.adding_replicas or partition.removing_replicas):
@@ -42,7 +42,6 @@ def handle(
 def error_response(
     request: messages.ListPartitionReassignmentsRequest, error: ApiError, version: int
 ) -> messages.ListPartitionReassignmentsResponse:
-    """The answer to a request that failed."""
     partition = messages.ListPartitionReassignmentsResponseOngoingPartitionReassignment
     topics = [
         messages.ListPartitionReassignmentsResponseOngoingTopicReassignment(

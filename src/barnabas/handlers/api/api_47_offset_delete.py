@@ -1,12 +1,12 @@
 """OffsetDelete (key 47), v0.
 
-Deletes committed offsets of a group for topics that none of its members reads (KIP-496).
+Deletes committed offsets of a group for topics that none of its members subscribes to (KIP-496).
 
 Behaviour
-- Topics and partitions that do not exist are UNKNOWN_TOPIC_OR_PARTITION, a subscribed topic is
-  GROUP_SUBSCRIBED_TO_TOPIC; an offset that was not committed is no error.
-- Errors of the whole group: INVALID_GROUP_ID, GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP when its members do not say
-  what they read.
+- Unknown topics and partitions get UNKNOWN_TOPIC_OR_PARTITION, and subscribed topics
+  GROUP_SUBSCRIBED_TO_TOPIC. A missing offset is not an error.
+- Top-level errors: INVALID_GROUP_ID, GROUP_ID_NOT_FOUND, and NON_EMPTY_GROUP if its members are not
+  consumers.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TopicAnswer = messages.OffsetDeleteResponseOffsetDeleteResponseTopic
 
 
 def handle(context: RequestContext, request: messages.OffsetDeleteRequest) -> None:
-    """Delete; answered when it is in the log."""
+    """Respond when the tombstones are committed."""
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     failed = _take_out_unknown(context, request)
@@ -44,12 +44,12 @@ def handle(context: RequestContext, request: messages.OffsetDeleteRequest) -> No
 def error_response(
     request: messages.OffsetDeleteRequest, error: ApiError, version: int
 ) -> messages.OffsetDeleteResponse:
-    """The whole group's error."""
+    """Return a top-level error."""
     return messages.OffsetDeleteResponse(error_code=error.code)
 
 
 def _take_out_unknown(context: RequestContext, request: messages.OffsetDeleteRequest) -> list[TopicAnswer]:
-    """Take out of the request what does not exist, and return its answers."""
+    """Remove unknown partitions from the request and return their errors."""
     failed = []
     for topic in request.topics:
         known = context.services.image.topics.get(topic.name)

@@ -56,7 +56,6 @@ def _matches(request: messages.DescribeClientQuotasRequest, entity: QuotaEntity)
 def error_response(
     request: messages.DescribeClientQuotasRequest, error: ApiError, version: int
 ) -> messages.DescribeClientQuotasResponse:
-    """The response to a request that failed as a whole."""
     return messages.DescribeClientQuotasResponse(
         error_code=error.code, error_message=error.message, entries=None
     )

@@ -54,7 +54,6 @@ def handle(
 def error_response(
     request: messages.AlterClientQuotasRequest, error: ApiError, version: int
 ) -> messages.AlterClientQuotasResponse:
-    """The response to a request that failed as a whole."""
     return messages.AlterClientQuotasResponse(
         entries=[_result(quota_entity(entry.entity), error) for entry in request.entries]
     )

@@ -47,7 +47,6 @@ def handle(context: RequestContext, request: messages.DescribeUserScramCredentia
 def error_response(
     request: messages.DescribeUserScramCredentialsRequest, error: ApiError, version: int
 ) -> messages.DescribeUserScramCredentialsResponse:
-    """The response to a request that failed as a whole."""
     results = [_failed("", error) for _ in request.users or ()]
     return messages.DescribeUserScramCredentialsResponse(
         error_code=error.code, error_message=error.message, results=results

@@ -47,7 +47,6 @@ def handle(
 def error_response(
     request: messages.AlterUserScramCredentialsRequest, error: ApiError, version: int
 ) -> messages.AlterUserScramCredentialsResponse:
-    """The response to a request that failed as a whole."""
     users = sorted({change.name for change in _changes(request)})
     return messages.AlterUserScramCredentialsResponse(results=[_failed(user, error) for user in users])
 

@@ -1,10 +1,10 @@
 """DescribeQuorum (key 55), v0-2.
 
-Tells who leads and who votes in the metadata quorum (KIP-595).
+Returns the leader and voters of the metadata quorum (KIP-595).
 
 Behaviour
-- One node votes, leads and has everything; there are no observers.
-- Only `__cluster_metadata-0` alone may be asked for; anything else is UNKNOWN_TOPIC_OR_PARTITION.
+- This node is the only voter and the leader. There are no observers.
+- The request must name exactly `__cluster_metadata-0`; anything else gets UNKNOWN_TOPIC_OR_PARTITION.
 Versions
 - 1 times of the last fetch; 2 directory ids and the nodes' endpoints (KIP-853)
 """
@@ -26,7 +26,7 @@ _Partition = messages.DescribeQuorumResponsePartitionData
 def handle(
     context: RequestContext, request: messages.DescribeQuorumRequest
 ) -> messages.DescribeQuorumResponse:
-    """Describe the quorum of one."""
+    """Describe the single-node quorum."""
     if not request.topics:
         return messages.DescribeQuorumResponse()
     asked = [
@@ -70,14 +70,13 @@ def handle(
 def error_response(
     request: messages.DescribeQuorumRequest, error: ApiError, version: int
 ) -> messages.DescribeQuorumResponse:
-    """The answer to a request that failed as a whole."""
     return messages.DescribeQuorumResponse(error_code=error.code, error_message=error.message)
 
 
 def _voter(context: RequestContext) -> tuple[bytes, tuple[Endpoint, ...]]:
-    """Return this node's directory id and endpoints, as the voters' record has them (KIP-853).
+    """Return this node's directory id and endpoints from the voters record (KIP-853).
 
-    A quorum of configured voters has no such record; then the controller's registration tells where it is.
+    A static quorum has no such record, so the endpoints come from the controller's registration.
     """
     services = context.services
     voters = services.controller.log.quorum.voters

@@ -1,13 +1,12 @@
 """UpdateFeatures (key 57), v0-2.
 
-Finalises feature levels, all of them or none (KIP-584).
+Updates finalized feature levels atomically (KIP-584).
 
 Behaviour
-- Version 0 says `allow_downgrade` where later ones say how; Apache Kafka's controller passes over it, so a
-  downgrade needs version 1.
-- Below version 2 each feature has a result when all went well; its text is then NONE, as Apache Kafka's is.
+- Version 0's `allow_downgrade` is ignored, as by Apache Kafka's controller, so a downgrade needs version 1.
+- Before version 2, a success has a result per feature with the message "NONE", as in Apache Kafka.
 Versions
-- 1 kinds of downgrade, validate_only; 2 one error for all (KIP-1022)
+- 1 upgrade types, validate_only; 2 only a top-level error (KIP-1022)
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _FIRST_WITHOUT_RESULTS = 2
 def handle(
     context: RequestContext, request: messages.UpdateFeaturesRequest
 ) -> messages.UpdateFeaturesResponse:
-    """Hand all updates to the controller at once."""
+    """Pass all updates to the controller together."""
     updates = [
         FeatureUpdate(feature=key.feature, level=key.max_version_level, upgrade_type=key.upgrade_type)
         for key in request.feature_updates
@@ -43,5 +42,5 @@ def handle(
 def error_response(
     request: messages.UpdateFeaturesRequest, error: ApiError, version: int
 ) -> messages.UpdateFeaturesResponse:
-    """None of the features was changed."""
+    """Return a top-level error. No feature was changed."""
     return messages.UpdateFeaturesResponse(error_code=error.code, error_message=error.message)

@@ -1,10 +1,10 @@
 """DescribeCluster (key 60), v0-2.
 
-Tells the cluster's id and its brokers (KIP-700).
+Returns the cluster id and the brokers (KIP-700).
 
 Behaviour
-- Only brokers can be described through a broker's listener: asked for controllers (v1) it answers
-  MISMATCHED_ENDPOINT_TYPE, for anything else UNSUPPORTED_ENDPOINT_TYPE (KIP-919).
+- A broker listener describes only brokers. The controller endpoint type (v1) gets MISMATCHED_ENDPOINT_TYPE,
+  and any other UNSUPPORTED_ENDPOINT_TYPE (KIP-919).
 Versions
 - 1 endpoint type (KIP-919); 2 fenced brokers (KIP-1073)
 """
@@ -66,5 +66,4 @@ def handle(
 def error_response(
     request: messages.DescribeClusterRequest, error: ApiError, version: int
 ) -> messages.DescribeClusterResponse:
-    """The answer to a request that failed."""
     return messages.DescribeClusterResponse(error_code=error.code, error_message=error.message)

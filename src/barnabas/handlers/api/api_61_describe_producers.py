@@ -1,10 +1,10 @@
 """DescribeProducers (key 61), v0.
 
-Tells the producers a partition remembers, to find hanging transactions (KIP-664).
+Returns the producer state of partitions, for finding hanging transactions (KIP-664).
 
 Behaviour
-- Only a partition's leader knows; others answer NOT_LEADER_OR_FOLLOWER.
-- A producer's sequence is -1 after a transaction marker; without an open transaction its start is -1.
+- A broker that is not the partition's leader returns NOT_LEADER_OR_FOLLOWER.
+- A producer's sequence is -1 after a transaction marker; its transaction start offset is -1 if none is open.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -39,7 +39,7 @@ def handle(
 def error_response(
     request: messages.DescribeProducersRequest, error: ApiError, version: int
 ) -> messages.DescribeProducersResponse:
-    """Every partition failed for the same reason."""
+    """Return the same error for every partition."""
     return messages.DescribeProducersResponse(
         topics=[
             messages.DescribeProducersResponseTopicResponse(

@@ -1,11 +1,11 @@
 """UnregisterBroker (key 64), v0.
 
-Makes the cluster forget a broker that is gone for good (KIP-500).
+Removes the registration of a decommissioned broker (KIP-500).
 
 Behaviour
 - An unknown broker is BROKER_ID_NOT_REGISTERED.
-- The broker that is asked is there, so forgetting it is refused with INVALID_REQUEST; Apache Kafka would
-  forget it and have it register again.
+- The broker that receives the request is alive, so unregistering it gets INVALID_REQUEST. Apache Kafka would
+  unregister it and let it register again.
 """
 
 from __future__ import annotations
@@ -26,5 +26,4 @@ def handle(
 def error_response(
     request: messages.UnregisterBrokerRequest, error: ApiError, version: int
 ) -> messages.UnregisterBrokerResponse:
-    """The answer to a request that failed."""
     return messages.UnregisterBrokerResponse(error_code=error.code, error_message=error.message)

@@ -1,11 +1,11 @@
 """DescribeTransactions (key 65), v0.
 
-Tells what is known of transactional ids (KIP-664).
+Returns the state of transactional ids (KIP-664).
 
 Behaviour
-- An id that is not known is TRANSACTIONAL_ID_NOT_FOUND, each on its own.
-- Partitions are those of a transaction that is not complete; of one that ends, those without a marker yet.
-- The start is -1 when the id has not begun a transaction yet.
+- Each unknown id gets TRANSACTIONAL_ID_NOT_FOUND.
+- The partitions are those of the open transaction; for a prepared one, those still without a marker.
+- The start time is -1 when the id has not begun a transaction yet.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _State = messages.DescribeTransactionsResponseTransactionState
 
 
 def handle(context: RequestContext, request: messages.DescribeTransactionsRequest) -> None:
-    """Describe each id; answered when all are."""
+    """Describe each id, and respond when all are ready."""
     answers: dict[str, _State] = {}
     asked = list(dict.fromkeys(request.transactional_ids))
 
@@ -43,7 +43,7 @@ def handle(context: RequestContext, request: messages.DescribeTransactionsReques
 def error_response(
     request: messages.DescribeTransactionsRequest, error: ApiError, version: int
 ) -> messages.DescribeTransactionsResponse:
-    """Every id failed for the same reason."""
+    """Return the same error for every id."""
     return messages.DescribeTransactionsResponse(
         transaction_states=[_failed(one, error) for one in request.transactional_ids]
     )

@@ -3,13 +3,13 @@
 Lists the transactional ids of this broker (KIP-664).
 
 Behaviour
-- Filters are all to be met; of one that is empty everything passes. States that do not exist are told, and
-  filter out everything when no other state is asked for.
-- The least duration is counted from a transaction's first partition; an id without a transaction has been so
-  for ever.
-- COORDINATOR_LOAD_IN_PROGRESS while some ids are not known yet.
+- All filters must match, and an empty filter matches everything. Unknown states are reported in the response
+  and match nothing.
+- Duration counts from when a transaction's first partition was added. An id without a start time passes any
+  duration filter.
+- COORDINATOR_LOAD_IN_PROGRESS while a shard is loading.
 Versions
-- 1 least duration (KIP-994); 2 a pattern of ids, in RE2's syntax: INVALID_REGULAR_EXPRESSION (KIP-1152)
+- 1 duration filter (KIP-994); 2 a pattern of ids, in RE2's syntax: INVALID_REGULAR_EXPRESSION (KIP-1152)
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _State = messages.ListTransactionsResponseTransactionState
 
 
 def handle(context: RequestContext, request: messages.ListTransactionsRequest) -> None:
-    """List what passes the filters.
+    """List the transactions that match the filters.
 
     Raises:
         ApiError: COORDINATOR_LOAD_IN_PROGRESS, INVALID_REGULAR_EXPRESSION.
@@ -62,7 +62,7 @@ def handle(context: RequestContext, request: messages.ListTransactionsRequest) -
 def error_response(
     request: messages.ListTransactionsRequest, error: ApiError, version: int
 ) -> messages.ListTransactionsResponse:
-    """Nothing is listed."""
+    """Return a top-level error and no transactions."""
     return messages.ListTransactionsResponse(error_code=error.code)
 
 

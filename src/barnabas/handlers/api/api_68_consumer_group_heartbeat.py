@@ -1,15 +1,15 @@
 """ConsumerGroupHeartbeat (key 68), v0-1.
 
-Joins a consumer group, keeps a member in it, tells it which partitions to take and give up, and lets it leave
-(KIP-848).
+Joins, stays in or leaves a consumer group, and returns the member's assignment (KIP-848).
 
 Behaviour
-- Member epoch 0 joins, -1 leaves, -2 leaves for a while (static members); else the epoch of the last answer.
-- Null fields have not changed. The assignment is in the answer when it changed, and when everything was sent.
-- UNSUPPORTED_VERSION (35) where consumer groups are off: the feature group.version is 0, or
-  group.coordinator.rebalance.protocols does not name them.
+- Member epoch 0 joins, -1 leaves, -2 leaves temporarily (static members). Otherwise it is the epoch from the
+  last response.
+- Null fields are unchanged. The response has the assignment if it changed or the request had all fields.
+- UNSUPPORTED_VERSION (35) if consumer groups are disabled: the feature group.version is 0, or
+  group.coordinator.rebalance.protocols omits `consumer`.
 Versions
-- 1 the member's id is the client's to make (KIP-1082), regular expressions
+- 1 client-generated member ids (KIP-1082), regular expressions
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _GROUP_VERSION = "group.version"
 
 
 def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequest) -> None:
-    """Do what the member's epoch says."""
+    """Join, heartbeat or leave, depending on the member epoch."""
     check_enabled(context.services)
     version = context.api_version
     client = group_client(context)
@@ -37,7 +37,7 @@ def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequ
 
 
 def check_enabled(services: Services) -> None:
-    """Let a request of the consumer protocol in.
+    """Check that the consumer protocol is enabled.
 
     Raises:
         ApiError: UNSUPPORTED_VERSION.
@@ -49,5 +49,4 @@ def check_enabled(services: Services) -> None:
 def error_response(
     request: messages.ConsumerGroupHeartbeatRequest, error: ApiError, version: int
 ) -> messages.ConsumerGroupHeartbeatResponse:
-    """The answer to a request that failed."""
     return messages.ConsumerGroupHeartbeatResponse(error_code=error.code, error_message=error.message)

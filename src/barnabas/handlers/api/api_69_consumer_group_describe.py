@@ -1,10 +1,10 @@
 """ConsumerGroupDescribe (key 69), v0-1.
 
-Tells epochs and members of consumer groups, and what each member has and is to have (KIP-848).
+Returns the epochs, members, and current and target assignments of consumer groups (KIP-848).
 
 Behaviour
-- GROUP_ID_NOT_FOUND (69) for groups that are not there or not consumer groups; DescribeGroups is for others.
-- UNSUPPORTED_VERSION (35) where consumer groups are off, as for ConsumerGroupHeartbeat.
+- GROUP_ID_NOT_FOUND (69) for a missing group or one of another type. DescribeGroups covers classic groups.
+- UNSUPPORTED_VERSION (35) if consumer groups are disabled, as for ConsumerGroupHeartbeat.
 Versions
 - 1 whether a member uses the classic protocol (KIP-1099)
 """
@@ -58,7 +58,7 @@ def handle(context: RequestContext, request: messages.ConsumerGroupDescribeReque
 def error_response(
     request: messages.ConsumerGroupDescribeRequest, error: ApiError, version: int
 ) -> messages.ConsumerGroupDescribeResponse:
-    """Every group failed for the same reason."""
+    """Return the same error for every group."""
     return messages.ConsumerGroupDescribeResponse(
         groups=[_failed(group_id, error) for group_id in request.group_ids]
     )

@@ -1,10 +1,10 @@
 """ListConfigResources (key 74), v0-1.
 
-Tells which resources have configs, or could have them (KIP-1142).
+Lists the resources that have or can have configs (KIP-1142).
 
 Behaviour
-- Topics and brokers are listed because they exist, groups and subscriptions because they are configured.
-- No types at all means all of them; an unknown one is UNSUPPORTED_VERSION for the whole request.
+- All topics and brokers are listed, but only those groups and subscriptions that have configs.
+- An empty type list means all types. An unknown type fails the request with UNSUPPORTED_VERSION.
 Versions
 - 0 client metrics subscriptions only (KIP-714); 1 all types
 """
@@ -28,7 +28,7 @@ _ALL = (
 def handle(
     context: RequestContext, request: messages.ListConfigResourcesRequest
 ) -> messages.ListConfigResourcesResponse:
-    """List the resources of each type asked for."""
+    """List the resources of each requested type."""
     if context.api_version == 0:
         kinds: list[int] = [ConfigResourceType.CLIENT_METRICS]
     else:
@@ -47,7 +47,6 @@ def handle(
 def error_response(
     request: messages.ListConfigResourcesRequest, error: ApiError, version: int
 ) -> messages.ListConfigResourcesResponse:
-    """The answer to a request that failed."""
     return messages.ListConfigResourcesResponse(error_code=error.code)
 
 

@@ -3,12 +3,12 @@
 Describes topics page by page, with eligible leader replicas (KIP-966).
 
 Behaviour
-- Topics come in the order of their names; no names at all means all topics.
-- A page holds at most `max.request.partition.size.limit` partitions, less when the client says so, at
-  least one. The cursor names what comes next, and is where the next request begins.
-- A cursor that names a topic that was not asked for, or a negative partition, fails the whole request.
-- Operations are told without being asked for.
-- A standalone broker names no leader for a partition that it has yet to open; see new_partitions.
+- Topics are sorted by name. An empty list means all topics.
+- A page holds at most `max.request.partition.size.limit` partitions, or the client's limit if that is lower,
+  but at least one. The cursor is where the next request starts.
+- A cursor with an unrequested topic or a negative partition fails the whole request.
+- Authorized operations are always included.
+- A standalone broker reports no leader for a partition that it has yet to open; see new_partitions.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def _respond(context: RequestContext, request: messages.DescribeTopicPartitionsR
 def error_response(
     request: messages.DescribeTopicPartitionsRequest, error: ApiError, version: int
 ) -> messages.DescribeTopicPartitionsResponse:
-    """Every topic asked for failed for the same reason."""
+    """Return the same error for every topic."""
     return messages.DescribeTopicPartitionsResponse(
         topics=[
             _Topic(error_code=error.code, name=topic.name, topic_authorized_operations=OPERATIONS_NOT_ASKED)
@@ -78,7 +78,7 @@ def error_response(
 def _names(
     context: RequestContext, request: messages.DescribeTopicPartitionsRequest
 ) -> tuple[list[str], int]:
-    """Return the topics from the cursor on, and the partition to begin the first one with."""
+    """Return the topics from the cursor on, and the first topic's starting partition."""
     topics = context.services.image.topics
     names = sorted({topic.name for topic in request.topics} or topics)
     cursor = request.cursor
@@ -99,7 +99,7 @@ def _names(
 def _describe(
     context: RequestContext, name: str, first_partition: int, count_max: int
 ) -> tuple[_Topic, int | None]:
-    """Return a topic with some of its partitions, and the first that did not fit."""
+    """Describe up to `count_max` partitions of a topic; also return the next partition, if any."""
     topic = context.services.image.topics.get(name)
     if topic is None:
         error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -129,7 +129,7 @@ def _describe(
 
 def _partition(context: RequestContext, partition: PartitionImage, leaderless: Collection[int]) -> _Partition:
     return _Partition(
-        error_code=ErrorCode.NONE,  # as Apache Kafka has it: the leader alone tells that there is none
+        error_code=ErrorCode.NONE,  # as in Apache Kafka, only leader_id -1 shows a missing leader
         partition_index=partition.partition,
         leader_id=NO_LEADER if partition.partition in leaderless else partition.leader,
         leader_epoch=partition.leader_epoch,

@@ -32,5 +32,4 @@ def handle(context: RequestContext, request: messages.ShareGroupHeartbeatRequest
 def error_response(
     request: messages.ShareGroupHeartbeatRequest, error: ApiError, version: int
 ) -> messages.ShareGroupHeartbeatResponse:
-    """The response to a request that failed."""
     return messages.ShareGroupHeartbeatResponse(error_code=error.code, error_message=error.message)

@@ -70,7 +70,7 @@ def handle(context: RequestContext, request: messages.ShareGroupDescribeRequest)
 def error_response(
     request: messages.ShareGroupDescribeRequest, error: ApiError, version: int
 ) -> messages.ShareGroupDescribeResponse:
-    """Every group failed for the same reason."""
+    """Return the same error for every group."""
     return messages.ShareGroupDescribeResponse(groups=[_failed(name, error) for name in request.group_ids])
 
 

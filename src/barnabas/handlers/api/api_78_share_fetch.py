@@ -55,7 +55,7 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
     try:
         session = share_requests.session_of(context, request)
         added = [key for key in batches if key not in session.partitions]
-        if request.is_renew_ack:  # it skips the step that forgets failing partitions
+        if request.is_renew_ack:  # a renewal skips the step that drops failing partitions
             added = [key for key in added if service.loaded(session.group_id, key)]
         if added and request.share_session_epoch != CLOSE_EPOCH and not service.has_room(len(added)):
             yield from service.close(session)
@@ -201,5 +201,4 @@ def _respond(
 def error_response(
     request: messages.ShareFetchRequest, error: ApiError, version: int
 ) -> messages.ShareFetchResponse:
-    """The response to a request that failed as a whole."""
     return messages.ShareFetchResponse(error_code=error.code, error_message=error.message)

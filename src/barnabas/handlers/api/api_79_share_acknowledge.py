@@ -54,5 +54,4 @@ def handle(context: RequestContext, request: messages.ShareAcknowledgeRequest) -
 def error_response(
     request: messages.ShareAcknowledgeRequest, error: ApiError, version: int
 ) -> messages.ShareAcknowledgeResponse:
-    """The response to a request that failed as a whole."""
     return messages.ShareAcknowledgeResponse(error_code=error.code, error_message=error.message)

@@ -119,7 +119,7 @@ def _high_watermark(context: RequestContext, name: str, number: int, done: Done)
 def error_response(
     request: messages.DescribeShareGroupOffsetsRequest, error: ApiError, version: int
 ) -> messages.DescribeShareGroupOffsetsResponse:
-    """Every group failed for the same reason."""
+    """Return the same error for every group."""
     return messages.DescribeShareGroupOffsetsResponse(
         groups=[_failed(one.group_id, error) for one in request.groups]
     )

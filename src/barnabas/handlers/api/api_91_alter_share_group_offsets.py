@@ -63,5 +63,4 @@ def handle(context: RequestContext, request: messages.AlterShareGroupOffsetsRequ
 def error_response(
     request: messages.AlterShareGroupOffsetsRequest, error: ApiError, version: int
 ) -> messages.AlterShareGroupOffsetsResponse:
-    """The response to a request that failed as a whole."""
     return messages.AlterShareGroupOffsetsResponse(error_code=error.code, error_message=error.message)

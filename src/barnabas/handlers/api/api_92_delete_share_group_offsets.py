@@ -52,5 +52,4 @@ def handle(context: RequestContext, request: messages.DeleteShareGroupOffsetsReq
 def error_response(
     request: messages.DeleteShareGroupOffsetsRequest, error: ApiError, version: int
 ) -> messages.DeleteShareGroupOffsetsResponse:
-    """The response to a request that failed as a whole."""
     return messages.DeleteShareGroupOffsetsResponse(error_code=error.code, error_message=error.message)

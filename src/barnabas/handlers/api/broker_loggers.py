@@ -1,10 +1,10 @@
-"""The broker's loggers as configs: which there are, at which level, and changing that (KIP-412).
+"""Lists and changes the broker's log levels as configs (KIP-412).
 
-Logger names are this broker's own, its Python modules, under Kafka's level names; only the request log has
-Kafka's name. Loggers belong to the process, so brokers that share one share them, as they do in a JVM.
-Nothing is remembered over a restart.
+Loggers are named after Python modules and use Kafka's level names; only the request and authorizer logs have
+Kafka's logger names. Loggers belong to the process, so brokers in one process share them, as in a JVM. Levels
+are not persisted.
 
-The names stand in a table, since modules are imported when they are needed: a level must be settable before.
+The names are listed in a table because modules are imported lazily, and a level must be settable earlier.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -109,7 +109,7 @@ MODULES: Final = (
 """Every module of the broker that logs."""
 
 _LEVELS: Final = {"TRACE": 5, "DEBUG": 10, "INFO": 20, "WARN": 30, "ERROR": 40, "FATAL": 50}
-"""Kafka's names for the numbers of `logging`, which has no TRACE of its own."""
+"""Kafka's level names mapped to `logging` levels, which lack TRACE."""
 _NOT_SET: Final = 0
 
 
@@ -124,10 +124,10 @@ def logger_levels() -> dict[str, str]:
 def alter_loggers(
     resource_name: str, node_id: int, alterations: Sequence[ConfigAlteration], *, validate_only: bool
 ) -> None:
-    """Set or reset levels; all of them or none.
+    """Set or reset levels, all or none.
 
     Args:
-        resource_name: the id of the broker whose loggers are meant.
+        resource_name: the broker id, which must be `node_id`.
     Raises:
         ApiError: INVALID_REQUEST, INVALID_CONFIG.
     """
@@ -148,7 +148,7 @@ def _logger(name: str) -> logging.Logger:
 
 
 def _known() -> set[str]:
-    """Return the modules that log, the packages above them, and the logs of requests and denials."""
+    """Return all logger names: modules, their parent packages, and the request and authorizer logs."""
     found = {LOGGER_NAME, "kafka.authorizer.logger"}
     for name in MODULES:
         parts = name.split(".")
@@ -157,7 +157,7 @@ def _known() -> set[str]:
 
 
 def _level_name(level: int) -> str:
-    """Return the Kafka level that lets through what `level` does."""
+    """Return the Kafka level name that is equivalent to a `logging` level."""
     return next((name for name, number in _LEVELS.items() if level <= number), "FATAL")
 
 

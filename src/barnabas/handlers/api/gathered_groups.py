@@ -1,4 +1,4 @@
-"""Requests about several groups: each is answered by its own shard, and all answers go out together."""
+"""Sends a multi-group request to each group's shard and gathers the results."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from barnabas.base.errors import ApiError
 Part = TypeVar("Part")
 
 Ask = Callable[[str, Callable[[Part], None], Callable[[ApiError], None]], None]
-"""Asks a group's shard: (group id, how it is answered, how it fails); one of the two is called, once."""
+"""Queries a group's shard: (group id, on result, on error). Exactly one callback is called, once."""
 
 GROUP_OPERATIONS: Final = sum(1 << operation for operation in (3, 6, 8, 10, 11))
-"""READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS (KIP-430): all, since there is no authorizer."""
+"""READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS (KIP-430), before filtering by ACLs."""
 
 
 def ask_all(
@@ -22,10 +22,10 @@ def ask_all(
     failed: Callable[[str, ApiError], Part],
     done: Callable[[list[Part]], None],
 ) -> None:
-    """Ask for every group and hand the answers on, in the order of the request, when the last is there.
+    """Query every group, then call `done` with the results in request order.
 
     Args:
-        failed: makes the answer for a group that could not be asked.
+        failed: builds the result for a group that failed.
         done: called once, perhaps before this returns.
     """
     parts: list[Part | None] = [None] * len(group_ids)

@@ -1,4 +1,4 @@
-"""What the handlers of group requests share: who asks, and the way to the group's shard and back."""
+"""Shared code of the group handlers: client identity and running operations on a shard."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _IPV6_GROUPS = 8
 
 
 def group_client(context: RequestContext) -> GroupClient:
-    """Return who sent a request, as groups remember it."""
+    """Return the request's client identity, as the group coordinator stores it."""
     may_describe = None
     if context.services.authorizer is not None:
         may_describe = partial(context.allows, Operation.DESCRIBE, Resource.TOPIC, quiet=True)
@@ -33,9 +33,9 @@ def group_client(context: RequestContext) -> GroupClient:
 
 
 def java_host(host: str) -> str:
-    """Return an address as Java writes it: all eight groups of IPv6, IPv4 that came by way of IPv6 as such.
+    """Format an address as Java does: IPv6 with all eight groups, and IPv4-mapped IPv6 as IPv4.
 
-    Groups keep their members' hosts in the log, and tools show them.
+    Member hosts are stored in the log and shown by tools.
     """
     if ":" not in host:
         return host
@@ -55,9 +55,9 @@ def java_host(host: str) -> str:
 def respond_once(
     context: RequestContext, group_id: str = "", error_response: Callable[[ApiError], Message] | None = None
 ) -> Callable[[Message], None]:
-    """Return a reply for an operation that keeps it: a commit timeout may have answered the request first.
+    """Return a reply callback that ignores repeats, since a commit timeout may have responded first.
 
-    A client that lost its permission during the wait learns nothing of the group.
+    A client that lost its permission while waiting gets GROUP_AUTHORIZATION_FAILED instead.
     """
     context.client_id = context.client_id[:KEPT_NAME_CHARS_MAX]
     pending = [context]

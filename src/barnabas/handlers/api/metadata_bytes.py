@@ -1,9 +1,9 @@
-"""Metadata responses put together from the bytes of their topics.
+"""Assembles Metadata responses from pre-encoded topics.
 
-A topic is encoded once for each version that clients speak and kept with its image, which dies when the topic
-or a broker changes; so an answer about ten thousand partitions is a join. The rest of a response is encoded
-with no topics in it, and cut open where they belong: what stands behind the topics has one size in each
-version. An encoder of our own for topics was rejected: it would have to be kept equal to the generated one.
+A topic is encoded once per request version and cached on its image until the topic or a broker changes, so a
+response with ten thousand partitions is just a join. The rest of the response is encoded without topics and
+split where they belong, which works because the fields after them have a fixed size in each version. A
+hand-written topic encoder would have to be kept in sync with the generated one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _NO_TOPICS: Final = messages.MetadataResponse()
 
 
 def _tail_bytes(version: int) -> int:
-    """Return how much stands behind the topics: authorized operations, error code, tagged fields."""
+    """Return the size of the fields after the topics: authorized operations, error code and tags."""
     return (
         4 * (version in _CLUSTER_OPERATIONS_VERSIONS)
         + 2 * (version >= _FIRST_WITH_ERROR)
@@ -36,7 +36,7 @@ def _count(count: int, version: int) -> bytes:
 
 
 def encode_topic(topic: messages.MetadataResponseMetadataResponseTopic, version: int) -> bytes:
-    """Return a topic's bytes as they stand in a response."""
+    """Return a topic's bytes as they appear in a response."""
     around = len(_NO_TOPICS.encode(version))
     whole = messages.MetadataResponse(topics=[topic]).encode(version)
     tail = _tail_bytes(version)
@@ -44,7 +44,7 @@ def encode_topic(topic: messages.MetadataResponseMetadataResponseTopic, version:
 
 
 def encode_response(response: messages.MetadataResponse, topics: Sequence[bytes], version: int) -> bytes:
-    """Return the body of `response` with encoded topics in place of its own, which must be none."""
+    """Encode `response`, which must have no topics, with the pre-encoded `topics` inserted."""
     assert not response.topics
     empty = response.encode(version)
     end = len(empty) - _tail_bytes(version)

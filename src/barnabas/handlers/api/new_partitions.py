@@ -35,6 +35,6 @@ def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -
 def respond_when_open(
     context: RequestContext, names: Iterable[str], timeout_ms: int, response: Message
 ) -> Steps[None]:
-    """Respond once the topics are usable, or after half the timeout so that the client still listens."""
+    """Respond once the topics are usable, or after half the timeout, before the client gives up."""
     yield from open_created(context, names, context.received_us // 1000 + timeout_ms // 2)
     context.respond(response)

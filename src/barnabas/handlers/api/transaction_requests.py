@@ -1,4 +1,4 @@
-"""What the handlers of transaction requests share."""
+"""Shared code of the transaction handlers."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Final
 from barnabas.base.errors import ErrorCode
 
 TRANSACTIONS_KIP_890: Final = 2
-"""The transaction.version of a client whose request only exists since KIP-890."""
+"""The transaction.version implied by request versions that were added in KIP-890."""
 
 
 def told_error(code: ErrorCode, *, is_fencing_known: bool) -> ErrorCode:
-    """Return the code for a client; before KIP-588 they knew PRODUCER_FENCED by another name.
+    """Map PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for clients that predate KIP-588.
 
     Args:
-        is_fencing_known: whether the request is of a version that came with or after KIP-588.
+        is_fencing_known: whether the request version supports PRODUCER_FENCED.
     """
     if code is ErrorCode.PRODUCER_FENCED and not is_fencing_known:
         return ErrorCode.INVALID_PRODUCER_EPOCH

@@ -1,4 +1,4 @@
-"""Decides the topics of a large request in steps, so that the checks that follow find them cached.
+"""Authorizes the topics of a large request in steps, so that later checks hit the cache.
 
 This is for the APIs that are neither divided into chunks nor handled in steps.
 """

@@ -29,7 +29,7 @@ def denial(resource: Resource) -> ApiError:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A permission. Called with a request, it is a guard; `verdict` judges one entry of an array.
+    """A permission. It acts as a guard when called with a request; `verdict` checks one array entry.
 
     Attributes:
         field: holds the resource's name, unless the entry is itself a name.

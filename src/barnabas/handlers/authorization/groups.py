@@ -69,7 +69,7 @@ def assigned_topics(context: RequestContext, _: Any) -> Amend:
 
 
 def _offsets(need: Need, failed: Callable[[Any, ApiError], Any]) -> Guard:
-    """Return a guard of one group's offsets: named topics are rejected, and without names they are hidden."""
+    """Return a guard for one group's offsets. Denied topics fail if named, and are hidden otherwise."""
 
     def guard(context: RequestContext, entry: Any) -> Amend:
         add_rejected = each("topics", "topics", need.verdict, failed)(context, entry)

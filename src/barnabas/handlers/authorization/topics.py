@@ -38,7 +38,7 @@ def created_configs(context: RequestContext, _: Any) -> Amend:
 
 
 def deletion(context: RequestContext, entry: Any) -> ApiError | None:
-    """Only a client that may describe a topic learns whether it exists, or the name of its id."""
+    """Authorize a deletion. Revealing a topic's existence, or the name for an id, needs Describe."""
     image, name = context.services.image, entry if isinstance(entry, str) else entry.name
     if error := topic(Operation.DESCRIBE).verdict(context, entry):
         return error

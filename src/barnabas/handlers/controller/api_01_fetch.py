@@ -38,5 +38,4 @@ def handle(context: RequestContext, request: messages.FetchRequest) -> None:
 
 
 def error_response(request: messages.FetchRequest, error: ApiError, version: int) -> messages.FetchResponse:
-    """The response to a request that failed as a whole."""
     return messages.FetchResponse(error_code=error.code)

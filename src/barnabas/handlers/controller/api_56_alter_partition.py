@@ -44,5 +44,4 @@ def handle(
 def error_response(
     request: messages.AlterPartitionRequest, error: ApiError, version: int
 ) -> messages.AlterPartitionResponse:
-    """The response to a request that failed as a whole."""
     return messages.AlterPartitionResponse(error_code=error.code)

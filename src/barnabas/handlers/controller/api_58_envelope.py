@@ -40,5 +40,4 @@ def _principal(serialized: bytes) -> str:
 def error_response(
     request: messages.EnvelopeRequest, error: ApiError, version: int
 ) -> messages.EnvelopeResponse:
-    """The response to a request that failed as a whole."""
     return messages.EnvelopeResponse(error_code=error.code)

@@ -39,5 +39,4 @@ def handle(context: RequestContext, request: messages.FetchSnapshotRequest) -> m
 def error_response(
     request: messages.FetchSnapshotRequest, error: ApiError, version: int
 ) -> messages.FetchSnapshotResponse:
-    """The response to a request that failed as a whole."""
     return messages.FetchSnapshotResponse(error_code=error.code)

@@ -34,5 +34,4 @@ def handle(
 def error_response(
     request: messages.BrokerRegistrationRequest, error: ApiError, version: int
 ) -> messages.BrokerRegistrationResponse:
-    """The response to a request that failed as a whole."""
     return messages.BrokerRegistrationResponse(error_code=error.code)

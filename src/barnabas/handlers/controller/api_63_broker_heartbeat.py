@@ -18,5 +18,4 @@ def handle(
 def error_response(
     request: messages.BrokerHeartbeatRequest, error: ApiError, version: int
 ) -> messages.BrokerHeartbeatResponse:
-    """The response to a request that failed as a whole."""
     return messages.BrokerHeartbeatResponse(error_code=error.code)

@@ -21,5 +21,4 @@ def handle(
 def error_response(
     request: messages.AllocateProducerIdsRequest, error: ApiError, version: int
 ) -> messages.AllocateProducerIdsResponse:
-    """The response to a request that failed as a whole."""
     return messages.AllocateProducerIdsResponse(error_code=error.code)

@@ -38,5 +38,4 @@ def handle(
 def error_response(
     request: messages.AssignReplicasToDirsRequest, error: ApiError, version: int
 ) -> messages.AssignReplicasToDirsResponse:
-    """The response to a request that failed as a whole."""
     return messages.AssignReplicasToDirsResponse(error_code=error.code)

@@ -20,7 +20,7 @@ class ControllerServices(Services):
 
 
 def services_of(context: RequestContext, cluster_id: str | None = None) -> ControllerServices:
-    """Return the controller's parts, or raise INCONSISTENT_CLUSTER_ID if another cluster was meant."""
+    """Return the controller's services, or raise INCONSISTENT_CLUSTER_ID for another cluster's id."""
     assert isinstance(context.services, ControllerServices)
     if cluster_id not in (None, context.services.cluster_id):
         raise ApiError(ErrorCode.INCONSISTENT_CLUSTER_ID)
