@@ -144,4 +144,7 @@ librdkafka reads no larger response.
 """
 
 FETCH_DAMAGE_REMEMBERED_MAX = 1024
-"""Damaged places that were logged and counted once (fetch.verify.crc), the oldest forgotten first."""
+"""Corrupt positions remembered, so that each is logged and counted once (fetch.verify.crc).
+
+The oldest is evicted first.
+"""
