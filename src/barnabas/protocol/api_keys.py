@@ -1,7 +1,6 @@
-"""API keys by name, and which header a request and its response carry.
+"""The API keys, and the header versions of their requests and responses.
 
-The numbers stand in the catalogue too; the enum repeats them so that code can say ApiKey.FETCH and a type
-checker knows it (a test compares both).
+The enum repeats the catalogue's numbers so that type checkers know ApiKey.FETCH. A test compares the two.
 """
 
 from enum import IntEnum
@@ -11,7 +10,7 @@ from barnabas.protocol.messages import BY_KEY
 
 
 class ApiKey(IntEnum):
-    """The APIs of Apache Kafka 4.4 under its own names; 4 to 7 went with ZooKeeper."""
+    """The APIs of Apache Kafka 4.4, under its names. Keys 4 to 7 were removed with ZooKeeper."""
 
     PRODUCE = 0
     FETCH = 1
@@ -112,7 +111,7 @@ _NEVER = 1 << 16
 
 
 class _FlexibleFrom(dict[int, int]):
-    """Remembers what was looked up, so that a hot look-up is a dict's."""
+    """A lazily filled cache, so that a lookup on the hot path is a plain dict access."""
 
     def __missing__(self, api_key: int) -> int:
         first = BY_KEY[api_key].flexible_from
@@ -121,7 +120,7 @@ class _FlexibleFrom(dict[int, int]):
 
 
 FLEXIBLE_FROM: Final[dict[int, int]] = _FlexibleFrom()
-"""The first flexible version of each API, beyond int16 where there is none."""
+"""Each API's first flexible version, or a value above any int16 if it has none."""
 
 
 def request_header_version(api_key: int, api_version: int) -> int:
@@ -136,8 +135,8 @@ def request_header_version(api_key: int, api_version: int) -> int:
 def response_header_version(api_key: int, api_version: int) -> int:
     """Return 0, or 1 (with tagged fields) for flexible versions.
 
-    ApiVersions always answers with 0: a client that asked with a version the broker does not know must
-    still be able to read the answer (KIP-511).
+    ApiVersions always uses 0, so that a client that sent a version unknown to the broker can still read the
+    response (KIP-511).
 
     Raises:
         KeyError: no such API.

@@ -1,11 +1,10 @@
 """CRC-32C, the checksum of record batches, producer snapshots and quorum state.
 
-The `crc32c` package computes it with the processor's own instruction over anything that has a buffer,
-and continues from an earlier value. Importing that package, however, reads its metadata through
-importlib.metadata to learn its own version, which costs more than the rest of a broker's start. So the
-extension module inside the package is loaded by its path, without running the package's __init__;
-where that fails (another layout, a zip import) the package itself is imported. zlib's and cramjam's
-checksums are CRC-32 of another polynomial, google-crc32c takes bytes only.
+The `crc32c` package uses the CPU's CRC instruction, accepts any buffer and can continue from an earlier
+value. But its __init__ reads its version through importlib.metadata, which takes longer than the rest of
+startup. So its extension module is loaded by path, and the package is imported only if that fails (another
+layout, a zip import). zlib and cramjam compute CRC-32 with another polynomial, and google-crc32c accepts only
+bytes.
 """
 
 import importlib.machinery
@@ -19,7 +18,7 @@ Crc32c = Callable[[bytes | bytearray | memoryview, int], int]
 
 
 def _load_extension() -> ModuleType | None:
-    """Return the package's extension module, loaded by path; None when it lies elsewhere."""
+    """Load the package's extension module by path; return None if that fails."""
     loaded = sys.modules.get("crc32c")
     if loaded is not None:
         return loaded

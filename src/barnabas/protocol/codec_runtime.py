@@ -1,9 +1,9 @@
-"""What compiled codecs call when they run: varints, tagged fields, faults and their text.
+"""Runtime support for generated codecs: varints, tagged fields and error messages.
 
-Generated code holds no error handling of its own beyond the checks. A fault surfaces as one of a few
-exception types; only then the traceback is asked which generated line failed, the line tells the field
-and the frame's locals the offset. So a good message pays nothing for good error texts. The alternative,
-passing names and offsets to every check, made decoding a third slower.
+Generated code has checks but no error handling. When one of a few exception types is raised, the traceback
+gives the generated line, which identifies the field, and the frame's locals give the offset. So valid
+messages pay nothing for precise errors. Passing names and offsets to every check made decoding a third
+slower.
 """
 
 import struct
@@ -24,7 +24,7 @@ _TWO_BYTES = struct.Struct("BB")
 _JOINED_MAX = 16_384
 _INT32_MAX = 0x7FFF_FFFF
 PART_BYTES_MIN = 16 * 1024
-"""Parts of at least this size are not copied into their neighbours: a join costs more than an iovec."""
+"""Parts of at least this size are sent separately, because copying them costs more than an iovec."""
 
 NO_TAG = 1 << 32
 """Above every tag."""
@@ -34,7 +34,7 @@ VARINTS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 
 
 class Fault(Exception):  # noqa: N818  # never leaves this package: it becomes a DecodeError or ValueError
-    """A check of generated code failed; its text lacks message, field and offset."""
+    """A check in generated code failed. The message name, field and offset are added later."""
 
 
 class _BudgetFault(Fault):
@@ -42,17 +42,17 @@ class _BudgetFault(Fault):
 
 
 class VersionCompiler(Protocol):
-    """What makes the codecs of a message."""
+    """Compiles the codecs of one message."""
 
     def compile_version(self, version: int) -> Codec:
         """Return the codec to use for a version; ValueError when there is no such version."""
 
     def generate(self, version: int) -> Codec:
-        """Return the generated codec, behind any that is written by hand."""
+        """Return the generated Python codec, even if there is a native one."""
 
 
 class CodecTable(dict[int, Codec]):
-    """Codecs of one message by version, compiled when first asked for."""
+    """One message's codecs by version, compiled on first use."""
 
     __slots__ = ("compiler",)
 
@@ -66,7 +66,7 @@ class CodecTable(dict[int, Codec]):
 
 
 def read_varint(buffer: memoryview, position: int) -> tuple[int, int]:
-    """Return the unsigned varint at `position` and the position behind it.
+    """Return the unsigned varint at `position` and the position after it.
 
     Raises:
         Fault: longer than 5 bytes or above 2**31 - 1.
@@ -91,10 +91,10 @@ def read_varint(buffer: memoryview, position: int) -> tuple[int, int]:
 
 
 def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
-    """Return a compact length of several bytes and the position behind it.
+    """Return a multi-byte compact length and the position after it.
 
     Args:
-        position: behind the first byte, which the caller has looked at.
+        position: after the first byte, which the caller has already read.
     """
     if buffer[position] < 0x80:  # two bytes, as for a small batch
         return (buffer[position - 1] & 0x7F | buffer[position] << 7) - 1, position + 1
@@ -129,7 +129,7 @@ def bad_length(length: int, left: int) -> NoReturn:
 
 
 def bad_count(count: int, left: int, budget: int) -> NoReturn:
-    """Raise the fault of an array count that cannot be true, or is beyond the budget."""
+    """Raise the fault for an array count that is impossible or exceeds the budget."""
     if count == -1:
         raise Fault("null where the version allows none")
     if count < 0:
@@ -141,7 +141,7 @@ def bad_count(count: int, left: int, budget: int) -> NoReturn:
 
 
 def bad_tag_size(excess: int) -> NoReturn:
-    """Raise the fault of a tagged field whose size is not its content's."""
+    """Raise the fault for a tagged field whose declared size does not match its content."""
     raise Fault(
         f"the content is {abs(excess)} bytes {'longer' if excess > 0 else 'shorter'} than the field's size"
     )
@@ -166,7 +166,7 @@ def not_in_version() -> NoReturn:
 def read_unknown_tags(
     buffer: memoryview, position: int, budget: int
 ) -> tuple[list[tuple[int, bytes]], int, int]:
-    """Return a section of tagged fields as they are, the position behind it and the budget left."""
+    """Return the undecoded tagged fields, the position after them and the remaining budget."""
     end = len(buffer)
     count, position = read_varint(buffer, position)
     budget -= count
@@ -200,12 +200,12 @@ def write_unknown_tags(
 
 
 def sorted_tags(tags: list[tuple[int, bytes]] | None) -> list[tuple[int, bytes]]:
-    """Return unknown tags in the order of their numbers, as they must stand on the wire."""
+    """Return unknown tags sorted by number, as the wire format requires."""
     return sorted(tags, key=lambda item: item[0]) if tags else []
 
 
 def write_only_tags(write: Callable[[Any], object], tags: list[tuple[int, bytes]]) -> None:
-    """Write a section of tagged fields of which the version defines none."""
+    """Write the tagged fields of a struct that has no known ones in this version."""
     write(write_varint(len(tags)))
     write_unknown_tags(write, sorted_tags(tags), 0, NO_TAG)
 
@@ -216,7 +216,7 @@ def tag_head(tag: int, parts: Sequence[Buffer | FileSlice], start: int) -> bytes
 
 
 def _join_many(parts: list[Any]) -> bytes:
-    """One join holds the GIL throughout and takes 80 bytes per part."""
+    """Join in chunks, because a single join holds the GIL throughout and takes 80 bytes per part."""
     return b"".join(
         [b"".join(parts[start : start + _JOINED_MAX]) for start in range(0, len(parts), _JOINED_MAX)]
     )
@@ -233,7 +233,7 @@ def join_parts(parts: list[Any]) -> bytes:
 
 
 def pieces(parts: list[Any], cuts: Sequence[int], prefix: bytes) -> list[Buffer | FileSlice]:
-    """Return prefix and parts, neighbours joined, except those at the positions `cuts`.
+    """Join the prefix and adjacent parts, leaving the parts at the indexes `cuts` separate.
 
     An empty FileSlice is released and left out.
     """
@@ -243,10 +243,10 @@ def pieces(parts: list[Any], cuts: Sequence[int], prefix: bytes) -> list[Buffer 
     joined: list[Buffer | FileSlice] = []
     start = 0
     for cut in cuts:
-        stop = cut + 1  # behind the prefix
+        stop = cut + 1  # the prefix shifts the indexes
         part = parts[stop]
         if not len(part):
-            # A part of no bytes stays among its neighbours; there a slice would be no bytes-like.
+            # An empty part is joined with its neighbours, so an empty slice must become bytes.
             part.release()
             parts[stop] = b""
             continue
@@ -260,17 +260,17 @@ def pieces(parts: list[Any], cuts: Sequence[int], prefix: bytes) -> list[Buffer 
 
 
 FAULTS = (Fault, struct.error, IndexError, UnicodeDecodeError)
-"""What a decoder's checks and calls raise when the bytes are wrong."""
+"""The exceptions that a generated decoder raises for malformed input."""
 
 ENCODE_FAULTS = (Fault, struct.error, TypeError, AttributeError, UnicodeEncodeError, OverflowError)
-"""What an encoder's calls raise when a value does not fit its field."""
+"""The exceptions that a generated encoder raises for a value that does not fit its field."""
 
 
 def _where(error: BaseException, code: CodeType, paths: Sequence[str]) -> tuple[str, int | None]:
     """Return field and offset of the generated line that failed.
 
     Args:
-        code: of the function around the codec; its lines follow the function's first.
+        code: the function that wraps the codec; the codec starts on its second line.
     """
     step: TracebackType | None = error.__traceback__
     last = code.co_firstlineno + len(paths)
@@ -287,7 +287,7 @@ def _where(error: BaseException, code: CodeType, paths: Sequence[str]) -> tuple[
 
 
 def fault_reason(error: BaseException) -> str:
-    """Return in words what one of FAULTS says of the bytes."""
+    """Return a readable reason for one of FAULTS."""
     if isinstance(error, struct.error | IndexError):
         return "the bytes end early"
     return str(error)

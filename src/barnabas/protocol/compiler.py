@@ -1,11 +1,11 @@
-"""Makes classes and codecs of a message out of its specification, when they are first used.
+"""Compiles a message's classes and codecs from its specification, on first use.
 
-Classes are compiled from generated source as a person would write them, then share one codec table per
-message. Codecs are compiled per version; versions that differ in nothing share one function. Generated
-source is kept where tracebacks and debuggers look for it: at the loader of the code's globals.
+A message's classes are compiled from generated source and share its codec tables. Codecs are compiled per
+version, and versions with the same layout share one function. The source is available to tracebacks and
+debuggers through the `__loader__` in the code's globals.
 
-Generating and compiling takes a millisecond each. What every start needs, thirty of them, therefore stands
-generated in `start_codecs`, which is compiled when the package is installed.
+Generating and compiling takes a millisecond each, so the thirty that every startup needs are pregenerated in
+`start_codecs`, which is byte-compiled at installation.
 
 The most frequent messages are decoded by the C extension where it is built (`native_decoder`).
 
@@ -50,11 +50,11 @@ if TYPE_CHECKING:
     from barnabas.protocol.source_writer import SourceWriter
 
 MODULE = "barnabas.protocol.messages"
-"""Where the classes appear to live."""
+"""The `__module__` of the generated classes."""
 
 
 class GeneratedSource:
-    """What linecache asks, as it would ask the loader of a zip file, for lines that are in no file."""
+    """A minimal module loader, from which linecache gets generated source that is in no file."""
 
     __slots__ = ("_lines",)
 
@@ -109,7 +109,7 @@ def make_classes(head: MessageHead) -> dict[str, type[Struct]]:
 
 
 def _layout(message: MessageSpec, version: int) -> tuple[bool, ...]:
-    """Return what tells the encodings of two versions of a message apart."""
+    """Return a key that is equal for versions of a message that are encoded identically."""
     facts = [version in message.head.flexible]
     for spec in message.structs:
         for field in spec.fields:
@@ -192,7 +192,7 @@ class CodecCompiler:
         describe = decode_error if self._decoding else encode_error
         title = f"{self._head.name} v{version}"
 
-        paths: list[str] = []  # which field each line serves: needed with the first fault, then kept
+        paths: list[str] = []  # the field of each generated line, computed at the first error
 
         def fail(error: BaseException) -> DecodeError | ValueError:
             if not paths:

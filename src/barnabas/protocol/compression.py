@@ -1,16 +1,15 @@
-"""The codecs of record batches, each decompressed within a bound.
+"""Compresses record batches, and decompresses them within a size limit.
 
-Kafka compresses the records section of a batch as one stream: gzip; snappy in the framing of
-snappy-java; lz4 frames; zstd frames. A batch tells nothing about its unpacked size, so a megabyte on
-the wire may ask for gigabytes. Decompression therefore first works out, without unpacking, what the
-stream can amount to (compression_sizes.py), refuses what is above the bound, and unpacks into a buffer
-of that size, which cramjam never grows.
+Kafka compresses a batch's records as one stream: gzip, snappy in snappy-java's framing, lz4 frames or zstd
+frames. A batch does not state its decompressed size, so a megabyte may expand to gigabytes. Decompression
+therefore first bounds the size from the framing (compression_sizes.py), refuses a stream above the limit, and
+then decompresses into a buffer of that size, which cramjam never grows.
 
 Everything that Kafka's Java libraries read is read here too. They are more lenient than other clients'
 decoders, so `decode` also reports whether the framing is portable. A leader recompresses what is not.
 
-cramjam holds all codecs but the gzip compressor, where zlib is twice as fast at the default level. It
-is imported on first use: 4 MB of code that a broker of uncompressed batches never needs.
+cramjam provides everything but the gzip compressor, where zlib is twice as fast at the default level. Its 4
+MB of code are imported on first use, so a broker without compressed batches never loads them.
 """
 
 import zlib
@@ -37,7 +36,7 @@ from barnabas.protocol.compression_sizes import (
 from barnabas.system.disk import Buffer
 
 _GZIP_WINDOW_BITS = 31  # 15 bits of window, and 16: with gzip's header and trailer
-_GZIP_PIECE_BYTES = 1024  # unpacks to about a megabyte at most
+_GZIP_PIECE_BYTES = 1024  # decompresses to about a megabyte at most
 _GZIP_LIKELY_RATIO_MAX = 64
 _GZIP_TRAILER = Struct("<II")
 _SNAPPY_BLOCK_BYTES = 32 * 1024
@@ -49,9 +48,9 @@ _LZ4_FRAME_HEADER = b"\x04\x22\x4d\x18\x60\x40\x82"
 _LZ4_END_MARK = bytes(4)
 _U32 = Struct("<I")
 _U32_BIG = Struct(">I")
-# A window that every zstd reader must support: allowed under smaller bounds as well.
+# Every zstd decoder must support this window size, so it is allowed even under a smaller limit.
 _ZSTD_WINDOW_BYTES_FREE = 8 * 1024 * 1024
-# What cramjam says when its output buffer is full or its input ends; there is no type or code to tell it by.
+# cramjam's messages for a full output buffer and for truncated input. It has no error type or code for them.
 _BUFFER_FULL = "failed to write whole buffer"
 _ZSTD_TRUNCATED = "incomplete frame"
 
@@ -67,7 +66,7 @@ class Codec(IntEnum):
 
 
 class DecompressedTooLargeError(DecodeError):
-    """A stream that unpacks to more than the bound."""
+    """A stream that decompresses to more than the limit."""
 
 
 LEVEL_RANGES: dict[Codec, tuple[int, int, int]] = {
@@ -106,10 +105,9 @@ def compress(codec: Codec, data: Buffer, level: int | None = None) -> bytes:
 
 
 def decode(codec: Codec, data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
-    """Unpack a records section within a bound, and tell whether all common clients can read its framing.
+    """Decompress records within a limit; also return whether all common clients can read the framing.
 
-    The output never grows above the bound. zstd may also hold its history window while it works, which
-    is refused above the bound too.
+    The output never exceeds the limit. zstd also needs memory for its window, which has the same limit.
 
     Raises:
         DecompressedTooLargeError: more than `bytes_max`.
@@ -159,7 +157,7 @@ def _cramjam() -> Any:
 
 
 def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max: int) -> bytearray:
-    """Unpack into a buffer of the smaller of the two sizes, which the codec cannot make larger."""
+    """Decompress into a fixed buffer of the smaller of the two sizes."""
     output = bytearray(min(size_max, bytes_max))
     try:
         size: int = module.decompress_into(data, output)
@@ -172,7 +170,7 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
 
 
 def _decode_gzip(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Unpack gzip members, and ignore what follows them. Only a single member is portable."""
+    """Decompress gzip members, ignoring any trailing bytes. Only a single member is portable."""
     size, _ = gzip_size(data)
     # cramjam is faster. If the last member's size suffices and the first is not empty, there is only one.
     if size <= min(bytes_max, len(data) * _GZIP_LIKELY_RATIO_MAX):
@@ -210,7 +208,7 @@ def _inflate_member(data: bytes, position: int, output: bytearray, bytes_max: in
 
 
 def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Unpack the first frame. It is portable if it is well-formed and liblz4 accepts it as it is."""
+    """Decompress the first frame. It is portable if it is well-formed and liblz4 accepts it unchanged."""
     size_max, start, blocks_end, is_well_formed = lz4_blocks(data)
     if is_well_formed:
         try:
@@ -224,7 +222,7 @@ def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
 
 
 def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
-    """Unpack all frames. Only a single one is portable."""
+    """Decompress all frames. Only a single frame is portable."""
     size_max, window, is_single, is_truncated = zstd_frames(data)
     if window > max(bytes_max, _ZSTD_WINDOW_BYTES_FREE):
         raise DecompressedTooLargeError(f"zstd window of {window} bytes, {bytes_max} are allowed")
@@ -233,7 +231,7 @@ def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
         return _decompress_into(cramjam.zstd, data, size_max, bytes_max), is_single
     if size_max > bytes_max:
         raise DecompressedTooLargeError(f"may unpack to {size_max} bytes, {bytes_max} are allowed")
-    output = cramjam.Buffer()  # unlike a bytearray, it tells how much was written before an error
+    output = cramjam.Buffer()  # unlike a bytearray, it records how much was written before an error
     try:
         cramjam.zstd.decompress_into(data, output)
     except cramjam.DecompressionError as error:
@@ -243,7 +241,10 @@ def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
 
 
 def _decode_snappy(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Unpack a raw block, or snappy-java streams. Only the usual header with whole blocks is portable."""
+    """Decompress a raw block or snappy-java streams.
+
+    A stream is portable only with the usual header and whole blocks.
+    """
     view = memoryview(data)
     if is_xerial(data):
         chunks = xerial_chunks(data)
@@ -280,7 +281,7 @@ def _compress_snappy(data: Buffer) -> bytes:
 
 
 def _compress_lz4(data: Buffer, level: int) -> bytes:
-    """Write Java's frame; like there, the default level is the fast compressor, others the thorough one."""
+    """Write the frame that Java writes. As in Java, any level but the default uses high compression."""
     view = memoryview(data)
     pack = _cramjam().lz4.compress_block
     if level == LEVEL_RANGES[Codec.LZ4][2]:

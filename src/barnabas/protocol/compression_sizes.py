@@ -1,10 +1,9 @@
-"""How much a compressed stream can unpack to, worked out from its framing without unpacking it.
+"""Bounds the decompressed size of a stream from its framing, without decompressing it.
 
-Snappy tells its size; lz4 and zstd frames are chains of blocks whose unpacked size is known or bounded
-by the frame's header, so that walking the chain bounds the whole within one block; gzip ends with its
-size. The walk touches a few bytes per block and checks every length, so a malformed chain is found here
-already. Trusting the optional content size of a frame was rejected: Java's and librdkafka's streams do
-not carry it, and a hostile one lies.
+Snappy states its size, and gzip ends with it. lz4 and zstd frames are chains of blocks whose size is known or
+bounded by the frame header, so walking the chain gives the total to within one block. The walk reads a few
+bytes per block and checks every length, so it also detects a malformed chain. A frame's optional content size
+is not trusted: Java and librdkafka do not write it, and an attacker can forge it.
 
 The walks accept what Apache Kafka's Java libraries accept, since its logs can hold any of that.
 """
@@ -44,12 +43,12 @@ _ZSTD_FIELD_BYTES = (0, 1, 2, 4)
 _ZSTD_SIZE_BYTES = (0, 2, 4, 8)
 
 XERIAL_HEADER = b"\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01"
-"""What snappy-java puts in front of its stream: magic, version 1, oldest compatible version 1."""
+"""The header of a snappy-java stream: magic, version 1, oldest compatible version 1."""
 _XERIAL_MAGIC = XERIAL_HEADER[:8]
 
 
 def gzip_size(data: Buffer) -> tuple[int, int]:
-    """Return (size that the last member claims, the most the bytes can hold)."""
+    """Return (the size that the last member claims, the most that the data can decompress to)."""
     if len(data) < GZIP_BYTES_MIN:
         raise DecodeError(f"gzip stream of {len(data)} bytes")
     most = len(data) * _DEFLATE_RATIO_MAX
@@ -76,7 +75,7 @@ def gzip_body(data: bytes, start: int) -> int | None:
 
 
 def snappy_block_size(data: Buffer) -> int:
-    """Return the unpacked size that a raw snappy block announces."""
+    """Return the decompressed size that a raw snappy block declares."""
     size = 0
     for index in range(min(len(data), 5)):
         size |= (data[index] & 0x7F) << (7 * index)
@@ -88,7 +87,7 @@ def snappy_block_size(data: Buffer) -> int:
 
 
 def xerial_chunks(data: Buffer) -> list[tuple[int, int, int]]:
-    """Return (start, end, unpacked size) of each block of one or more snappy-java streams.
+    """Return (start, end, decompressed size) of each block of one or more snappy-java streams.
 
     Like snappy-java, it ignores the versions in the first header, and a truncated length at the end.
     """
@@ -113,7 +112,7 @@ def xerial_chunks(data: Buffer) -> list[tuple[int, int, int]]:
 
 
 def is_xerial(data: Buffer) -> bool:
-    """Tell whether a snappy payload is framed as snappy-java does; else it is one raw block."""
+    """Return whether a snappy payload has snappy-java's framing, rather than being one raw block."""
     return memoryview(data)[: len(_XERIAL_MAGIC)] == _XERIAL_MAGIC
 
 
@@ -168,14 +167,14 @@ def lz4_unchecked_header(header: Buffer) -> bytes:
 
 
 class ZstdFrames(NamedTuple):
-    """What the frames of a zstd stream need."""
+    """The size bounds and structure of a zstd stream."""
 
     size_max: int
     window_max: int
     is_single: bool
     """It is one frame, and not a skippable one."""
     is_truncated: bool
-    """The last frame is. Java ignores that after a complete frame."""
+    """The last frame is truncated, which Java ignores after a complete frame."""
 
 
 def zstd_frames(data: Buffer) -> ZstdFrames:
@@ -224,7 +223,7 @@ def _zstd_frame(data: Buffer, position: int, end: int) -> tuple[int, int, int]:
 
 
 def _zstd_frame_header(data: Buffer, position: int) -> tuple[int, int | None, bool, int]:
-    """Return (window, content size, checksum follows, end) of a header of which two bytes are there."""
+    """Return (window, content size, has checksum, end) of a header. Its first two bytes must exist."""
     descriptor = data[position]
     position += 1
     single_segment = bool(descriptor & 0x20)

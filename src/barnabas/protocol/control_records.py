@@ -1,4 +1,4 @@
-"""Control records: what marks the end of a transaction or a change in the quorum (KIP-98, KIP-595).
+"""Control records: transaction markers and quorum changes (KIP-98, KIP-595).
 
 A control batch holds records whose key is {version i16, type i16}. The value of a transaction marker is
 {version i16, coordinator epoch i32} and handled here; the quorum's values are messages of the protocol
@@ -28,7 +28,7 @@ class ControlType(IntEnum):
     KRAFT_VERSION = 5
     KRAFT_VOTERS = 6
     UNKNOWN = -1
-    """A type of a newer version: skipped by readers."""
+    """A type from a newer version, which readers skip."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +48,7 @@ def parse_control_type(key: bytes | None) -> ControlType:
     """Read a control record's key; newer versions are read as far as they are known.
 
     Raises:
-        DecodeError: no key, a cut one, or a negative version.
+        DecodeError: the key is missing or truncated, or its version is negative.
     """
     if key is None or len(key) < _KEY.size:
         raise DecodeError(f"control record key of {0 if key is None else len(key)} bytes")

@@ -1,9 +1,9 @@
 """Generates the decoder of one message in one version.
 
-The whole message becomes one function without calls for nested structs: a call costs as much as decoding
-five integers. Adjacent fields of constant size, and the length in front of what follows them, are read by
-one precompiled Struct straight into attributes. Counts are checked against the bytes left (by the least
-size of an element) and charged to the budget before a list grows.
+The whole message becomes one function, with nested structs inlined, because a call costs as much as decoding
+five integers. A run of adjacent fixed-size fields, including the length of the next field, is read by one
+precompiled Struct directly into attributes. Before a list grows, its count is checked against the remaining
+bytes (using an element's minimum size) and charged to the budget.
 
 As in Apache Kafka, bytes that are not UTF-8 become U+FFFD and any negative length is null. Unlike there, a
 tagged field must fill exactly the size it states.
@@ -41,7 +41,7 @@ class DecoderSource:
             writer.emit("except FAULTS as fault:", "    raise fail(fault) from None")
 
     def _flush(self) -> None:
-        """Read the gathered run."""
+        """Emit the read of the pending run of fixed-size fields."""
         run = self.writer.take_run()
         if run is not None:
             targets = ", ".join(run.expressions) + ("," if len(run.expressions) == 1 else "")
@@ -69,7 +69,7 @@ class DecoderSource:
         )
 
     def _value(self, field: FieldSpec, target: str) -> None:
-        """Read one field; a primitive of constant size only joins the run."""
+        """Emit the read of one field. A fixed-size primitive is only added to the pending run."""
         nullable = self.version in field.nullable
         compact = self.flexible and not field.never_compact
         if field.is_array and compact:  # most arrays of a request are empty
@@ -80,7 +80,7 @@ class DecoderSource:
         elif field.is_array:
             self._array(field, target, nullable, compact)
         elif field.struct is not None:
-            # Kafka marks null by a negative byte in line, but by the varint 0 inside a tagged field.
+            # Kafka encodes a null struct as a negative byte, but as the varint 0 inside a tagged field.
             null = "n == 0" if self.version in field.tagged else "n > 127"
             self._single_struct(field.struct, target, null if nullable else None)
         elif field.type in FIXED_TYPES:
@@ -139,7 +139,7 @@ class DecoderSource:
             self._elements(field, target)
 
     def _elements(self, field: FieldSpec, target: str) -> None:
-        """Check the count n and read so many elements into a new list."""
+        """Emit code that checks the count n and reads that many elements into a new list."""
         writer = self.writer
         size = element_minimum(field, self.version, self.flexible)
         writer.emit(

@@ -1,9 +1,9 @@
 """Generates the encoder of one message in one version.
 
-The encoder appends byte strings to one list that is joined at the end. Records and other large values pass
-through uncopied; `cuts` tells where they stand in the list. Adjacent constant-size fields are packed by one
-precompiled Struct. A tagged field is written behind a placeholder that is replaced by its number and size
-once these are known.
+The encoder appends byte strings to one list that is joined at the end. Records and other large values are not
+copied; `cuts` has their indexes in the list. A run of adjacent fixed-size fields is packed by one precompiled
+Struct. A tagged field is written after a placeholder, which is replaced by its tag and size once these are
+known.
 
 Names in generated code: o0 o1 .. structs and elements, v1 v2 .. values, a1 a2 .. lists,
 n length, and for tagged fields u1 .. unknown ones, k1 .. how many of them are written, c1 .. count,
@@ -31,7 +31,7 @@ class EncoderSource:
             writer.emit("except FAULTS as fault:", "    raise fail(fault) from fault")
 
     def _flush(self) -> None:
-        """Write the gathered run."""
+        """Emit the write of the pending run of fixed-size fields."""
         run = self.writer.take_run()
         if run is not None:
             self.writer.emit(
@@ -62,13 +62,13 @@ class EncoderSource:
         return differs(field, f"{source}.{field.attribute}")
 
     def _value(self, field: FieldSpec, source: str) -> None:
-        """Write one field; a primitive of constant size only joins the run."""
+        """Emit the write of one field. A fixed-size primitive is only added to the pending run."""
         nullable = self.version in field.nullable
         compact = self.flexible and not field.never_compact
         if field.is_array:
             self._array(field, source, nullable, compact)
         elif field.struct is not None:
-            # Kafka marks null by -1 in line, but by the varint 0 inside a tagged field.
+            # Kafka encodes a null struct as -1, but as the varint 0 inside a tagged field.
             null = b"\0" if self.version in field.tagged else b"\xff"
             self._single_struct(field.struct, source, null if nullable else None)
         elif field.type == "uuid":
@@ -79,7 +79,7 @@ class EncoderSource:
             self._blob(field.type, source, nullable, compact)
 
     def _uuid(self, source: str) -> None:
-        # Struct would cut or pad a value of the wrong length in silence.
+        # Struct would silently truncate or pad a value of the wrong length.
         value = self.writer.fresh("v")
         self.writer.emit(f"{value} = {source}", f"if len({value}) != 16:", "    bad_uuid()")
         self.writer.add_fixed("16s", value)
@@ -206,14 +206,14 @@ class EncoderSource:
 
 
 def differs(field: FieldSpec, source: str) -> str:
-    """Return the expression that tells whether a field is not at its default."""
+    """Return an expression that is true if a field differs from its default."""
     if field.default is None:
         return f"{source} is not None"
     if field.is_array or field.type in ("bytes", "records"):
         return f"({source} is None or len({source}))" if field.nullable else f"len({source})"
     if field.struct is not None:
-        # Spelled out: calling __eq__ for three such fields of each fetched partition is what a
-        # response of many partitions would spend most of its time on.
+        # Compare member by member. Calling __eq__ for three such fields per partition would dominate the
+        # encoding of a large fetch response.
         members = [differs(member, f"{source}.{member.attribute}") for member in field.struct.fields]
         null = [f"{source} is None"] if field.nullable else []
         return f"({' or '.join([*null, f'{source}.unknown_tags', *members])})"

@@ -1,8 +1,8 @@
-"""Request and response frames: the header in front of every body.
+"""Encodes and decodes request and response headers.
 
-Written by hand instead of with the RequestHeader message: each request passes here, and Kafka reads the
-header more leniently than its schema says (a client id may be null, is never compact, and may hold bytes
-that are no UTF-8). The 4-byte frame length is net's business and not part of what these functions see.
+This is written by hand, not with the RequestHeader message, because every request passes through it and Kafka
+parses the header more leniently than its schema says: a client id may be null, is never compact, and may be
+invalid UTF-8. `net` handles the 4-byte frame length, so these functions never see it.
 """
 
 import struct
@@ -27,7 +27,7 @@ _NO_CLIENT_ID = -1
 
 
 class RequestHeader(NamedTuple):
-    """What precedes the body of a request.
+    """A decoded request header.
 
     `client_id` is empty when the client sent null; Kafka makes no difference either. `body_offset` is
     where the body starts in the frame.
@@ -43,9 +43,8 @@ class RequestHeader(NamedTuple):
 def decode_request_header(frame: memoryview) -> RequestHeader:
     """Return the header of a request frame (without its length).
 
-    The version may be one the API does not have: whoever routes the request checks that, since an
-    ApiVersions request of any version is answered (KIP-511). Tagged fields of the header are skipped:
-    none is defined.
+    The version is not validated here but by the router, because an ApiVersions request of any version gets a
+    response (KIP-511). The header's tagged fields are skipped, since none is defined.
 
     Raises:
         DecodeError: truncated, malformed, or an API key without a known header.
@@ -79,7 +78,7 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
 
 
 def _skip_tags(frame: memoryview, position: int) -> int:
-    """Return the position behind a section of tagged fields."""
+    """Return the position after a section of tagged fields."""
     count, position = read_varint(frame, position)
     if count > HEADER_TAGS_MAX:
         raise Fault(f"{count} tagged fields, the limit is {HEADER_TAGS_MAX}")
@@ -112,9 +111,9 @@ def encode_request_header(
 
 
 def response_header_packer(api_key: int, api_version: int) -> Callable[[int], bytes]:
-    """Return what makes response headers of correlation ids.
+    """Return a function that encodes the response header for a correlation id.
 
-    ApiVersions never has tagged fields in it (KIP-511).
+    The ApiVersions response header never has tagged fields (KIP-511).
     """
     if api_version >= FLEXIBLE_FROM[api_key] and api_key != _API_VERSIONS:
         return _CORRELATION_ID_AND_NO_TAGS.pack
@@ -148,8 +147,7 @@ def response_parts(
     """Return a response frame as parts, header first, without its length.
 
     Args:
-        version: of the body when it is not the request's: an ApiVersions request of an unknown version
-            is answered in version 0.
+        version: the body's version if it is not the request's, such as 0 for an unsupported ApiVersions.
     """
     body_version = header.api_version if version is None else version
     prefix = response_prefix(header.api_key, header.api_version, header.correlation_id)

@@ -1,9 +1,9 @@
-"""A message as JSON, in the words and the order of Apache Kafka's own converters: for logs that people read.
+"""Converts a message to JSON for logs, with the field names and order of Apache Kafka's converters.
 
-One generic walk over the catalogue's field specifications instead of compiled code, since only a log that
-is switched on comes here. What a version does not have is left out, as are tagged fields that hold their
-default; records are told by their size. A budget bounds how many values one message may show: a list is cut
-where it ends, and says how much is missing.
+It walks the catalogue's field specifications instead of compiling code, since it is not on the hot path.
+Fields that the version lacks and tagged fields at their default are omitted, and records are shown only by
+size. A budget limits the values per message: a list that exceeds it is truncated and states how many are
+missing.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from barnabas.protocol.structures import Message, Struct
 
 VALUES_MAX: Final = 5_000
-"""Values one message may show: some 100 KB of text and 3 ms of the loop."""
+"""The most values shown per message: about 100 KB of text and 3 ms on the event loop."""
 
 
 class _Budget:
@@ -32,7 +32,7 @@ class _Budget:
 
 
 def message_json(message: Message, version: int, *, values_max: int = VALUES_MAX) -> dict[str, Any]:
-    """Return what `json` writes as Kafka's request log does.
+    """Return a message as a JSON-serializable dict, in the format of Kafka's request log.
 
     Args:
         version: of the message's API.

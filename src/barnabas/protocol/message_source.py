@@ -1,7 +1,7 @@
-"""The source of a message's classes and codecs, as a person would write it; `compiler` makes code of it.
+"""Generates the source of a message's classes and codecs, for `compiler`.
 
-A file of its own, imported when something is compiled: a plain start finds all it needs in `start_codecs`,
-and this brings three files of generators.
+It is a separate module so that the generators are imported only when something must be compiled. A normal
+startup finds all it needs in `start_codecs`.
 """
 
 from barnabas.protocol.decoder_source import DecoderSource

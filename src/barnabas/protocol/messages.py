@@ -3,11 +3,11 @@
     request = messages.FetchRequest.decode(frame, 16)
     body = messages.FetchResponse(responses=[...]).encode(16)
 
-The classes are made from the catalogue when they are first asked for (about a millisecond each), so a
-broker that serves twenty APIs never pays for the other seventy. Type checkers and readers find all of
-them in `messages.pyi`, which tools/generate/message_stubs.py generates.
+The classes are compiled from the catalogue on first use (about a millisecond each), so a broker that serves
+twenty APIs never pays for the other seventy. Type checkers and readers find all of them in `messages.pyi`,
+which tools/generate/message_stubs.py generates.
 
-Generating a Python module of 10,000 lines ahead was rejected: importing it costs 150 ms and 20 MB.
+A pregenerated module of 10,000 lines was rejected: importing it costs 150 ms and 20 MB.
 """
 
 from collections.abc import Iterator, Mapping
@@ -29,9 +29,8 @@ _LOADED: dict[str, dict[str, type[Struct]]] = {}
 class ApiSpec:
     """One API of the catalogue.
 
-    `listeners` tells where Apache Kafka serves it: broker, controller. `flexible_from` is the first
-    version with compact encoding, None when there is none; `latest_unstable` says that the highest
-    version is not released.
+    `listeners` says where Apache Kafka serves it: broker, controller. `flexible_from` is the first version
+    with compact encoding, or None. `latest_unstable` means that the highest version is not released.
     """
 
     key: int
@@ -51,7 +50,7 @@ class ApiSpec:
 
 
 class RecordTypes(Mapping[int, type[Message]]):
-    """Messages by the number of their record type; each class is made when it is first looked up."""
+    """Message classes by record type, each compiled on first use."""
 
     __slots__ = ("_names",)
 
@@ -99,7 +98,7 @@ def names() -> list[str]:
 
 
 class Apis(Mapping[int, ApiSpec]):
-    """The APIs by their key; each is made when it is first looked up."""
+    """The API specifications by key, each built on first use."""
 
     __slots__ = ("_names", "_specs")
 

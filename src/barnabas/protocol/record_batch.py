@@ -1,8 +1,8 @@
-"""Record batches v2: the header, the checksum, walking a buffer of batches, stamping them in place.
+"""Record batches v2: header parsing, checksums, iteration and in-place header updates.
 
-A batch is 61 bytes of header and a records section, the same on the wire and on disk. Everything the
-log needs of a batch stands in the header, so it is read by one precompiled Struct into a named tuple
-and the records are left alone; records.py reads them, record_batch_builder.py makes batches.
+A batch is a 61-byte header and a records section, the same on the wire and on disk. The log needs only the
+header, which one precompiled Struct reads into a named tuple. records.py decodes the records, and
+record_batch_builder.py builds batches.
 
     base offset i64, batch length i32 (of what follows), partition leader epoch i32, magic i8, crc u32,
     attributes i16, last offset delta i32, base timestamp i64, max timestamp i64, producer id i64,
@@ -29,7 +29,7 @@ from barnabas.system.disk import Buffer
 MAGIC = 2
 HEADER_BYTES = 61
 LOG_OVERHEAD_BYTES = 12
-"""Base offset and batch length: what a batch has before the bytes that its length counts."""
+"""The size of the base offset and batch length fields, which the batch length does not count."""
 CRC_POSITION = 17
 ATTRIBUTES_POSITION = 21
 """Where the checksummed part begins."""
@@ -48,7 +48,7 @@ DELETE_HORIZON_BIT = 0x40
 
 HEADER = Struct(">qiibIhiqqqhii")
 HeaderFields = tuple[int, ...]
-"""What HEADER unpacks: the fields of BatchHeader, for code that is too hot to give each its name."""
+"""The fields of BatchHeader as a plain tuple, for hot paths that cannot afford a named tuple."""
 LENGTH = Struct(">qi")
 PREFIX = Struct(">qii")
 """The fields before the magic, which a leader overwrites: base offset, batch length, leader epoch."""
@@ -97,7 +97,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def size_bytes(self) -> int:
-        """The whole batch, header and all."""
+        """The size of the whole batch, including its header."""
         return self.batch_length + LOG_OVERHEAD_BYTES
 
     @property
@@ -113,7 +113,7 @@ class BatchHeader(NamedTuple):
         """The records' codec.
 
         Raises:
-            DecodeError: the attributes name none.
+            DecodeError: the compression type is unknown.
         """
         value = self.attributes & CODEC_MASK
         if value > Codec.ZSTD:
@@ -138,7 +138,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def delete_horizon_ms(self) -> int | None:
-        """When compaction may drop the batch's tombstones; it stands in the base timestamp (KIP-534)."""
+        """When compaction may drop the batch's tombstones. It is stored in the base timestamp (KIP-534)."""
         return self.base_timestamp if self.attributes & DELETE_HORIZON_BIT else None
 
     @property
@@ -154,13 +154,13 @@ class BatchHeader(NamedTuple):
 
 
 def parse_header(buffer: Buffer, position: int = 0) -> BatchHeader:
-    """Read the batch header at `position`; the records need not be there.
+    """Parse the batch header at `position`. The records need not be in the buffer.
 
     Args:
-        buffer: at least the header; the batch's own length is checked to be possible, not to be present.
+        buffer: must contain the header. The batch length is only checked for plausibility.
     Raises:
         UnsupportedMagicError: magic 0, 1 or above 2.
-        DecodeError: cut before the header's end, or a length shorter than a header.
+        DecodeError: the header is truncated, or the batch length is shorter than a header.
     """
     if len(buffer) - position < HEADER_BYTES:
         _raise_short(buffer, position)
@@ -189,7 +189,7 @@ def _raise_bad_header(header: BatchHeader, position: int) -> None:
 
 
 def crc_matches(buffer: Buffer, position: int, header: BatchHeader) -> bool:
-    """Tell whether the checksum of a whole batch at `position` is right."""
+    """Return whether the batch at `position` is complete and has a valid checksum."""
     end = position + header.size_bytes
     covered = memoryview(buffer)[position + ATTRIBUTES_POSITION : end]
     if len(covered) != header.size_bytes - ATTRIBUTES_POSITION:
@@ -203,8 +203,7 @@ def iter_batches(
     """Yield (position, header) of each batch in buffer[position:end], sizes checked before use.
 
     Args:
-        allow_partial_tail: a cut batch at the end (a Fetch may split the last one) ends the walk
-            instead of being an error.
+        allow_partial_tail: stop at a truncated last batch, as in a Fetch response, instead of raising.
     Raises:
         DecodeError, UnsupportedMagicError: as `parse_header`, or a batch that reaches beyond `end`.
     """
@@ -230,7 +229,7 @@ def records_section(
     """Return the records of a batch as bytes, decompressed within a bound; a view when not compressed.
 
     Raises:
-        DecodeError: the batch is cut, or its compressed stream is malformed or too large.
+        DecodeError: the batch is truncated, or its compressed stream is malformed or too large.
     """
     end = position + header.size_bytes
     if end > len(buffer):
@@ -256,7 +255,7 @@ def parse_records(
     """Read all records of the batch at `position`, with their offsets and timestamps resolved.
 
     Raises:
-        DecodeError: anything malformed, cut, left over, or larger than the bound.
+        DecodeError: malformed or truncated records, trailing bytes, or more than the size limit.
     """
     section = records_section(buffer, position, header, decompressed_bytes_max=decompressed_bytes_max)
     append_time = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else None
@@ -272,7 +271,7 @@ def parse_records(
 def stamp_offset_and_epoch(
     batch: bytearray | memoryview, position: int, base_offset: int, partition_leader_epoch: int
 ) -> None:
-    """Write what the leader assigns; both lie outside the CRC.
+    """Write the base offset and the leader epoch in place. The CRC covers neither.
 
     Args:
         batch: writable; holds a whole header at `position`.
@@ -288,7 +287,7 @@ def stamp_max_timestamp(
     timestamp_type: TimestampType,
     max_timestamp: int,
 ) -> None:
-    """Write the timestamp type and max timestamp, and the CRC over the whole batch again.
+    """Write the timestamp type and max timestamp in place, and recompute the CRC.
 
     Args:
         batch: writable; holds the whole batch at `position`.
@@ -312,7 +311,7 @@ def restamped_header(
     """Return the header that `stamp_max_timestamp` would leave, for a batch that must not be written to.
 
     Args:
-        records: the batch's bytes behind the header, as they are stored.
+        records: the batch's bytes after the header, as stored.
     """
     changed = header._replace(
         attributes=_with_timestamp_type(header.attributes, timestamp_type), max_timestamp=max_timestamp

@@ -1,4 +1,4 @@
-"""Making record batches v2, byte for byte as Java's client makes them.
+"""Builds record batches v2 that are byte-identical to those of Java's client.
 
 Records are encoded as they are appended; build() compresses the section once, at the end, since the
 codecs of this package take whole buffers. The first record's timestamp is the base of all deltas, as in
@@ -34,7 +34,7 @@ _AFTER_CRC = Struct(">hiqqqhii")
 
 
 def encode_records_in_python(pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]:
-    """Return the first records of a batch, one for each key and value, all with the batch's timestamp."""
+    """Encode (key, value) pairs as a batch's records, with offsets from 0 and the batch's timestamp."""
     return [encode_record(0, delta, key, value) for delta, (key, value) in enumerate(pairs)]
 
 
@@ -136,7 +136,7 @@ class BatchBuilder:
             | (DELETE_HORIZON_BIT if delete_horizon_ms is not None else 0)
         )
         self.records_bytes = 0
-        """Uncompressed records so far."""
+        """The uncompressed size of the records so far."""
         self._base_timestamp = delete_horizon_ms
         self._max_timestamp = NO_TIMESTAMP
         self._last_offset = base_offset - 1
@@ -147,7 +147,7 @@ class BatchBuilder:
 
     @property
     def size_bytes(self) -> int:
-        """What build() would return now, before compression."""
+        """The current size of the batch before compression."""
         return HEADER_BYTES + self.records_bytes
 
     @property

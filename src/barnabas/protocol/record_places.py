@@ -1,8 +1,8 @@
-"""Where the records of a batch lie, and their keys: what compaction needs to know of them, and no more.
+"""Locates the records of a batch and extracts their keys, for compaction.
 
-Compaction asks of every record for its key, its offset, whether it has a value, and where its bytes begin;
-values and headers are only copied. Records come in portions of bounded size, so that a batch of millions of
-tiny records does not become millions of objects.
+Compaction needs each record's key, offset and position, and whether it has a value; values and headers are
+only copied. Records are described in bounded chunks, so that a batch of millions of tiny records does not
+become millions of objects.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,18 +15,18 @@ from barnabas.protocol.record_walk import malformed_record, parse_record
 from barnabas.protocol.records import RECORD_BYTES_MIN
 
 PORTION_RECORDS_MAX = 8192
-"""Records that are described at once; a few MiB of objects."""
+"""Records per chunk: a few MiB of objects."""
 
 
 class RecordPlaces(NamedTuple):
-    """Some neighbouring records of a batch.
+    """The positions, offsets and keys of consecutive records in a batch.
 
     Attributes:
-        first_index: of the first one in the batch.
-        starts: where each begins (its length), and where the last one ends.
-        offset_deltas: of each.
-        keys: of each; None where there is none.
-        valueless: indexes into these lists of records without a value: tombstones.
+        first_index: the first record's index in the batch.
+        starts: the position of each record's length field, followed by the end of the last record.
+        offset_deltas: one per record.
+        keys: one per record; None for a null key.
+        valueless: the indexes of tombstones in these lists.
     """
 
     first_index: int
@@ -44,15 +44,15 @@ def iter_record_places(
     wants_keys: bool = True,
     offset_delta_max: int = 0x7FFFFFFF,
 ) -> Iterator[RecordPlaces]:
-    """Yield what there is to know of all records that fill `section`, in portions.
+    """Yield the RecordPlaces of all records in `section`, in chunks.
 
     Args:
         section: the uncompressed records.
         is_dense: the offset deltas are 0, 1, 2, ... as a producer sends them, and need not be read.
-        offset_delta_max: of the batch; offset deltas that are read must ascend up to here at most.
+        offset_delta_max: the batch's last offset delta. Deltas that are read must ascend and not exceed it.
         wants_keys: False leaves them None.
     Raises:
-        DecodeError: malformed, cut, or bytes left over.
+        DecodeError: malformed, truncated, or bytes left over.
     """
     end = len(section)
     if records_count < 0 or records_count * RECORD_BYTES_MIN > end:

@@ -1,4 +1,4 @@
-"""What validation needs to know about a batch's records, without making objects of them.
+"""Validates and summarizes a batch's records without creating objects for them.
 
 A leader looks at every record: the largest timestamp goes into the time index, a compacted topic needs keys,
 and a malformed record would stop every consumer at its offset. This is the reference for `native/records.c`.

@@ -33,7 +33,7 @@ _INT64_SPAN = 1 << 64
 # thousands of them.
 @dataclass(slots=True)
 class Record:
-    """One record, with its place in the log resolved."""
+    """One record, with its absolute offset and timestamp."""
 
     offset: int
     timestamp: int
@@ -44,7 +44,7 @@ class Record:
 
 
 def wrap_int64(value: int) -> int:
-    """Return `value` as Java's long arithmetic would have it."""
+    """Wrap `value` to a signed 64-bit integer, as Java's long arithmetic does."""
     return (value - _INT64_MIN) % _INT64_SPAN + _INT64_MIN
 
 
@@ -60,11 +60,11 @@ def decode_records(  # noqa: PLR0912 - one-byte varints are inlined: a batch hol
 
     Args:
         section: the uncompressed records.
-        log_append_time_ms: stands in for every record's own timestamp when given.
+        log_append_time_ms: if given, replaces every record's timestamp.
     Raises:
-        DecodeError: malformed, cut, or bytes left over.
+        DecodeError: malformed, truncated, or bytes left over.
     """
-    # Slices of bytes are what keys and values shall be; a memoryview would cost a second copy of each.
+    # Keys and values must be bytes, so slicing a memoryview would need a second copy of each.
     data = section if isinstance(section, bytes) else bytes(section)
     end = len(data)
     if records_count < 0 or records_count * RECORD_BYTES_MIN > end:
@@ -128,7 +128,7 @@ def _decode_bytes(data: bytes, position: int, end: int) -> tuple[bytes | None, i
 
 def _decode_headers(data: bytes, position: int, end: int) -> tuple[list[RecordHeader], int]:
     count, position = decode_varint(data, position, end)
-    # A header has two lengths, so the count is bounded before anything is made of it.
+    # A header takes at least two bytes, which bounds the count before anything is allocated.
     if count < 0 or count * 2 > end - position:
         raise DecodeError(f"{count} headers at byte {position}, {end - position} bytes are left")
     headers: list[RecordHeader] = []
@@ -148,9 +148,9 @@ def encode_record(
     value: Buffer | None,
     headers: Sequence[tuple[str, Buffer | None]] = (),
 ) -> bytes:
-    """Return one record as it stands in a batch, its length in front."""
+    """Encode one record, including its length prefix."""
     if value is not None and not headers:
-        # What the broker itself writes: one join, and a look-up for most lengths.
+        # The broker's own records take this fast path: one join, and a table lookup for most lengths.
         key_size, value_size = -1 if key is None else len(key), len(value)
         body = b"".join(
             (

@@ -1,6 +1,6 @@
-"""Records taken one after the other: which of them are wrong, and new offset deltas for all.
+"""The slow, per-record steps of validation: finding invalid records and reassigning offset deltas.
 
-For batches that `record_walk.summarize_records` has found something in; all others never come here.
+They run only for batches in which `record_walk.summarize_records` has found a problem.
 """
 
 from collections.abc import Iterator
@@ -27,7 +27,7 @@ def check_record_sizes(section: Buffer, bytes_max: int, position: int = 0, end: 
 
 
 def iter_record_facts(section: Buffer, records_count: int) -> Iterator[tuple[int, int, bool]]:
-    """Yield (index, timestamp delta, has a key) of each record, for naming the wrong ones.
+    """Yield (index, timestamp delta, has a key) of each record, so that invalid ones can be reported.
 
     Nothing is kept of a record once it was yielded, so that a batch of millions of tiny records cannot
     be turned into millions of objects.

@@ -1,4 +1,4 @@
-"""What the messages look like: the types of the catalogue and the reader of its notation.
+"""Parses the catalogue of message schemas.
 
 Every message is described by one block of text under `catalogue/`, one indented line per field:
 
@@ -131,7 +131,7 @@ class MessageSpec:
 
 
 class CatalogueError(ValueError):
-    """The catalogue's own text is wrong; names the file and line."""
+    """The catalogue is malformed. The message names the file and line."""
 
 
 @cache
@@ -150,7 +150,7 @@ def attribute_name(name: str) -> str:
     text = name.replace("KRaft", "Kraft")
     made = text[:1]
     for before, here, after in zip(text, text[1:], text[2:] + " ", strict=False):
-        # A word begins at a capital behind a small letter, and at the last of several capitals.
+        # A word starts at a capital after a lowercase letter, and at the last of several capitals.
         if here.isupper() and (not before.isupper() or after.islower()):
             made += "_"
         made += here
@@ -188,7 +188,7 @@ def _lines(file: str) -> list[str]:
 class Index(Mapping[str, MessageHead]):
     """The heads of all messages by name, in the catalogue's order.
 
-    A line is parsed when its message is asked for: a start needs forty of three hundred.
+    A line is parsed on first use, because startup needs only forty of the three hundred.
     """
 
     __slots__ = ("_heads", "_where")
@@ -277,7 +277,7 @@ class _BlockReader:
 
     def read(self) -> MessageSpec:
         root = self._new_struct("", self.head.versions)
-        # Shared structs come first in a second view of the same lines: fields name them freely.
+        # Read the shared structs first, because any field may refer to them.
         plain: list[str] = []
         blocks: list[list[str]] = []
         for line in self.lines:

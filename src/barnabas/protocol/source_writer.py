@@ -1,4 +1,4 @@
-"""Lines of generated Python, each with the field it serves, and the constants they refer to."""
+"""Builds generated Python source, tracking each line's field and the struct formats in use."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,9 +10,9 @@ from barnabas.protocol.schema import FIXED_SIZES, FIXED_TYPES, FieldSpec, Struct
 class SourceWriter:
     """Collects the source of one codec.
 
-    `paths[i]` names the field that line i serves (`topics.partitions.index`): error texts are made from it.
-    `formats` are the struct formats in use; each is a name like S3 in the generated code's globals.
-    Values of constant size gather in a run until `take_run` turns it into one struct.
+    `paths[i]` names the field of line i (`topics.partitions.index`), for error messages. `formats` has the
+    struct formats, each named like S3 in the generated code's globals. Fixed-size values accumulate in a run
+    until `take_run` combines them into one struct.
     """
 
     def __init__(self) -> None:
@@ -25,7 +25,7 @@ class SourceWriter:
         self._names = 0
 
     def emit(self, *lines: str, path: str | None = None) -> None:
-        """Add lines at the present depth; they serve the present field unless a path is given."""
+        """Add lines at the current indentation, attributed to `path` or else to the current field."""
         margin = "    " * self._depth
         if path is None:
             path = ".".join(self._path)
@@ -35,7 +35,7 @@ class SourceWriter:
 
     @contextmanager
     def block(self, text: str) -> Iterator[None]:
-        """Add a line that opens a block; what is added inside stands deeper."""
+        """Add a line that opens a block, and indent the lines added in the context."""
         self.emit(text)
         self._depth += 1
         yield
@@ -43,14 +43,14 @@ class SourceWriter:
 
     @contextmanager
     def field(self, name: str) -> Iterator[None]:
-        """What is added inside serves the field `name` of the present struct."""
+        """Attribute the lines added in the context to the nested field `name`."""
         self._path.append(name)
         yield
         self._path.pop()
 
     @contextmanager
     def sibling(self, name: str) -> Iterator[None]:
-        """What is added inside serves the field `name` instead of the present one."""
+        """Attribute the lines added in the context to the field `name` instead of the current one."""
         present = self._path.pop()
         self._path.append(name)
         yield
@@ -62,11 +62,11 @@ class SourceWriter:
         return f"{prefix}{self._names}"
 
     def add_fixed(self, characters: str, expression: str) -> None:
-        """Append a value of constant size, serving the present field, to the run."""
+        """Add a fixed-size value of the current field to the pending run."""
         self._run.append((".".join(self._path), characters, expression))
 
     def take_run(self) -> "FixedRun | None":
-        """Return the gathered run, if any, and start a new one."""
+        """Return the pending run, if any, and start a new one."""
         run, self._run = self._run, []
         if not run:
             return None
@@ -94,13 +94,13 @@ class FixedRun:
 
 
 def minimum_size(struct: StructSpec, version: int, flexible: bool) -> int:
-    """Return the least bytes one struct takes on the wire; at least 1, so that counts stay bounded."""
+    """Return a struct's minimum encoded size, which is at least 1 so that counts stay bounded."""
     size = sum(_field_minimum(field, version, flexible) for field in untagged_fields(struct, version))
     return max(1, size + (1 if flexible else 0))
 
 
 def element_minimum(field: FieldSpec, version: int, flexible: bool) -> int:
-    """Return the least bytes a value of a field's element type takes."""
+    """Return the minimum encoded size of one value of a field's element type."""
     if field.struct is not None:
         return minimum_size(field.struct, version, flexible)
     if field.type in FIXED_TYPES:
@@ -119,7 +119,7 @@ def _field_minimum(field: FieldSpec, version: int, flexible: bool) -> int:
 
 
 def untagged_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
-    """Return the fields that stand in line in a version."""
+    """Return a version's regular (untagged) fields."""
     return [f for f in struct.fields if version in f.versions and version not in f.tagged]
 
 
@@ -135,7 +135,7 @@ def absent_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
 
 
 def default_source(field: FieldSpec) -> str:
-    """Return the expression of a field's default; lists and structs are made afresh by it."""
+    """Return the expression for a field's default, which creates a new list or struct each time."""
     if field.default is None:
         return "None"
     if field.is_array:

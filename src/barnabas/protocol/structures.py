@@ -1,4 +1,4 @@
-"""What every message and nested struct has: comparison, a short repr, and the way to its codec.
+"""The base classes of messages and nested structs: equality, a short repr, and encoding and decoding.
 
 The classes themselves are compiled from the catalogue on first use, one for all versions of a struct;
 see `compiler`. Attributes live in slots. dataclasses would offer the same surface, but creating one
@@ -29,7 +29,7 @@ class Unset:
 
 
 UNSET = Unset()
-"""Marks a constructor argument that was not given where the default must be made afresh."""
+"""Marks an omitted constructor argument whose default must be a new object."""
 
 
 def lazy_field(slot: str, make_default: Callable[[], object]) -> property:
@@ -100,7 +100,7 @@ class Message(Struct):
 
     @classmethod
     def decode(cls, buffer: Buffer, version: int, offset: int = 0) -> Self:
-        """Return the message that starts at `offset`; bytes behind it are ignored, as Kafka does.
+        """Decode the message at `offset`. Trailing bytes are ignored, as in Kafka.
 
         `bytes` and `records` fields are memoryviews over the buffer, which must not change while they live.
 
@@ -115,10 +115,10 @@ class Message(Struct):
 
     @classmethod
     def decoder(cls, version: int) -> Codec:
-        """Return what `decode` does for a version, for whoever decodes many.
+        """Return a version's decoder function, for callers that decode many messages.
 
-        Called with a memoryview, an offset and the most objects allowed, it returns the message and the
-        offset behind it, and raises as `decode` does.
+        It takes a memoryview, an offset and the object limit, returns the message and its end offset, and
+        raises as `decode` does.
 
         Raises:
             ValueError: the message has no such version.
@@ -129,7 +129,7 @@ class Message(Struct):
     def decode_from(
         cls, buffer: Buffer, version: int, offset: int, *, objects_max: int = REQUEST_OBJECTS_MAX
     ) -> tuple[Self, int]:
-        """Return the message that starts at `offset`, and the offset of the first byte behind it.
+        """Decode the message at `offset`; return it and its end offset.
 
         Raises:
             DecodeError: truncated, malformed, or more than `objects_max` structs and array elements.
@@ -150,10 +150,10 @@ class Message(Struct):
         return join_parts(self._encoders[version](self)[0])
 
     def encode_parts(self, version: int, prefix: bytes = b"") -> list[Buffer | FileSlice]:
-        """Return `prefix` and the body as parts to send one behind the other.
+        """Return `prefix` and the encoded body as a list of parts to send in order.
 
-        A FileSlice given as a `records` field is a part of its own, unread; so is a large buffer, uncopied.
-        An empty FileSlice is released and left out. Raises as `encode` does.
+        A FileSlice in a `records` field becomes a separate part without being read, and so does a large
+        buffer without being copied. An empty FileSlice is released and omitted. Raises as `encode` does.
         """
         parts, cuts = self._encoders[version](self)
         return pieces(parts, cuts, prefix)

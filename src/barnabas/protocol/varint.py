@@ -1,4 +1,4 @@
-"""Variable-length integers as record batches hold them: base 128, little end first, zigzag when signed.
+"""The variable-length integers of record batches: base 128, little-endian, zigzag-encoded when signed.
 
 Records use the zigzag forms of 32 and 64 bits; KRaft record frames and compact types the unsigned one.
 A decoder returns (value, next position), so that a caller's loop keeps its position in a local. The
@@ -34,9 +34,9 @@ def decode_uvarint(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
     """Read an unsigned varint of at most 32 bits from buffer[position:end].
 
     Returns:
-        The value and the position behind it.
+        The value and the position after it.
     Raises:
-        DecodeError: cut, or longer than five bytes.
+        DecodeError: truncated, or longer than five bytes.
     """
     return _decode(buffer, position, end, _INT32_BITS)
 
