@@ -124,7 +124,7 @@ def _kafka_controller() -> list[str]:
 
 
 def _watch(cluster: LocalCluster) -> None:
-    """A node that is killed stays down, so that users can try a failover."""
+    """Print the nodes and report those that exit. They are not restarted, so users can try a failover."""
     running = list(cluster.nodes)
     rows: list[list[Cell]] = [
         [node.name, address, node.process.pid, str(node.log_path)]
@@ -340,7 +340,7 @@ def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: flo
 
 
 def _withdraw(recovery: Recovery) -> None:
-    """Give partitions their leaders back. A replica that is just stepping aside takes a moment to show it."""
+    """Bring partitions back online. Checks repeatedly, since a replica may be about to go offline."""
     with suppress(ClientError):
         for attempt in range(_WITHDRAWALS_MAX):
             if not recovery.withdraw() and attempt > 1:

@@ -16,7 +16,7 @@ _KEY_PREFIXES = ("security.", "ssl.", "sasl.", "client.", "config.providers")
 
 
 def command_config_option(command: Command) -> Command:
-    """Add --command-config, which `client_options` returns the result of."""
+    """Add the --command-config option. `client_options` returns its settings."""
     return click.option(
         "--command-config",
         metavar="FILE",

@@ -1,8 +1,7 @@
 """`barnabas configs`: list, describe and alter dynamic configuration.
 
-The words are those of kafka-configs, with the type and the name as arguments; `--set`, `--delete`,
-`--append` and `--subtract` are the four operations of KIP-339, so that no alteration of one key can undo
-another's.
+The terms are those of kafka-configs, with the type and the name as arguments. `--set`, `--delete`, `--append`
+and `--subtract` are the four operations of KIP-339, so altering one key never resets another.
 """
 
 from typing import Any
@@ -37,7 +36,7 @@ _HIDDEN = "[hidden]"
 
 
 class ResourceName(ParamType):
-    """A resource's name; completion asks the broker for those of the type before it."""
+    """A resource name. Shell completion lists the broker's resources of the given type."""
 
     name = "name"
 

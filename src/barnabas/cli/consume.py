@@ -86,7 +86,7 @@ class Start:
     def resume(
         self, cluster: Cluster, topic: str, committed: dict[int, int | None], *, read_committed: bool
     ) -> dict[int, int]:
-        """Return the committed offsets, moved into the log's range, and `positions` where there is none."""
+        """Return the committed offsets, clamped to the log's range, or `positions` where there is none."""
         known = {number: offset for number, offset in committed.items() if offset is not None}
         first, last = (
             admin.list_offsets(cluster, topic, [*known], end) for end in (admin.EARLIEST, admin.LATEST)
@@ -296,12 +296,12 @@ def _consume(
 ) -> bool:
     """Write records until the ends, the count or the idle time is reached; return False to rejoin first."""
     last_record_s = time.monotonic()
-    # Standard output may be unbuffered (PYTHONUNBUFFERED), and a write per record would cost most.
+    # Buffer the output, because stdout may be unbuffered (PYTHONUNBUFFERED) and a write per record is slow.
     pending = bytearray()
     rendered = dict(consumer.positions)
 
     def flush() -> bool:
-        """Only what has been written is committed. Return whether the assignment still holds."""
+        """Write the output, then mark it for commit. Return whether the assignment still holds."""
         _write(sys.stdout.buffer, pending)
         if member is not None:
             member.processed |= rendered

@@ -1,4 +1,4 @@
-"""`barnabas doctor`: read everything in data directories, say what is wrong, mend it when asked."""
+"""`barnabas doctor`: checks data directories, reports the findings and optionally repairs them."""
 
 import logging
 import os
@@ -19,7 +19,7 @@ from barnabas.tiered.store import StoreError, open_store
 
 _MODES = ("lossless", "drop-batches", "truncate")
 _TOLD_MAX = 200
-"""Findings that a person is shown; --output json shows all."""
+"""The most findings in the table. --output json shows all."""
 
 
 @click.command()
@@ -86,7 +86,7 @@ def command(
         raise click.UsageError(problem.replace("remote.log.storage.", "--remote-"))
     roots = list(dict.fromkeys(os.path.abspath(path) for path in paths))
     progress = _Progress(quiet=quiet)
-    # What opening a log says of its repairs would mislead: here they happen in memory, or are told anyway.
+    # Log recovery's messages would mislead: its repairs here are either in memory or reported separately.
     silenced = logging.root.manager.disable
     logging.disable(logging.CRITICAL)
     context.call_on_close(lambda: logging.disable(silenced))
@@ -139,14 +139,14 @@ def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -
 
 
 class _Progress:
-    """A line on standard error, where that is a terminal."""
+    """A progress line on standard error, shown only at a terminal."""
 
     def __init__(self, *, quiet: bool) -> None:
         self._live = not quiet and sys.stderr.isatty()
         self._bytes = 0
 
     def tell(self, report: PartitionReport, done: int, count: int) -> None:
-        """A partition is done."""
+        """Update the line after a partition is examined."""
         self._bytes += report.size_bytes
         if self._live:
             sys.stderr.write(

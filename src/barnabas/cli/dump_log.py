@@ -1,4 +1,4 @@
-"""`barnabas dump-log`: what the files of a log hold, and whether it is right."""
+"""`barnabas dump-log`: prints and checks the files of a log."""
 
 import json
 import os
@@ -81,9 +81,9 @@ def command(
 
 
 def _readable(disk: OsDisk, path: str, options: DumpOptions) -> Findings:
-    """Yield the findings of a file; what cannot be read is damage and the next file's turn."""
+    """Yield a file's findings. An I/O error becomes a Problem, so that the other files are still read."""
     if os.path.exists(path) and not os.path.isfile(path):
-        yield Problem(text="is not a regular file")  # a pipe passes for an empty one, a device may never end
+        yield Problem(text="is not a regular file")  # a pipe would look empty, and a device may never end
         return
     try:
         yield from dump_file(disk, path, options)

@@ -1,4 +1,4 @@
-"""Keeps names and paths from acting on the terminal. It has no imports, so that `serve` can use it."""
+"""Escapes terminal control characters in names and paths. It has no imports, so `serve` can use it."""
 
 
 def visible(text: str) -> str:

@@ -1,8 +1,7 @@
 """`barnabas groups reset-offsets` and `delete-offsets`.
 
-Resetting shows what it would do and does nothing until it is told to (--execute). A new offset always lies
-within what the partition holds, as with Kafka's own tool: one before the start becomes the start, one behind
-the end the end.
+A reset is a dry run unless --execute is given. As in Kafka's own tool, a new offset is clamped to the
+partition's start and end offsets.
 """
 
 import re
@@ -71,7 +70,7 @@ class TopicPartitions(ParamType):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Held:
-    """What a partition holds, and what the group committed of it."""
+    """A partition's start and end offsets, and the group's committed offset."""
 
     start: int
     end: int
@@ -181,7 +180,7 @@ def _changes(
     strategy: str,
     value: Any,
 ) -> dict[TopicPartition, tuple[int | None, int]]:
-    """Return what is committed and what shall be, by partition."""
+    """Return (committed offset, new offset) for each partition."""
     by_topic: dict[str, list[int]] = {}
     for name, number in wanted:
         by_topic.setdefault(name, []).append(number)
@@ -201,14 +200,14 @@ def _changes(
 
 
 def new_offset(strategy: str, value: Any, held: Held, since: int) -> int:
-    """Return the offset to go on from, within what the partition holds.
+    """Return the new offset for a reset strategy, clamped to the partition's range.
 
     Args:
-        strategy: an option's name.
-        value: what was given with it.
-        since: the first offset at or after the moment that is meant; -1 where there is none.
+        strategy: the option's name.
+        value: the option's value.
+        since: the first offset at or after the requested time; -1 if there is none.
     Raises:
-        CommandFailed: a shift of what was never committed.
+        CommandFailed: --shift-by without a committed offset.
     """
     match strategy:
         case "to_earliest":

@@ -1,4 +1,4 @@
-"""`barnabas groups`: list, describe with lag, delete; what changes offsets is in `group_offsets.py`."""
+"""`barnabas groups`: list, describe with lag, and delete. `group_offsets.py` has the offset commands."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -24,7 +24,7 @@ STATES = (
     "NotReady",
     "Dead",
 )
-"""Of groups of any type; NotReady are those of Kafka Streams whose topics are not there."""
+"""The states of all group types. NotReady is a streams group whose topics are missing."""
 
 TYPES = ("classic", "consumer", "share", "streams")
 
@@ -184,7 +184,7 @@ def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
 
 
 def _end_offsets(cluster: Cluster, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
-    """Return where each partition ends; those of topics that are gone are left out."""
+    """Return each partition's end offset, omitting partitions that no longer exist."""
     known = {topic.name: len(topic.partitions) for topic in cluster.topics()}
     wanted: dict[str, list[int]] = {}
     for name, number in partitions:

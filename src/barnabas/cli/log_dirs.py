@@ -1,4 +1,4 @@
-"""`barnabas log-dirs`: what lies in the log directories, and moving partitions between them."""
+"""`barnabas log-dirs`: describes log directories and moves partitions between them."""
 
 import time
 from typing import Any

@@ -1,9 +1,9 @@
-"""Where the process starts: `serve` by the short way, every other command through click.
+"""The entry point: a fast path for `serve`, and click for every other command.
 
-Importing click costs more than starting the broker does, so a plain `serve` line is parsed here by
-`serve_options`; whatever that does not understand (`--help`, a mistyped option) goes to click, which
-knows the same options and answers with its usual words. Rejected: argparse for serve, which is half of
-click's cost and would make the help of one command look unlike the others.
+Importing click takes longer than starting the broker, so `serve_options` parses a plain `serve` command line.
+Anything that it does not understand (`--help`, a mistyped option) goes to click, which has the same options
+and prints its usual messages. argparse was rejected for `serve`: it has half of click's cost, and that
+command's help would look different from the others.
 """
 
 import sys
@@ -14,10 +14,10 @@ from barnabas.cli.exit_codes import EXIT_INTERRUPTED
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
-    """Run the command line and exit with its code: 0 done, 1 failed, 2 wrongly called, 130 interrupted.
+    """Run the command line and exit: 0 success, 1 failure, 2 usage error, 130 interrupted.
 
     Args:
-        arguments: without the program's name; None takes the process's own.
+        arguments: without the program name; None uses sys.argv.
     """
     if sys.platform == "win32":
         sys.exit(
@@ -25,7 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
         )
     try:
         _run(list(sys.argv[1:] if arguments is None else arguments))
-    except KeyboardInterrupt:  # while modules were imported: commands and click answer it themselves
+    except KeyboardInterrupt:  # during imports; later, the commands and click handle it
         sys.exit(EXIT_INTERRUPTED)
 
 

@@ -12,7 +12,7 @@ from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError, ConnectionLostError
 
-# Generic in newer releases of click only, and there for type checkers.
+# ParamType is generic only in newer releases of click, and only for type checkers.
 if TYPE_CHECKING:
     ParamType = click.ParamType[Any]
 else:
@@ -102,7 +102,7 @@ class Moment(ParamType):
 
 
 def completing(ctx: click.Context, ask: Callable[[Cluster], list[str]]) -> list[str]:
-    """Ask the cluster of a half-typed line for words; none when it does not answer soon."""
+    """Query the cluster for shell completions; return none if it does not respond within a second."""
     bootstrap = ctx.params.get("bootstrap_server") or "localhost:9092"
     try:
         addresses = parse_bootstrap(bootstrap) if isinstance(bootstrap, str) else bootstrap
@@ -147,7 +147,7 @@ def output_option(command: Command) -> Command:
 
 
 def lines_output_option(command: Command) -> Command:
-    """Add --output plain|json to a command whose results come one by one."""
+    """Add --output plain|json to a command that streams its results."""
     return _output_option(command, "Text for people, or one JSON object per line.")
 
 
@@ -160,10 +160,10 @@ def _output_option(command: Command, help_text: str) -> Command:
 def filter_option(
     name: str, parameter: str, values: Sequence[str], help_text: str
 ) -> Callable[[Command], Command]:
-    """Make an option that may be given several times, each time with one of the values, in any case.
+    """Return a repeatable option whose value is one of `values`, case-insensitively.
 
     Args:
-        help_text: what it restricts to; the values are told behind it.
+        help_text: what the option selects. The values are appended to it.
     """
     return click.option(
         name,
@@ -180,7 +180,7 @@ def connect(bootstrap_server: Bootstrap, timeout: float) -> Cluster:
     warn = warn_once()
 
     def on_retry(error: ClientError) -> None:
-        # It goes on trying because scripts run commands while their broker is still starting.
+        # Connection errors are retried because scripts run commands while their broker is starting.
         if isinstance(error, ConnectionLostError):
             warn(f"{error} (retrying for up to {timeout:g} s; see --timeout)")
 

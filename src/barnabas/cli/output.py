@@ -1,7 +1,7 @@
 """Tables and JSON on standard output.
 
-A person at a terminal gets a drawn table; a pipe gets aligned plain text; `--output json` gives one JSON
-document. rich is imported only for the first.
+A terminal gets a table drawn by rich, which is imported only then. A pipe gets aligned plain text, and
+`--output json` gives one JSON document.
 """
 
 import json
@@ -23,7 +23,7 @@ _UNSAFE_IN_JSON = re.compile(r"[\x7f-\x9f\ud800-\udfff]")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Column:
-    """A column's heading; numbers stand to the right."""
+    """A table column. Numbers are right-aligned."""
 
     heading: str
     number: bool = False
@@ -31,7 +31,7 @@ class Column:
 
 
 def print_line(text: str = "", *, bold: bool = False) -> None:
-    """Write one line in which names and paths cannot act on the terminal."""
+    """Write one line, with terminal control characters escaped."""
     click.echo(click.style(visible(text), bold=True) if bold else visible(text))
 
 

@@ -15,7 +15,7 @@ from barnabas.cli.serve_options import ServeOptions
 from barnabas.config.definitions import BROKER
 
 _SCRATCH_NAME = "barnabas-XXXXXXXXXXXXXXXX"
-"""Stands for the directory of --ephemeral, whose name is only chosen by a start."""
+"""A placeholder for the --ephemeral directory, whose name is chosen only at startup."""
 
 _HIDDEN = "[hidden]"
 _COLUMNS = (
@@ -33,7 +33,7 @@ def print_config(options: ServeOptions, *, output: str) -> None:
         output: plain or json.
 
     Raises:
-        click.UsageError: what would stop the start.
+        click.UsageError: the settings would prevent startup.
     """
     try:
         settings = settings_of(options, _scratch() if options.ephemeral else None)

@@ -1,7 +1,7 @@
 """`barnabas produce`: records from standard input or a file into a topic.
 
-Input is read as it comes: when the source pauses, what has been read is sent and awaited, so that a
-person typing or a slow pipe sees each record arrive; while the source is fast, batches fill.
+Batches fill while input keeps arriving. When it pauses, the pending records are flushed, so that records from
+a keyboard or a slow pipe are delivered immediately.
 """
 
 import os
@@ -43,7 +43,7 @@ from barnabas.protocol.compression import Codec
 _CHUNK_BYTES = 256 * 1024
 _ACKS = {"0": 0, "1": 1, "all": -1, "-1": -1}
 _PAUSE = None
-"""Stands for a moment without input in the stream of records."""
+"""Marks a pause in the input, in the stream of records."""
 
 
 class Escaped(ParamType):
@@ -206,7 +206,7 @@ def command(
         try:
             _produce(producer, records, partition, fixed_headers, progress)
         finally:
-            # Also when the input turned out bad or the user interrupted: what was read before counts.
+            # Records that were already read are sent even after invalid input or an interrupt.
             producer.flush()
             progress.finish()
     if output == "json":
@@ -325,7 +325,7 @@ def _check_separators(input_format: str, given: dict[str, bytes | None]) -> None
 
 
 def _chunks(file: IO[bytes], linger_s: float) -> Iterator[bytes | None]:
-    """Yield what is there, at once, and _PAUSE before waiting for more."""
+    """Yield input as soon as it is available, and _PAUSE when none arrives within the linger time."""
     try:
         descriptor = file.fileno()
     except OSError:

@@ -1,4 +1,4 @@
-"""Progress of long work on standard error: one line that renews itself at a terminal, else only the sum."""
+"""Progress on standard error: a live line at a terminal, and a final summary."""
 
 import sys
 import time
@@ -13,8 +13,8 @@ class Progress:
     """Counts records and bytes.
 
     Args:
-        verb: what was done to them ("produced").
-        quiet: say nothing at all.
+        verb: a past participle, such as "produced".
+        quiet: print nothing.
     """
 
     def __init__(
@@ -32,7 +32,7 @@ class Progress:
 
     @property
     def seconds(self) -> float:
-        """Since the start."""
+        """The elapsed time."""
         return self._now_s() - self._began
 
     def add(self, size_bytes: int) -> None:
@@ -53,7 +53,7 @@ class Progress:
         return f"{self._verb} {records}, {size_text(self.bytes)}, in {seconds:.2f} s{rate}"
 
     def finish(self) -> None:
-        """Say the sum."""
+        """Print the summary."""
         if self._shown:
             sys.stderr.write("\r\x1b[K")
         if not self._quiet:

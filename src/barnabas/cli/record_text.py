@@ -1,7 +1,7 @@
 """Records as text: templates, JSON lines, delimited input. All of it works on bytes, so nothing is lost.
 
-A JSON line holds one record; bytes that are UTF-8 stand as a string, others as {"base64": "..."}, and
-null as null. What `consume --output json` writes, `produce --input json` reads back to the same record.
+A JSON line holds one record. Valid UTF-8 is written as a string, other bytes as {"base64": "..."}, and null
+as null. `produce --input json` reads the output of `consume --output json` back into the same records.
 """
 
 import base64
@@ -16,7 +16,7 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.protocol.message_json import bytes_to_json
 
 RECORD_BYTES_MAX = 256 * 1024 * 1024
-"""Input without a delimiter for this long is not records; it would only fill the memory."""
+"""The most input buffered without a delimiter, which bounds memory."""
 
 Headers = tuple[tuple[str, bytes | None], ...]
 
@@ -66,7 +66,7 @@ class InputRecord:
 
 
 class InputError(ValueError):
-    """Input that is no record, with the number of the record in it."""
+    """Input that is not a valid record."""
 
 
 def unescape(text: str) -> str:
@@ -108,7 +108,7 @@ def unescape_bytes(text: str) -> bytes:
 
 
 def timestamp_text(timestamp_ms: int) -> str:
-    """Return ISO 8601 in UTC with milliseconds; the number itself where no calendar reaches; - for none."""
+    """Return ISO 8601 in UTC with milliseconds; the raw number if out of range; "-" for -1."""
     if timestamp_ms == -1:
         return "-"
     try:
@@ -119,7 +119,7 @@ def timestamp_text(timestamp_ms: int) -> str:
 
 
 def parse_time(text: str) -> int:
-    """Return milliseconds since 1970 of a number of milliseconds or an ISO 8601 time (UTC unless it says).
+    """Parse epoch milliseconds or an ISO 8601 time (UTC by default) into epoch milliseconds.
 
     Raises:
         ValueError: neither.
@@ -169,7 +169,7 @@ def _template_parts(template: str) -> Iterator[tuple[str, str | None]]:
 
 
 def bytes_from_json(content: Any) -> bytes | None:
-    """Return what `bytes_to_json` was given.
+    """The inverse of `bytes_to_json`.
 
     Raises:
         ValueError: neither a string, null nor {"base64": ...}.
@@ -357,9 +357,9 @@ class LineFormat:
 
 
 class DelimitedReader:
-    """Cuts a stream of chunks into records; sans-IO.
+    """Splits a stream of chunks into records, without I/O.
 
-    The last record needs no delimiter behind it; an empty rest is none.
+    The last record needs no trailing delimiter, and an empty remainder is not a record.
     """
 
     def __init__(self, delimiter: bytes) -> None:

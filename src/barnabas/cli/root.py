@@ -1,7 +1,6 @@
 """The click command tree; each subcommand's module is imported when it is used.
 
-A failure that a user can mend is one line on standard error and an exit code; a traceback means a fault
-of ours.
+An error that the user can fix is one line on standard error and an exit code. A traceback means a bug.
 """
 
 import importlib
@@ -59,7 +58,7 @@ class CommandFailed(click.ClickException):
 
 
 class LazyGroup(click.Group):
-    """Knows its commands' names and one-line helps without importing them."""
+    """Lists the commands and their one-line help without importing them."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
         return sorted(_COMMANDS)
@@ -88,8 +87,8 @@ class LazyGroup(click.Group):
         except ClientError as error:
             raise CommandFailed(str(error)) from error
         except BrokenPipeError:
-            # The reader of our output left (`| head`). Python would complain again when it flushes
-            # standard output at exit, so that points elsewhere from here on.
+            # The output pipe was closed (`| head`). Redirect standard output to /dev/null, or Python would
+            # report the error again when it flushes at exit.
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             ctx.exit(EXIT_FAILURE)
         except KeyboardInterrupt:

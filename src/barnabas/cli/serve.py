@@ -1,6 +1,6 @@
-"""`barnabas serve`: options to settings, signals, the lines on standard output.
+"""`barnabas serve`: turns options into settings, handles signals and prints the status lines.
 
-Imports are few, since all of this runs before the first answer: no click, no rich.
+It imports neither click nor rich, because all of this counts towards the startup time.
 """
 
 import gc
@@ -38,18 +38,18 @@ _PROGRESS_LIVE_S = 0.2
 
 
 class StoppedError(Exception):
-    """A signal came while logs were checked."""
+    """A stop signal arrived during log recovery."""
 
 
 class UsageError(Exception):
-    """The options make no sense; the message says why."""
+    """The options are invalid. The message says why."""
 
 
 def serve(options: ServeOptions) -> int:
     """Run a broker on this thread until a signal stops it.
 
     Returns:
-        The exit code: 0 stopped cleanly, 1 could not start or not stop cleanly, 2 wrongly called.
+        The exit code: 0 clean shutdown, 1 failed startup or unclean shutdown, 2 usage error.
     """
     cpu_before_s, wall_s = time.process_time(), time.monotonic()
     scratch: str | None = None
@@ -71,7 +71,7 @@ def serve(options: ServeOptions) -> int:
 
 
 def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall_s: float) -> int:
-    gc.disable()  # what imports make stays: looking for garbage among it is a tenth of a start
+    gc.disable()  # imports create only long-lived objects; scanning them takes a tenth of startup
     from barnabas.server.broker import Broker, StartError
     from barnabas.system.allocator import reuse_large_buffers
 
@@ -110,7 +110,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         _say(f"schema registry on http://{address_text(*metrics.registry)}")
     if metrics is not None and metrics.port:
         _say(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
-    # CPU time before this module ran stands for the interpreter's own start, which no clock of ours saw.
+    # The CPU time used before this module ran approximates the interpreter's own startup time.
     _say(f"ready in {(time.monotonic() - wall_s + cpu_before_s) * 1000:.0f} ms")
     try:
         return EXIT_OK if broker.run() else EXIT_FAILURE
@@ -181,7 +181,7 @@ def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | 
     """Bind the listeners of metrics, console and schema registry, and schedule the process that serves them.
 
     Raises:
-        UsageError: the address makes no sense or cannot be bound, or packages are missing.
+        UsageError: an address is invalid or cannot be bound, or packages are missing.
     """
     metrics, console, registry = (
         bind_address(key, text) if (text := settings.text(key)) else None for key in _WEB_LISTENERS
@@ -201,13 +201,13 @@ def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | 
 
 
 def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
-    """Return what a serve line makes of all sources together.
+    """Load the settings from the options, the properties file and the environment.
 
     Args:
         scratch: the directory of --ephemeral.
 
     Raises:
-        UsageError: a source cannot be read, or does not fit.
+        UsageError: a source cannot be read or is invalid.
     """
     from barnabas.config.settings import load_settings
     from barnabas.config.sources import BUILT_IN, SettingsError, SettingSource
@@ -262,7 +262,7 @@ def default_data_dir(environ: Mapping[str, str]) -> str:
     Apache Kafka's own default is below /tmp, which the next boot may empty.
     """
     home = environ.get("XDG_DATA_HOME", "")
-    if not os.path.isabs(home):  # the specification has relative ones ignored
+    if not os.path.isabs(home):  # the specification says to ignore relative paths
         home = os.path.join(os.path.expanduser("~"), ".local", "share")
     return os.path.join(home, _DATA_NAME)
 
@@ -276,12 +276,12 @@ def _make_scratch() -> str:
 
 
 def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
-    """Stop on the first signal, give up on what is in hand on the second, die on the third.
+    """Install handlers: the first signal stops, the second abandons requests in flight, the third exits.
 
-    A terminal that closes may say so more than once: SIGHUP only ever is a first signal.
+    SIGHUP counts only as a first signal, because a closing terminal may send it more than once.
 
     Returns:
-        What tells whether one has come.
+        A function that returns whether a signal has arrived.
     """
     count = 0
 
@@ -301,7 +301,7 @@ def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
 
 
 def _stop_signals() -> list[int]:
-    """Return what stops a broker: SIGHUP as well, as it does a JVM, but for one started with nohup."""
+    """Return the signals that stop a broker. As for a JVM, they include SIGHUP, except under nohup."""
     numbers = [signal.SIGTERM, signal.SIGINT]
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
         numbers.append(signal.SIGHUP)
@@ -310,17 +310,17 @@ def _stop_signals() -> list[int]:
 
 _MESSAGE_CHARS_MAX = 2_000
 _OUR_LOGGERS = "barnabas."
-"""Lines of the request log, which has a logger of Kafka's name, are whole: programs read them."""
+"""Only these loggers' lines are truncated. The request log, which programs read, has Kafka's logger name."""
 
 
 class RecoveryLines:
-    """Says on standard error how far the check of logs after a crash is, when it takes more than a second.
+    """Reports log recovery progress on standard error, if recovery takes more than a second.
 
-    At a terminal one line that renews itself, elsewhere a line every few seconds.
+    A terminal gets one live line; other outputs get a line every few seconds.
 
     Args:
-        now_s: the passing of time, replaceable in tests.
-        is_stopping: asked whenever there is progress; once true, StoppedError ends the start.
+        now_s: the clock, replaceable in tests.
+        is_stopping: checked on each progress report. If true, StoppedError aborts startup.
     """
 
     def __init__(
@@ -359,7 +359,7 @@ class RecoveryLines:
             _complain(text)
 
     def finish(self) -> None:
-        """Say the sum, if anything was said before."""
+        """Print a summary, if any progress was printed."""
         if self._last is None:
             return
         if self._live:
@@ -376,7 +376,7 @@ def _log_to_stderr() -> None:
     """Log INFO and above to standard error."""
 
     class Bounded(logging.Formatter):
-        """Cuts lines whose length clients choose: names of groups and members, reasons for a rebalance."""
+        """Truncates long lines, which clients can cause with group ids, member ids or rebalance reasons."""
 
         def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - overrides
             excess = len(record.message) - _MESSAGE_CHARS_MAX

@@ -1,7 +1,6 @@
-"""`barnabas serve` as click knows it: help, completion, the words for a mistyped line, and --print-config.
+"""The click command for `barnabas serve`: help, completion, usage errors and --print-config.
 
-The options that only print are not in the table of `serve_options`: a line with one of them starts nothing,
-so it may take the long way.
+The print options are not in the `serve_options` table, because they start no broker and so need no fast path.
 """
 
 from typing import Any

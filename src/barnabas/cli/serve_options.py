@@ -1,4 +1,4 @@
-"""The options of `barnabas serve` and the short way of reading them.
+"""The options of `barnabas serve`, and a fast parser for them that avoids click.
 
 One table describes the options; `parse_serve_options` and the click command are both made from it, so
 that the two cannot drift apart.
@@ -18,7 +18,7 @@ class ServeOptions:
         data_dir: log.dirs; None takes a directory under the user's data home.
         listen: HOST:PORT; None leaves `listeners` to the configuration; port 0 picks a free one.
         config: path of a server.properties file.
-        overrides: KEY=VALUE, each stronger than the file, the later stronger than the earlier.
+        overrides: KEY=VALUE. They take precedence over the file, and later ones over earlier ones.
         metrics: HOST:PORT; None leaves `metrics.listener` to the configuration.
         console, schema_registry: the same for `console.listener` and `schema.registry.listener`.
         ephemeral: keep everything in a temporary directory that is removed at the end.
@@ -48,7 +48,7 @@ class ServeOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OptionSpec:
-    """One option of `serve`: its flag, the ServeOptions field, and the words of its help."""
+    """One option of `serve`: its flag, its ServeOptions field and its help text."""
 
     flag: str
     field: str
@@ -172,7 +172,7 @@ def parse_serve_options(arguments: Sequence[str]) -> ServeOptions | None:
     """Read a well-formed `serve` line.
 
     Returns:
-        The options; None when click should have the line: help, an unknown or abbreviated option, a
+        The options, or None if click must handle the command line: help, an unknown or abbreviated option, a
         missing value, a positional argument, or two options that exclude each other.
     """
     by_flag = {spec.flag: spec for spec in SERVE_OPTIONS}

@@ -1,4 +1,4 @@
-"""`barnabas transactions`: list, describe, find what hangs, and abort that."""
+"""`barnabas transactions`: lists and describes transactions, and finds and aborts hanging ones."""
 
 import time
 from typing import Any

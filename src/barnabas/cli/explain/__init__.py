@@ -1,1 +1,1 @@
-"""`barnabas explain`: how a running broker, or what lies in data directories, would answer a request."""
+"""`barnabas explain`: how a request would be served, by a running broker or from its data directories."""

@@ -1,8 +1,7 @@
-"""`barnabas explain`: how the broker would answer a request, step by step.
+"""`barnabas explain`: shows step by step how the broker would serve a request.
 
-A running broker is asked by the socket in its data directory, so the answer is that of its memory: its
-sessions, its newest batches, its watermarks. With --data-dir the files alone are looked at, by the code that
-a start runs, and nothing is changed.
+A running broker is queried through its admin socket, so the result reflects its in-memory sessions, recent
+batches and watermarks. With --data-dir, the broker's startup code reads only the files and changes nothing.
 """
 
 import os
@@ -48,7 +47,7 @@ command.add_command(explain_share)
 
 
 def _request_options(decorated: Callable[..., Any]) -> Callable[..., Any]:
-    """Add what a Fetch can ask for."""
+    """Add the options for the fields of a Fetch request."""
     options = [
         click.option("--isolation", type=click.Choice(["read_uncommitted", "read_committed"]),
                      default="read_uncommitted", show_default=True, help="The isolation level."),

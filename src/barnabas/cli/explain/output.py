@@ -1,4 +1,4 @@
-"""An explanation for people: one line a step, the rule it follows in front, and the answer below."""
+"""Prints an explanation as a table of steps with their rule ids, followed by the response."""
 
 from typing import Any
 
@@ -37,7 +37,7 @@ def _rows(explanation: dict[str, Any]) -> list[list[str | int | None]]:
 
 
 def answer_lines(answer: dict[str, Any]) -> list[str]:
-    """Return what the client gets, in a few lines."""
+    """Summarize the response in a few lines."""
     lines = []
     if answer["answer"] == "park":
         lines.append("Response: delayed; unless something changes, at the timeout with:")

@@ -1,4 +1,4 @@
-"""Where an explanation comes from: a running broker's memory, or a data directory's files."""
+"""Gets an explanation from a running broker or from the files of a data directory."""
 
 import logging
 import os
@@ -21,17 +21,17 @@ TIMEOUT_S = 10.0
 _BOOTSTRAP_TIMEOUT_S = 3.0
 _DESCRIBE_LOG_DIRS = 35
 _LOOKS_MAX = 5
-"""At files that a broker takes away meanwhile."""
+"""Attempts to open a directory in which a running broker is deleting files."""
 
 
 def explain_running(bootstrap: list[tuple[str, int]] | None, question: dict[str, Any]) -> dict[str, Any]:
-    """Ask a broker on this machine.
+    """Request an explanation from a broker on this machine.
 
     Args:
-        bootstrap: None: the one of the default data directory, else the one at localhost:9092.
+        bootstrap: None tries the broker of the default data directory, then localhost:9092.
     Raises:
-        CommandFailed: none can be asked.
-        click.UsageError: no Fetch could ask this.
+        CommandFailed: no broker can be reached.
+        click.UsageError: the parameters are not a valid Fetch.
     """
     asked = {**question, "session": list(question["session"])}
     directory, found = _ask_running(
@@ -55,10 +55,10 @@ def share_state(bootstrap: list[tuple[str, int]] | None, key: dict[str, Any]) ->
 def _ask_running(
     bootstrap: list[tuple[str, int]] | None, command: str, arguments: dict[str, Any], *, otherwise: str
 ) -> tuple[str, Any]:
-    """Return the directory of the broker that was asked, and its answer.
+    """Send a command to a local broker's admin socket; return its data directory and the result.
 
     Args:
-        otherwise: what the user may do without a broker that can be asked.
+        otherwise: a hint to append to the error if no broker can be reached.
     """
     if bootstrap is None:
         directory = default_data_dir(os.environ)
@@ -100,11 +100,11 @@ def _log_dirs(cluster: Cluster) -> list[str]:
 
 
 def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[str, Any]:
-    """Look at files, by the code of a start, and change nothing.
+    """Explain a fetch from the files, using the startup code, without changing anything.
 
     Raises:
-        CommandFailed: they are no data directory, or too damaged for a start.
-        click.UsageError: no Fetch could ask this.
+        CommandFailed: it is not a data directory, or is too corrupt for a broker to start.
+        click.UsageError: the parameters are not a valid Fetch.
     """
     from barnabas.base.clock import SystemClock
     from barnabas.base.entropy import SystemEntropy
@@ -138,7 +138,7 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
         except (
             DirectoryViewError, MetadataError, LogManagerError, UnsupportedLogError, ApiError, OSError,
         ) as error:  # fmt: skip
-            # A broker at work deletes segments, between our list of the files and the look at them, too.
+            # A running broker may delete a segment between our listing the files and opening it.
             if tries_left and isinstance(error.__cause__, FileNotFoundError):
                 continue
             raise CommandFailed(str(error)) from error
@@ -147,7 +147,7 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
 
 
 class _Warnings:
-    """Gathers what a start would log, in place of the log: nothing of it is done."""
+    """Collects the warnings that startup would log, as notes for the explanation."""
 
     def __init__(self) -> None:
         self.notes: list[str] = []
