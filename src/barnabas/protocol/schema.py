@@ -100,7 +100,7 @@ class MessageHead(NamedTuple):
     """The first line of a message's block.
 
     `kind` is request, response, header, data, metadata, coordinator-key or coordinator-value; `key` is
-    the API key or, for records, their type; `listeners` tells where a request is served.
+    the API key or, for records, their type; `listeners` says where a request is served.
     """
 
     file: str
