@@ -1,6 +1,6 @@
-"""What assignors promise whatever the input: everything assigned once, evenly, to subscribers, and few moves.
+"""Assignor invariants: each partition is assigned once, to a subscriber, evenly and with few moves.
 
-That they come to the very assignments of Apache Kafka is tests/golden/test_assignors.py.
+tests/golden/test_assignors.py compares the exact assignments with Apache Kafka's.
 """
 
 import random
@@ -63,7 +63,7 @@ def test_uniform_is_even_to_one_partition_over_all_topics() -> None:
     assert sorted(sizes(targets)) == [2, 2, 3, 3]
 
 
-def test_uniform_moves_only_what_a_newcomer_needs() -> None:
+def test_uniform_moves_only_the_partitions_that_a_new_member_needs() -> None:
     counts = {T: 12}
     old = ASSIGNORS["uniform"]({name: spec(T) for name in "ab"}, True, counts)
     members = {name: spec(T, target=old.get(name)) for name in "abc"}
@@ -72,13 +72,13 @@ def test_uniform_moves_only_what_a_newcomer_needs() -> None:
     assert all(pairs(new[name]) <= pairs(old[name]) for name in "ab")
 
 
-def test_uniform_leaves_the_extra_partition_with_whoever_has_it() -> None:
+def test_uniform_leaves_the_extra_partition_with_its_current_owner() -> None:
     target = {"a": {T: frozenset({0})}, "b": {T: frozenset({1, 2})}}
     members = {name: spec(T, target=target[name]) for name in "ab"}
     assert ASSIGNORS["uniform"](members, True, {T: 3}) == target
 
 
-def test_uniform_returns_the_very_target_of_a_member_that_nothing_happens_to() -> None:
+def test_uniform_returns_the_same_target_object_for_an_unchanged_member() -> None:
     counts = {T: 6, U: 1}
     old = ASSIGNORS["uniform"]({name: spec(T) for name in "ab"}, True, counts)
     for members in (
@@ -93,7 +93,7 @@ def test_uniform_returns_the_very_target_of_a_member_that_nothing_happens_to() -
         assert all(new[name] is old[name] for name in "ab")
 
 
-def test_uniform_evens_out_those_who_could_swap_when_subscriptions_differ() -> None:
+def test_uniform_balances_members_with_overlapping_subscriptions() -> None:
     had = {T: frozenset(range(6))}
     members = {"a": spec(T, U, target=had), "b": spec(T), "c": spec(U)}
     targets = ASSIGNORS["uniform"](members, False, {T: 6, U: 6})
@@ -102,19 +102,19 @@ def test_uniform_evens_out_those_who_could_swap_when_subscriptions_differ() -> N
     assert abs(a - c) <= 1
 
 
-def test_uniform_with_different_subscriptions_takes_topics_away_that_are_no_longer_wanted() -> None:
+def test_uniform_revokes_unsubscribed_topics_with_mixed_subscriptions() -> None:
     members = {"a": spec(U, target={T: frozenset({0, 1})}), "b": spec(T)}
     targets = ASSIGNORS["uniform"](members, False, {T: 2, U: 1})
     assert targets == {"a": {U: frozenset({0})}, "b": {T: frozenset({0, 1})}}
 
 
-def test_nobody_gets_anything_of_topics_that_do_not_exist() -> None:
+def test_members_without_existing_topics_get_empty_assignments() -> None:
     for name in ASSIGNORS:
         assert ASSIGNORS[name]({"a": spec(), "b": spec()}, True, {}) == {"a": {}, "b": {}}
         assert ASSIGNORS[name]({}, True, {}) == {}
 
 
-def test_range_gives_runs_and_the_first_members_one_more() -> None:
+def test_range_assigns_contiguous_ranges_with_extras_to_the_first_members() -> None:
     targets = ASSIGNORS["range"]({name: spec(T) for name in "ba"}, True, {T: 5})
     assert targets == {"a": {T: frozenset({0, 1, 2})}, "b": {T: frozenset({3, 4})}}
 

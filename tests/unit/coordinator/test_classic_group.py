@@ -1,4 +1,4 @@
-"""What a classic group answers to commits, expiry, deletion and lists."""
+"""Classic groups: commit validation, offset expiration, deletion and protocol selection."""
 
 from pathlib import Path
 
@@ -48,7 +48,7 @@ def test_members_commit_in_their_generation(driver: ClassicDriver) -> None:
     assert commit_error(driver.group, name, 1, "i") is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_who_is_no_member_commits_only_to_an_empty_group(driver: ClassicDriver) -> None:
+def test_non_members_can_commit_only_to_an_empty_group(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     assert commit_error(driver.group) is ErrorCode.UNKNOWN_MEMBER_ID
     driver.leave(name)
@@ -66,7 +66,9 @@ def test_static_members_commit_until_they_are_fenced(driver: ClassicDriver) -> N
     assert commit_error(driver.group, name, 1, "i") is ErrorCode.FENCED_INSTANCE_ID
 
 
-def test_members_commit_while_others_join_but_not_before_the_assignment(driver: ClassicDriver) -> None:
+def test_commits_succeed_in_preparing_rebalance_but_not_in_completing_rebalance(
+    driver: ClassicDriver,
+) -> None:
     leader, follower = driver.stable(2)
     driver.join(leader)
     assert commit_error(driver.group, follower, 1) is ErrorCode.NONE
@@ -88,7 +90,7 @@ def test_only_empty_groups_are_deleted(driver: ClassicDriver) -> None:
     driver.group.check_delete()
 
 
-def test_offsets_are_deleted_where_topics_are_known_or_nobody_is_in(driver: ClassicDriver) -> None:
+def test_offset_delete_on_a_non_empty_group_needs_the_consumer_protocol_type(driver: ClassicDriver) -> None:
     driver.stable(1)
     driver.group.check_offset_delete()
     driver.group.protocol_type = "connect"
@@ -96,7 +98,7 @@ def test_offsets_are_deleted_where_topics_are_known_or_nobody_is_in(driver: Clas
         driver.group.check_offset_delete()
 
 
-def test_a_dead_group_is_nothing(driver: ClassicDriver) -> None:
+def test_a_dead_group_rejects_commits_fetches_and_deletions(driver: ClassicDriver) -> None:
     driver.stable(1)
     group = driver.group
     driver.classic.unloaded()
@@ -119,13 +121,13 @@ def test_subscriptions_are_those_of_all_members(driver: ClassicDriver) -> None:
     assert not driver.group.is_subscribed_to("a")
 
 
-def test_what_cannot_be_read_counts_as_subscribed_to_everything(driver: ClassicDriver) -> None:
+def test_an_undecodable_subscription_counts_as_subscribed_to_every_topic(driver: ClassicDriver) -> None:
     driver.stable(1, protocols=[("range", b"\x00")])
     assert driver.group.is_subscribed_to("any")
     assert driver.group.offsets_expire_since_ms(COMMIT_MS) is None
 
 
-def test_groups_of_other_protocols_read_no_topics(driver: ClassicDriver) -> None:
+def test_non_consumer_groups_subscribe_to_no_topics(driver: ClassicDriver) -> None:
     driver.stable(1, protocol_type="consumer")
     connect = ClassicGroup("connect", ManualClock())
     connect.protocol_type = "connect"
@@ -152,7 +154,7 @@ def test_offsets_without_members_expire_from_their_commit(driver: ClassicDriver)
     assert driver.groups["simple"] is group
 
 
-def test_every_way_between_states_is_in_the_table() -> None:
+def test_transitions_outside_the_table_are_rejected() -> None:
     group = ClassicGroup("g", ManualClock())
     with pytest.raises(AssertionError):
         group.transition_to(ClassicGroupState.STABLE, 0)
@@ -170,7 +172,7 @@ def wishes(*names: str) -> list[tuple[str, bytes]]:
     return [(name, b"") for name in names]
 
 
-def test_votes_go_to_what_all_know() -> None:
+def test_only_protocols_that_all_members_support_get_votes() -> None:
     assert select_protocol({"b", "c"}, [wishes("a", "b", "c"), wishes("c", "b"), wishes("c", "b")]) == "c"
 
 
@@ -193,7 +195,7 @@ def test_topics_are_read_out_of_every_version(version: int) -> None:
     assert subscribed_topics([subscription("a", "b", version=version)]) == {"a", "b"}
 
 
-def test_topics_of_a_version_to_come_are_read_as_the_newest_known() -> None:
+def test_newer_subscription_versions_are_read_as_the_newest_known() -> None:
     newest = messages.ConsumerProtocolSubscription(topics=["a"]).encode(3)
     assert subscribed_topics([b"\x00\x09" + newest + b"more"]) == {"a"}
 
@@ -201,15 +203,15 @@ def test_topics_of_a_version_to_come_are_read_as_the_newest_known() -> None:
 @pytest.mark.parametrize(
     "metadata", [b"", b"\x00", b"\xff\xff", b"\x00\x00\x7f", b"\x00\x00\x7f\xff\xff\xff"]
 )
-def test_what_is_no_subscription_is_no_error(metadata: bytes) -> None:
+def test_a_malformed_subscription_makes_the_topics_unknown(metadata: bytes) -> None:
     assert subscribed_topics([subscription("a"), metadata]) is None
 
 
-def test_nobody_reads_nothing() -> None:
+def test_no_subscriptions_give_an_empty_topic_set() -> None:
     assert subscribed_topics([]) == frozenset()
 
 
-def test_the_log_tells_few_members_by_name_and_none_at_length() -> None:
+def test_logged_member_ids_are_limited_in_number_and_length() -> None:
     assert told_ids(["a", "b"]) == "'a', 'b'"
     many = told_ids(["x" * 32_767] * 1_000)
     assert many.endswith("and 990 more")

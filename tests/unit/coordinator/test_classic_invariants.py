@@ -1,8 +1,7 @@
-"""Whatever members do, and whatever the log refuses: nobody waits for ever, nobody is answered twice.
+"""Randomized classic group tests: every request gets exactly one response.
 
-Each seed is one life of a group: requests of good and bad members, time, appends that fail, restarts. After
-every step the group must agree with itself; at the end, when all fall silent, it must become empty and leave
-no timer behind.
+Each seed runs valid and invalid requests, clock advances, failed appends and restarts. The group's invariants
+must hold after every step. Once requests stop, the group must become empty and leave no timers.
 """
 
 import random
@@ -16,13 +15,13 @@ from tests.support.classic_groups_setup import GROUP, Answer, ClassicDriver
 SEEDS = range(40)
 STEPS = 150
 LIFE_MS = 2_000_000
-"""Longer than any session or rebalance of the members here, one after the other."""
+"""Longer than all session and rebalance timeouts used here combined."""
 
 PROTOCOLS = ([("range", b"r")], [("sticky", b"s"), ("range", b"r")], [("range", b"r2"), ("sticky", b"s")])
 
 
 class Life:
-    """A group, those who know it, and all that was asked so far."""
+    """One random run: a group, the known member ids and all requests sent so far."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -53,7 +52,7 @@ class Life:
             self.driver.restart()
 
     def pick(self) -> tuple[str, str | None]:
-        """Return member id and instance id: of a member mostly, else of anybody ever heard of."""
+        """Return (member id, instance id), usually of a current member, otherwise of any known one."""
         group = self.driver.groups.get(GROUP)
         if isinstance(group, ClassicGroup) and self.random.random() < 0.85:
             present = [(name, one.group_instance_id) for name, one in group.members.items()]
@@ -107,7 +106,7 @@ class Life:
 
 
 def check(group: ClassicGroup, driver: ClassicDriver) -> None:
-    """What must hold between any two operations."""
+    """Assert the invariants that hold between operations."""
     members = group.members.values()
     assert group.awaiting_join == sum(member.join_reply is not None for member in members)
     assert group.leader_id in group.members if group.members else group.leader_id is None
@@ -139,7 +138,7 @@ def check(group: ClassicGroup, driver: ClassicDriver) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_group_agrees_with_itself_and_comes_to_an_end(seed: int) -> None:
+def test_random_requests_keep_the_invariants_and_leave_an_empty_group(seed: int) -> None:
     life = Life(seed)
     for _ in range(STEPS):
         life.step()

@@ -1,4 +1,4 @@
-"""JoinGroup: ids, bounds, who waits, who is answered, who is refused."""
+"""JoinGroup: member ids, limits, waiting and errors."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def driver() -> ClassicDriver:
     return made
 
 
-def test_a_newcomer_is_given_an_id_and_sent_back_for_it(driver: ClassicDriver) -> None:
+def test_a_new_member_gets_member_id_required_with_an_id(driver: ClassicDriver) -> None:
     answer = driver.join(client_id="app")
     assert answer.error is ErrorCode.MEMBER_ID_REQUIRED
     assert answer.response.member_id.startswith("app-")
@@ -23,14 +23,14 @@ def test_a_newcomer_is_given_an_id_and_sent_back_for_it(driver: ClassicDriver) -
     assert driver.group.state is ClassicGroupState.EMPTY
 
 
-def test_before_version_4_a_newcomer_joins_at_once(driver: ClassicDriver) -> None:
+def test_before_version_4_a_new_member_joins_without_member_id_required(driver: ClassicDriver) -> None:
     answer = driver.join(version=3)
     assert answer.is_waiting
     driver.advance(0)
     assert answer.error is ErrorCode.NONE
 
 
-def test_the_first_member_leads_generation_one_and_is_told_of_itself(driver: ClassicDriver) -> None:
+def test_the_first_member_leads_generation_1_and_gets_the_member_list(driver: ClassicDriver) -> None:
     member_id, answer = driver.join_new(protocols=[("range", b"meta")])
     driver.advance(0)
     response = answer.response
@@ -40,7 +40,7 @@ def test_the_first_member_leads_generation_one_and_is_told_of_itself(driver: Cla
     assert [(member.member_id, member.metadata) for member in response.members] == [(member_id, b"meta")]
 
 
-def test_followers_are_not_told_of_others(driver: ClassicDriver) -> None:
+def test_only_the_leader_gets_the_member_list(driver: ClassicDriver) -> None:
     names = driver.stable(1)
     late, late_answer = driver.join_new()
     leader_answer = driver.join(names[0])
@@ -49,7 +49,7 @@ def test_followers_are_not_told_of_others(driver: ClassicDriver) -> None:
     assert late_answer.response.leader == names[0]
 
 
-def test_a_new_group_is_written_before_anyone_is_answered(driver: ClassicDriver) -> None:
+def test_a_new_group_is_persisted_by_its_first_join(driver: ClassicDriver) -> None:
     driver.join()
     (record,) = driver.records
     assert record is not None
@@ -59,7 +59,7 @@ def test_a_new_group_is_written_before_anyone_is_answered(driver: ClassicDriver)
 
 
 @pytest.mark.parametrize("version", [3, 9])
-def test_a_group_that_cannot_be_written_is_no_group(driver: ClassicDriver, version: int) -> None:
+def test_a_new_group_is_rolled_back_when_its_append_fails(driver: ClassicDriver, version: int) -> None:
     driver.refuses = ErrorCode.COORDINATOR_NOT_AVAILABLE
     answer = driver.join(version=version)
     assert answer.error is ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -69,14 +69,14 @@ def test_a_group_that_cannot_be_written_is_no_group(driver: ClassicDriver, versi
     assert driver.join().error is ErrorCode.MEMBER_ID_REQUIRED
 
 
-def test_an_id_of_no_group_is_unknown(driver: ClassicDriver) -> None:
+def test_a_member_id_for_a_missing_group_is_unknown(driver: ClassicDriver) -> None:
     answer = driver.join("somebody")
     assert answer.error is ErrorCode.UNKNOWN_MEMBER_ID
     assert answer.response.member_id == "somebody"
     assert GROUP not in driver.groups
 
 
-def test_an_id_nobody_gave_out_is_unknown(driver: ClassicDriver) -> None:
+def test_a_member_id_that_was_never_issued_is_unknown(driver: ClassicDriver) -> None:
     driver.stable(1)
     answer = driver.join("somebody")
     assert answer.error is ErrorCode.UNKNOWN_MEMBER_ID
@@ -104,7 +104,7 @@ def test_a_first_member_needs_a_protocol(driver: ClassicDriver) -> None:
     assert GROUP not in driver.groups
 
 
-def test_who_speaks_nothing_that_all_speak_is_refused(driver: ClassicDriver) -> None:
+def test_a_member_without_a_common_protocol_is_rejected(driver: ClassicDriver) -> None:
     driver.stable(2)
     assert driver.join(protocols=[("sticky", b"")]).error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     assert driver.join(protocol_type="connect").error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -120,7 +120,7 @@ def test_an_unused_id_expires_after_the_session_timeout(driver: ClassicDriver) -
     assert driver.join(member_id).error is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_a_rebalance_waits_for_ids_that_are_out_until_they_expire(driver: ClassicDriver) -> None:
+def test_a_rebalance_waits_for_pending_member_ids_until_they_expire(driver: ClassicDriver) -> None:
     (leader,) = driver.stable(1)
     driver.join()
     _, joined = driver.join_new()
@@ -130,7 +130,7 @@ def test_a_rebalance_waits_for_ids_that_are_out_until_they_expire(driver: Classi
     assert joined.error is ErrorCode.NONE
 
 
-def test_the_first_rebalance_waits_for_others(driver: ClassicDriver) -> None:
+def test_the_initial_rebalance_delay_is_extended_when_a_member_joins(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=3_000)
     _, first = driver.join_new()
     driver.advance(2_000)
@@ -166,7 +166,7 @@ def test_a_lone_member_waits_for_one_delay_only(driver: ClassicDriver) -> None:
     assert first.error is ErrorCode.NONE
 
 
-def test_a_member_that_says_the_same_again_is_told_the_same_again(driver: ClassicDriver) -> None:
+def test_an_unchanged_follower_rejoins_without_a_rebalance(driver: ClassicDriver) -> None:
     leader, follower = driver.stable(2)
     again = driver.join(follower)
     assert again.error is ErrorCode.NONE
@@ -181,13 +181,13 @@ def test_the_leader_joining_again_rebalances(driver: ClassicDriver) -> None:
     assert driver.group.state is ClassicGroupState.PREPARING_REBALANCE
 
 
-def test_other_metadata_rebalances(driver: ClassicDriver) -> None:
+def test_rejoining_with_changed_metadata_starts_a_rebalance(driver: ClassicDriver) -> None:
     _, follower = driver.stable(2)
     assert driver.join(follower, protocols=[("range", b"new")]).is_waiting
     assert driver.group.state is ClassicGroupState.PREPARING_REBALANCE
 
 
-def test_before_assignments_members_are_told_the_same_again(driver: ClassicDriver) -> None:
+def test_an_unchanged_rejoin_in_completing_rebalance_repeats_the_response(driver: ClassicDriver) -> None:
     (leader,) = driver.stable(1)
     follower, _ = driver.join_new()
     driver.join(leader)
@@ -199,7 +199,7 @@ def test_before_assignments_members_are_told_the_same_again(driver: ClassicDrive
     assert driver.group.state is ClassicGroupState.PREPARING_REBALANCE
 
 
-def test_joining_again_over_another_connection_takes_the_answer_there(driver: ClassicDriver) -> None:
+def test_a_second_join_of_a_member_supersedes_its_pending_one(driver: ClassicDriver) -> None:
     leader, other = driver.stable(2)
     first = driver.join(leader)
     second = driver.join(leader)
@@ -209,7 +209,7 @@ def test_joining_again_over_another_connection_takes_the_answer_there(driver: Cl
     assert second.error is ErrorCode.NONE
 
 
-def test_version_0_waits_for_the_session_timeout(driver: ClassicDriver) -> None:
+def test_version_0_uses_the_session_timeout_as_rebalance_timeout(driver: ClassicDriver) -> None:
     driver.join(version=0, rebalance_ms=-1, session_ms=12_000)
     assert driver.group.rebalance_timeout_ms == 12_000
 
@@ -221,7 +221,7 @@ def test_a_group_has_room_for_group_max_size_members(driver: ClassicDriver) -> N
     assert driver.join(names[1]).error is ErrorCode.NONE
 
 
-def test_in_a_rebalance_first_come_first_served(driver: ClassicDriver) -> None:
+def test_group_max_size_keeps_the_first_members_to_rejoin(driver: ClassicDriver) -> None:
     names = driver.stable(2)
     driver.configure(group_max_size=1)
     assert driver.join(names[0]).is_waiting
@@ -230,7 +230,7 @@ def test_in_a_rebalance_first_come_first_served(driver: ClassicDriver) -> None:
     assert names[1] not in driver.group.members
 
 
-def test_a_group_that_outgrew_the_bound_shrinks_when_loaded() -> None:
+def test_a_group_above_group_max_size_shrinks_after_loading() -> None:
     driver = ClassicDriver(GroupConfig(group_initial_rebalance_delay_ms=0))
     driver.load()
     names = driver.stable(3)

@@ -1,4 +1,4 @@
-"""LeaveGroup: each member is answered on its own, the others share what it had."""
+"""LeaveGroup: per-member results and the rebalance that follows."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_a_member_that_leaves_is_gone_at_once(driver: ClassicDriver) -> None:
     assert driver.join(stays).response.leader == stays
 
 
-def test_each_is_answered_on_its_own(driver: ClassicDriver) -> None:
+def test_each_leaving_member_gets_its_own_error_code(driver: ClassicDriver) -> None:
     names = driver.stable(2)
     answer = driver.leave(names[0], "stranger", names[1])
     assert errors(answer) == [ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.NONE]
@@ -35,13 +35,13 @@ def test_each_is_answered_on_its_own(driver: ClassicDriver) -> None:
     assert driver.group.state is ClassicGroupState.EMPTY
 
 
-def test_strangers_disturb_nobody(driver: ClassicDriver) -> None:
+def test_an_unknown_member_leaving_starts_no_rebalance(driver: ClassicDriver) -> None:
     driver.stable(2)
     driver.leave("stranger")
     assert driver.group.state is ClassicGroupState.STABLE
 
 
-def test_an_id_that_was_only_given_out_can_be_given_back(driver: ClassicDriver) -> None:
+def test_leaving_with_a_pending_member_id_unblocks_the_rebalance(driver: ClassicDriver) -> None:
     leader, other = driver.stable(2)
     given_out = driver.join().response.member_id
     waiting = [driver.join(leader), driver.join(other)]
@@ -50,7 +50,7 @@ def test_an_id_that_was_only_given_out_can_be_given_back(driver: ClassicDriver) 
     assert all(answer.error is ErrorCode.NONE for answer in waiting), "nobody is missing any more"
 
 
-def test_a_member_that_leaves_while_it_joins_is_told(driver: ClassicDriver) -> None:
+def test_leaving_fails_the_members_pending_join(driver: ClassicDriver) -> None:
     leader, other = driver.stable(2)
     joining = driver.join(leader)
     driver.leave(leader)
@@ -60,7 +60,7 @@ def test_a_member_that_leaves_while_it_joins_is_told(driver: ClassicDriver) -> N
     assert driver.group.awaiting_join == 0
 
 
-def test_a_member_that_leaves_while_it_fetches_is_told(driver: ClassicDriver) -> None:
+def test_leaving_fails_the_members_pending_sync(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)
     joined = [driver.join_new()[0] for _ in range(2)]
     driver.advance(10)
@@ -87,7 +87,7 @@ def test_a_static_member_is_removed_by_its_instance_id(driver: ClassicDriver) ->
         (("stranger", "other"), ErrorCode.UNKNOWN_MEMBER_ID),
     ],
 )
-def test_what_does_not_name_a_static_member_is_refused(
+def test_a_wrong_static_member_identity_is_rejected(
     driver: ClassicDriver, identity: tuple[str, str], error: ErrorCode
 ) -> None:
     driver.join(instance="i")
@@ -96,17 +96,17 @@ def test_what_does_not_name_a_static_member_is_refused(
     assert "i" in driver.group.static_members
 
 
-def test_an_empty_id_without_an_instance_names_nobody(driver: ClassicDriver) -> None:
+def test_an_empty_member_id_without_an_instance_id_is_unknown(driver: ClassicDriver) -> None:
     driver.stable(1)
     assert errors(driver.leave("")) == [ErrorCode.UNKNOWN_MEMBER_ID]
 
 
-def test_no_group_knows_nobody(driver: ClassicDriver) -> None:
+def test_leaving_a_missing_or_unnamed_group_fails(driver: ClassicDriver) -> None:
     assert errors(driver.leave("a", "b", group_id="no group")) == [ErrorCode.UNKNOWN_MEMBER_ID] * 2
     assert driver.leave("a", group_id="").error is ErrorCode.INVALID_GROUP_ID
 
 
-def test_nobody_to_remove_is_fine(driver: ClassicDriver) -> None:
+def test_an_empty_member_list_changes_nothing(driver: ClassicDriver) -> None:
     driver.stable(1)
     assert driver.leave().response.members == []
     assert driver.group.state is ClassicGroupState.STABLE

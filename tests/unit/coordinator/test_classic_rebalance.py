@@ -1,4 +1,4 @@
-"""Rebalances: who is waited for, who leads, what is chosen, how groups become empty."""
+"""Classic rebalances: timeouts, leader election, protocol selection and emptying the group."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def driver() -> ClassicDriver:
     return made
 
 
-def test_members_that_do_not_join_again_in_time_are_out(driver: ClassicDriver) -> None:
+def test_members_that_miss_the_rebalance_timeout_are_removed(driver: ClassicDriver) -> None:
     leader, absent = driver.stable(2, session_ms=300_000)
     _, answer = driver.join_new(session_ms=300_000)
     driver.join(leader, session_ms=300_000)
@@ -36,7 +36,7 @@ def test_the_longest_rebalance_timeout_counts(driver: ClassicDriver) -> None:
     assert leading.error is ErrorCode.NONE
 
 
-def test_a_leader_that_does_not_join_is_followed_by_one_who_did(driver: ClassicDriver) -> None:
+def test_a_leader_that_does_not_rejoin_is_replaced_by_a_member_that_did(driver: ClassicDriver) -> None:
     leader, follower = driver.stable(2, session_ms=300_000)
     answer = driver.join(follower, protocols=[("range", b"new")], session_ms=300_000)
     driver.advance(60_000)
@@ -45,7 +45,7 @@ def test_a_leader_that_does_not_join_is_followed_by_one_who_did(driver: ClassicD
     assert [member.member_id for member in answer.response.members] == [follower]
 
 
-def test_while_members_are_missing_heartbeats_tell_of_the_rebalance(driver: ClassicDriver) -> None:
+def test_heartbeats_get_rebalance_in_progress_until_all_members_rejoin(driver: ClassicDriver) -> None:
     leader, follower = driver.stable(2)
     driver.join(leader)
     assert driver.heartbeat(follower) is ErrorCode.REBALANCE_IN_PROGRESS
@@ -63,7 +63,7 @@ def test_the_protocol_most_members_prefer_is_chosen(driver: ClassicDriver) -> No
     assert answer.response.protocol_name == "sticky"
 
 
-def test_only_what_all_speak_is_chosen(driver: ClassicDriver) -> None:
+def test_the_selected_protocol_is_supported_by_all_members(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=10)
     _, answer = driver.join_new(protocols=[("sticky", b""), ("range", b"")])
     driver.join_new(protocols=[("sticky", b""), ("range", b"")])
@@ -91,7 +91,7 @@ def test_a_group_that_everybody_left_is_written_as_empty(driver: ClassicDriver) 
     assert record.current_state_timestamp == driver.clock.wall_ms() == driver.group.state_since_ms
 
 
-def test_generations_go_on_after_a_group_was_empty(driver: ClassicDriver) -> None:
+def test_the_generation_keeps_increasing_after_the_group_was_empty(driver: ClassicDriver) -> None:
     driver.leave(*driver.stable(1))
     _, answer = driver.join_new(protocol_type="connect", protocols=[("default", b"")])
     driver.advance(0)
@@ -99,7 +99,7 @@ def test_generations_go_on_after_a_group_was_empty(driver: ClassicDriver) -> Non
     assert answer.response.protocol_type == "connect", "an empty group takes any protocol"
 
 
-def test_a_group_that_cannot_be_written_as_empty_tries_again(driver: ClassicDriver) -> None:
+def test_a_failed_append_of_the_empty_group_record_is_retried(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.refuses = ErrorCode.NOT_COORDINATOR
     assert driver.leave(name).error is ErrorCode.NOT_COORDINATOR
@@ -120,7 +120,7 @@ def test_a_member_may_join_a_group_that_could_not_be_written_as_empty(driver: Cl
     assert answer.error is ErrorCode.NONE
 
 
-def test_a_member_that_leaves_during_the_first_delay_leaves_nothing_behind(driver: ClassicDriver) -> None:
+def test_leaving_during_the_initial_delay_leaves_an_empty_group_without_timers(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=3_000)
     name, _ = driver.join_new()
     driver.leave(name)
@@ -130,7 +130,7 @@ def test_a_member_that_leaves_during_the_first_delay_leaves_nothing_behind(drive
     assert len(driver.timers) == 0
 
 
-def test_a_newcomer_in_the_first_delay_may_follow_one_that_left(driver: ClassicDriver) -> None:
+def test_a_new_member_can_join_after_another_left_during_the_initial_delay(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=3_000)
     name, _ = driver.join_new()
     driver.leave(name)
@@ -150,7 +150,9 @@ def test_statistics_count_groups_members_and_rebalances(driver: ClassicDriver) -
     assert (statistics.members, statistics.rebalances, statistics.completed_rebalances) == (0, 2, 1)
 
 
-def test_a_rebalance_before_the_assignment_starts_from_nothing(driver: ClassicDriver) -> None:
+def test_a_rebalance_in_completing_rebalance_clears_assignments_and_pending_syncs(
+    driver: ClassicDriver,
+) -> None:
     leader, follower = driver.stable(2)
     driver.join(leader)
     driver.join(follower)
@@ -161,5 +163,5 @@ def test_a_rebalance_before_the_assignment_starts_from_nothing(driver: ClassicDr
     assert driver.group.state is ClassicGroupState.PREPARING_REBALANCE
     assert driver.group.pending_sync == set()
     assert driver.member(leader).assignment == b""
-    # The one for SyncGroups is gone, those of the rebalance and the newcomer are there.
+    # The sync timer is cancelled; the rebalance timer and the new member's timer are added.
     assert len(driver.timers) == waiting - 1 + 2

@@ -1,4 +1,4 @@
-"""What the log says of classic groups, what a restart makes of it, and how groups end."""
+"""Classic group records: persistence, reloading, tombstones and unloading."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def test_a_stable_group_survives_a_restart_whole(driver: ClassicDriver) -> None:
         assert driver.sync(name).response.assignment == before.members[name].assignment
 
 
-def test_after_a_restart_members_have_whole_sessions(driver: ClassicDriver) -> None:
+def test_members_get_a_full_session_after_a_restart(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.advance(9_000)
     driver.restart()
@@ -51,7 +51,9 @@ def test_a_restart_forgets_a_rebalance_and_members_begin_one_again(driver: Class
     assert driver.join(leader).is_waiting
 
 
-def test_an_empty_group_survives_with_its_generation_and_since_when(driver: ClassicDriver) -> None:
+def test_an_empty_group_keeps_its_generation_and_state_timestamp_across_a_restart(
+    driver: ClassicDriver,
+) -> None:
     driver.leave(*driver.stable(1))
     emptied_ms = driver.group.state_since_ms
     driver.advance(1_000)
@@ -120,7 +122,7 @@ def test_a_tombstone_ends_a_group_and_its_timers(driver: ClassicDriver) -> None:
     assert GROUP not in driver.groups
 
 
-def test_who_waits_in_a_group_that_becomes_another_joins_again(driver: ClassicDriver) -> None:
+def test_a_tombstone_fails_pending_requests_with_rebalance_in_progress(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)
     names = [driver.join_new()[0] for _ in range(2)]
     driver.advance(10)
@@ -133,7 +135,7 @@ def test_who_waits_in_a_group_that_becomes_another_joins_again(driver: ClassicDr
     assert len(driver.timers) == 0
 
 
-def test_a_group_made_by_a_record_lives_once_it_is_resumed(driver: ClassicDriver) -> None:
+def test_a_group_built_from_a_record_can_rebalance_after_resume(driver: ClassicDriver) -> None:
     value = messages.GroupMetadataValue(
         protocol_type="consumer",
         generation=5,
@@ -149,7 +151,7 @@ def test_a_group_made_by_a_record_lives_once_it_is_resumed(driver: ClassicDriver
     assert driver.join("m1").response.generation_id == 6
 
 
-def test_who_waits_when_the_shard_goes_looks_for_another_coordinator(driver: ClassicDriver) -> None:
+def test_unloading_fails_pending_requests_with_not_coordinator(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)
     names = [driver.join_new()[0] for _ in range(2)]
     driver.advance(10)
@@ -162,7 +164,7 @@ def test_who_waits_when_the_shard_goes_looks_for_another_coordinator(driver: Cla
 
 
 class EmptyOther:
-    """An empty group of another type, as far as a JoinGroup asks."""
+    """A stub of an empty consumer group, with only what JoinGroup needs."""
 
     group_id = GROUP
     is_empty = True
@@ -172,14 +174,14 @@ class EmptyOther:
         return [CoordinatorRecord(messages.GroupMetadataKey(group="stands for its records"), None)]
 
 
-def test_an_empty_group_of_another_type_gives_way(driver: ClassicDriver) -> None:
+def test_join_replaces_an_empty_consumer_group(driver: ClassicDriver) -> None:
     driver.groups[GROUP] = EmptyOther()  # type: ignore[assignment]
     assert driver.join().error is ErrorCode.MEMBER_ID_REQUIRED
     assert isinstance(driver.groups[GROUP], ClassicGroup)
     assert [value is None for value in driver.records] == [True, False]
 
 
-def test_an_empty_group_of_another_type_stays_when_nothing_can_be_written(driver: ClassicDriver) -> None:
+def test_an_empty_consumer_group_stays_when_its_replacement_fails_to_append(driver: ClassicDriver) -> None:
     other = EmptyOther()
     driver.groups[GROUP] = other  # type: ignore[assignment]
     driver.refuses = ErrorCode.NOT_COORDINATOR
@@ -187,7 +189,7 @@ def test_an_empty_group_of_another_type_stays_when_nothing_can_be_written(driver
     assert driver.groups[GROUP] is other
 
 
-def test_a_group_of_another_type_with_members_does_not(driver: ClassicDriver) -> None:
+def test_join_does_not_replace_a_non_empty_consumer_group(driver: ClassicDriver) -> None:
     other = EmptyOther()
     other.is_empty = False
     driver.groups[GROUP] = other  # type: ignore[assignment]

@@ -1,4 +1,4 @@
-"""Sessions: who is heard of stays, who waits for us stays, anybody else goes on time."""
+"""Session timeouts of classic members."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def driver() -> ClassicDriver:
     return made
 
 
-def test_a_silent_member_goes_after_its_session_timeout_to_the_millisecond(driver: ClassicDriver) -> None:
+def test_a_member_expires_exactly_at_its_session_timeout(driver: ClassicDriver) -> None:
     loud, silent = driver.stable(2)
     driver.advance(9_000)
     assert driver.heartbeat(loud) is ErrorCode.NONE
@@ -47,7 +47,7 @@ def test_heartbeats_do_not_move_timers(driver: ClassicDriver) -> None:
     assert driver.wheel.statistics().fired == fired + 1, "once, to go on to the moved deadline"
 
 
-def test_a_shorter_session_counts_from_the_join_that_says_so(driver: ClassicDriver) -> None:
+def test_a_shorter_session_timeout_applies_from_the_rejoin(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1, session_ms=300_000)
     driver.join(name, session_ms=6_000)
     driver.sync(name, {})
@@ -66,7 +66,7 @@ def test_a_commit_restarts_the_session(driver: ClassicDriver) -> None:
     driver.group.heartbeat_noted("somebody who is no member")
 
 
-def test_while_the_leader_assigns_a_commit_restarts_nothing(driver: ClassicDriver) -> None:
+def test_a_commit_in_completing_rebalance_does_not_extend_the_session(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.join(name)
     driver.advance(9_000)
@@ -113,7 +113,7 @@ def test_a_new_member_is_kept_for_five_minutes_whatever_its_session(driver: Clas
     assert name not in driver.group.members
 
 
-def test_once_answered_a_new_member_has_its_own_session(driver: ClassicDriver) -> None:
+def test_a_new_members_session_timeout_applies_after_its_join_response(driver: ClassicDriver) -> None:
     name, answer = driver.join_new(session_ms=6_000)
     driver.advance(0)
     assert answer.error is ErrorCode.NONE
@@ -153,29 +153,29 @@ def test_an_expiry_that_cannot_be_written_is_tried_again(driver: ClassicDriver) 
         ({"group_id": "", "generation": 1}, ErrorCode.INVALID_GROUP_ID),
     ],
 )
-def test_heartbeats_that_do_not_fit_are_refused(
+def test_invalid_heartbeats_are_rejected(
     driver: ClassicDriver, how: dict[str, int | str], error: ErrorCode
 ) -> None:
     (name,) = driver.stable(1)
     assert driver.heartbeat(name, **how) is error  # type: ignore[arg-type]
 
 
-def test_strangers_and_ids_that_were_only_given_out_have_no_heartbeat(driver: ClassicDriver) -> None:
+def test_heartbeats_of_unknown_and_pending_member_ids_are_rejected(driver: ClassicDriver) -> None:
     driver.stable(1)
     assert driver.heartbeat("somebody") is ErrorCode.UNKNOWN_MEMBER_ID
     given_out = driver.join().response.member_id
     assert driver.heartbeat(given_out) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_an_empty_group_knows_nobody(driver: ClassicDriver) -> None:
+def test_a_heartbeat_to_an_empty_group_gets_unknown_member_id(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.leave(name)
     assert driver.heartbeat(name) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_when_the_broker_stood_still_members_get_time_to_be_heard(driver: ClassicDriver) -> None:
+def test_members_get_a_grace_period_after_a_broker_stall(driver: ClassicDriver) -> None:
     heard, silent = driver.stable(2)
-    driver.clock.advance_ms(60_000)  # nothing fires meanwhile, and nothing is read
+    driver.clock.advance_ms(60_000)  # a stall: no timers fire and no requests are read
     driver.wheel.advance(driver.clock.monotonic_ms())
     assert set(driver.group.members) == {heard, silent}
     driver.advance(2_999)
@@ -184,7 +184,7 @@ def test_when_the_broker_stood_still_members_get_time_to_be_heard(driver: Classi
     assert set(driver.group.members) == {heard}
 
 
-def test_a_timer_that_is_a_little_late_gives_nobody_more_time(driver: ClassicDriver) -> None:
+def test_a_slightly_late_timer_gives_no_grace_period(driver: ClassicDriver) -> None:
     driver.stable(1)
     driver.clock.advance_ms(10_900)
     driver.wheel.advance(driver.clock.monotonic_ms())

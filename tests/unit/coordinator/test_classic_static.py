@@ -1,4 +1,4 @@
-"""Static members (KIP-345): one place each, which its new incarnation takes over from the old one."""
+"""Static membership (KIP-345): a rejoining instance replaces its previous member id."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def driver() -> ClassicDriver:
 
 
 def stable(driver: ClassicDriver, *instances: str, **how: object) -> list[str]:
-    """Make a stable group of static members, the first leads; each is assigned its instance id."""
+    """Create a stable group of static members. The first leads, and each is assigned its instance id."""
     driver.configure(group_initial_rebalance_delay_ms=1)
     answers = [driver.join(instance=instance, **how) for instance in instances]  # type: ignore[arg-type]
     driver.advance(len(instances) + 1)
@@ -28,14 +28,14 @@ def stable(driver: ClassicDriver, *instances: str, **how: object) -> list[str]:
     return names
 
 
-def test_a_static_member_joins_without_being_sent_back(driver: ClassicDriver) -> None:
+def test_a_static_member_joins_without_member_id_required(driver: ClassicDriver) -> None:
     answer = driver.join(instance="i")
     driver.advance(0)
     assert answer.response.member_id.startswith("i-")
     assert answer.response.members[0].group_instance_id == "i"
 
 
-def test_one_that_is_back_takes_its_place_without_a_rebalance(driver: ClassicDriver) -> None:
+def test_a_static_member_rejoins_without_a_rebalance(driver: ClassicDriver) -> None:
     leader, follower = stable(driver, "a", "b")
     answer = driver.join(instance="b")
     assert answer.error is ErrorCode.NONE
@@ -49,7 +49,7 @@ def test_one_that_is_back_takes_its_place_without_a_rebalance(driver: ClassicDri
     assert driver.heartbeat(name, instance="b") is ErrorCode.NONE
 
 
-def test_the_leader_that_is_back_need_not_assign_and_is_told_so(driver: ClassicDriver) -> None:
+def test_a_rejoining_static_leader_gets_skip_assignment(driver: ClassicDriver) -> None:
     stable(driver, "a", "b")
     answer = driver.join(instance="a")
     name = answer.response.member_id
@@ -59,7 +59,7 @@ def test_the_leader_that_is_back_need_not_assign_and_is_told_so(driver: ClassicD
     assert name in {member.member_id for member in answer.response.members}
 
 
-def test_older_leaders_are_told_that_somebody_else_leads(driver: ClassicDriver) -> None:
+def test_before_version_9_a_rejoining_static_leader_gets_its_old_id_as_leader(driver: ClassicDriver) -> None:
     leader, _ = stable(driver, "a", "b")
     answer = driver.join(instance="a", version=8)
     assert answer.response.leader == leader != answer.response.member_id
@@ -68,7 +68,7 @@ def test_older_leaders_are_told_that_somebody_else_leads(driver: ClassicDriver) 
     assert driver.group.leader_id == answer.response.member_id
 
 
-def test_the_new_id_is_written_before_it_is_told(driver: ClassicDriver) -> None:
+def test_the_new_member_id_is_persisted_on_rejoin(driver: ClassicDriver) -> None:
     leader, follower = stable(driver, "a", "b")
     answer = driver.join(instance="b", protocols=[("range", b"new")], session_ms=20_000)
     record = driver.records[-1]
@@ -95,7 +95,7 @@ def test_an_id_that_could_not_be_written_changes_nothing(driver: ClassicDriver) 
     assert follower not in driver.group.members, "its session still runs"
 
 
-def test_the_former_incarnation_is_fenced(driver: ClassicDriver) -> None:
+def test_the_previous_member_id_is_fenced(driver: ClassicDriver) -> None:
     _, follower = stable(driver, "a", "b")
     driver.join(instance="b")
     assert driver.heartbeat(follower, instance="b") is ErrorCode.FENCED_INSTANCE_ID
@@ -104,7 +104,7 @@ def test_the_former_incarnation_is_fenced(driver: ClassicDriver) -> None:
     assert driver.heartbeat(follower) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_one_that_is_back_while_its_former_self_joins_fences_that(driver: ClassicDriver) -> None:
+def test_a_static_rejoin_fences_the_old_ids_pending_join(driver: ClassicDriver) -> None:
     leader, follower = stable(driver, "a", "b")
     former = driver.join(follower, instance="b", protocols=[("range", b"new")])
     latter = driver.join(instance="b")
@@ -116,7 +116,7 @@ def test_one_that_is_back_while_its_former_self_joins_fences_that(driver: Classi
     assert latter.response.generation_id == 2
 
 
-def test_one_that_is_back_while_its_former_self_fetches_fences_that(driver: ClassicDriver) -> None:
+def test_a_static_rejoin_fences_the_old_ids_pending_sync(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)
     first, second = driver.join(instance="a"), driver.join(instance="b")
     driver.advance(10)
@@ -127,7 +127,7 @@ def test_one_that_is_back_while_its_former_self_fetches_fences_that(driver: Clas
     assert first.response.leader == first.response.member_id
 
 
-def test_other_metadata_for_the_same_protocol_rebalances_nothing(driver: ClassicDriver) -> None:
+def test_a_static_rejoin_with_new_metadata_starts_no_rebalance(driver: ClassicDriver) -> None:
     stable(driver, "a", "b")
     answer = driver.join(instance="b", protocols=[("range", b"new")])
     assert answer.error is ErrorCode.NONE
@@ -135,7 +135,7 @@ def test_other_metadata_for_the_same_protocol_rebalances_nothing(driver: Classic
     assert driver.group.state is ClassicGroupState.STABLE
 
 
-def test_another_choice_of_protocol_rebalances(driver: ClassicDriver) -> None:
+def test_a_static_rejoin_that_changes_the_selected_protocol_rebalances(driver: ClassicDriver) -> None:
     (only,) = stable(driver, "a", protocols=[("range", b""), ("sticky", b"")])
     answer = driver.join(instance="a", protocols=[("sticky", b""), ("range", b"")])
     assert driver.group.protocol_name == "sticky"
@@ -143,7 +143,7 @@ def test_another_choice_of_protocol_rebalances(driver: ClassicDriver) -> None:
     assert only not in driver.group.members
 
 
-def test_static_members_that_are_away_are_waited_for_and_kept(driver: ClassicDriver) -> None:
+def test_absent_static_members_are_kept_after_the_rebalance_timeout(driver: ClassicDriver) -> None:
     leader, away = stable(driver, "a", "b", session_ms=300_000)
     answer = driver.join(leader, instance="a", session_ms=300_000)
     driver.advance(60_000)
@@ -152,7 +152,7 @@ def test_static_members_that_are_away_are_waited_for_and_kept(driver: ClassicDri
     assert {member.group_instance_id for member in answer.response.members} == {"a", "b"}
 
 
-def test_a_rebalance_without_anybody_waits_on(driver: ClassicDriver) -> None:
+def test_a_rebalance_with_only_absent_static_members_keeps_waiting(driver: ClassicDriver) -> None:
     stable(driver, "a", "b", session_ms=300_000)
     newcomer, _ = driver.join_new(session_ms=300_000)
     driver.leave(newcomer)
@@ -172,7 +172,7 @@ def test_a_static_member_that_stays_away_expires_with_its_session(driver: Classi
     assert driver.group.static_members == {"a": leader}
 
 
-def test_a_new_incarnation_that_never_fetches_is_out_as_well(driver: ClassicDriver) -> None:
+def test_a_rejoined_static_member_that_never_syncs_is_removed(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)
     answers = [driver.join(instance=instance, session_ms=300_000) for instance in ("a", "b")]
     driver.advance(10)
@@ -183,7 +183,7 @@ def test_a_new_incarnation_that_never_fetches_is_out_as_well(driver: ClassicDriv
     assert back not in driver.group.members
 
 
-def test_a_new_incarnation_that_fetches_ends_the_wait(driver: ClassicDriver) -> None:
+def test_a_rejoined_static_members_sync_cancels_the_sync_timeout(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)
     answers = [driver.join(instance=instance, session_ms=300_000) for instance in ("a", "b")]
     driver.advance(10)
@@ -204,7 +204,7 @@ def test_static_members_survive_a_restart(driver: ClassicDriver) -> None:
 
 
 @pytest.mark.parametrize("instance", ["i" * 32_767, "\u00e9" * 16_383])
-def test_a_name_of_the_greatest_length_leaves_room_for_the_rest_of_an_id(
+def test_the_longest_instance_id_still_gives_an_encodable_member_id(
     driver: ClassicDriver, instance: str
 ) -> None:
     driver.configure(group_initial_rebalance_delay_ms=1)

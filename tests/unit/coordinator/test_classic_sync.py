@@ -1,4 +1,4 @@
-"""SyncGroup: the leader's assignment is in the log before anyone has it."""
+"""SyncGroup: the leader's assignment is persisted before any member receives it."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def driver() -> ClassicDriver:
 
 
 def completing(driver: ClassicDriver, count: int = 2) -> list[str]:
-    """Bring a group of some members to where the leader is to assign; return their ids, the leader first."""
+    """Bring a new group to CompletingRebalance; return its member ids, the leader first."""
     driver.configure(group_initial_rebalance_delay_ms=1)
     names = [driver.join_new(session_ms=300_000)[0] for _ in range(count)]
     driver.advance(count + 1)
@@ -23,7 +23,7 @@ def completing(driver: ClassicDriver, count: int = 2) -> list[str]:
     return names
 
 
-def test_a_member_waits_for_the_leader_and_gets_its_own(driver: ClassicDriver) -> None:
+def test_a_follower_gets_its_assignment_when_the_leader_syncs(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     waiting = driver.sync(follower)
     assert waiting.is_waiting
@@ -34,7 +34,7 @@ def test_a_member_waits_for_the_leader_and_gets_its_own(driver: ClassicDriver) -
     assert driver.group.state is ClassicGroupState.STABLE
 
 
-def test_who_comes_later_is_answered_at_once(driver: ClassicDriver) -> None:
+def test_a_sync_after_the_leaders_completes_immediately(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     driver.sync(leader, {follower: b"yours"})
     assert driver.sync(follower).response.assignment == b"yours"
@@ -47,7 +47,7 @@ def test_members_the_leader_left_out_get_nothing(driver: ClassicDriver) -> None:
     assert (late.error, late.response.assignment) == (ErrorCode.NONE, b"")
 
 
-def test_assignments_of_strangers_are_not_written(driver: ClassicDriver) -> None:
+def test_assignments_for_unknown_members_are_not_persisted(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     driver.sync(leader, {"stranger": b"x", leader: b"l", follower: b"f"})
     record = driver.records[-1]
@@ -58,7 +58,7 @@ def test_assignments_of_strangers_are_not_written(driver: ClassicDriver) -> None
     }
 
 
-def test_the_record_says_all_that_a_restart_needs(driver: ClassicDriver) -> None:
+def test_the_record_has_the_generation_and_member_metadata(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     driver.sync(leader, {leader: b"l", follower: b"f"})
     record = driver.records[-1]
@@ -71,7 +71,7 @@ def test_the_record_says_all_that_a_restart_needs(driver: ClassicDriver) -> None
     assert bytes(member.subscription) == b"r"
 
 
-def test_nobody_has_an_assignment_that_could_not_be_written(driver: ClassicDriver) -> None:
+def test_a_failed_assignment_append_fails_all_syncs_and_rebalances(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     waiting = driver.sync(follower)
     driver.refuses = ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -83,7 +83,7 @@ def test_nobody_has_an_assignment_that_could_not_be_written(driver: ClassicDrive
     assert driver.group.state is ClassicGroupState.PREPARING_REBALANCE
 
 
-def test_after_a_failed_write_the_group_comes_to_rest_again(driver: ClassicDriver) -> None:
+def test_the_group_recovers_after_a_failed_assignment_append(driver: ClassicDriver) -> None:
     names = completing(driver)
     driver.refuses = ErrorCode.COORDINATOR_NOT_AVAILABLE
     driver.sync(names[0], {})
@@ -102,13 +102,13 @@ def test_a_rebalance_sends_waiting_members_back_to_join(driver: ClassicDriver) -
     assert waiting.response.assignment == b""
 
 
-def test_while_members_join_there_is_nothing_to_fetch(driver: ClassicDriver) -> None:
+def test_a_sync_in_preparing_rebalance_gets_rebalance_in_progress(driver: ClassicDriver) -> None:
     leader, follower = driver.stable(2)
     driver.join(leader)
     assert driver.sync(follower).error is ErrorCode.REBALANCE_IN_PROGRESS
 
 
-def test_members_that_never_fetch_are_out_after_the_rebalance_timeout(driver: ClassicDriver) -> None:
+def test_members_that_never_sync_are_removed_after_the_rebalance_timeout(driver: ClassicDriver) -> None:
     leader, silent = completing(driver)
     driver.sync(leader, {})
     driver.advance(59_990)
@@ -118,7 +118,7 @@ def test_members_that_never_fetch_are_out_after_the_rebalance_timeout(driver: Cl
     assert driver.heartbeat(leader) is ErrorCode.REBALANCE_IN_PROGRESS
 
 
-def test_a_leader_that_never_assigns_is_out_after_the_rebalance_timeout(driver: ClassicDriver) -> None:
+def test_a_leader_that_never_syncs_is_removed_after_the_rebalance_timeout(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     waiting = driver.sync(follower)
     driver.advance(60_010)
@@ -127,7 +127,7 @@ def test_a_leader_that_never_assigns_is_out_after_the_rebalance_timeout(driver: 
     assert driver.group.leader_id == follower
 
 
-def test_a_group_whose_members_all_fetched_waits_for_nothing(driver: ClassicDriver) -> None:
+def test_the_sync_timeout_does_not_fire_once_all_members_synced(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     driver.sync(leader, {})
     driver.sync(follower)
@@ -149,26 +149,26 @@ def test_a_group_whose_members_all_fetched_waits_for_nothing(driver: ClassicDriv
         ({"instance": "i"}, ErrorCode.UNKNOWN_MEMBER_ID),
     ],
 )
-def test_what_does_not_fit_is_refused(
+def test_invalid_syncs_are_rejected(
     driver: ClassicDriver, how: dict[str, int | str], error: ErrorCode
 ) -> None:
     _, follower = completing(driver)
     assert driver.sync(follower, **how).error is error  # type: ignore[arg-type]
 
 
-def test_before_version_5_the_protocol_need_not_be_said(driver: ClassicDriver) -> None:
+def test_protocol_type_and_name_are_optional_before_version_5(driver: ClassicDriver) -> None:
     _, follower = completing(driver)
     assert driver.sync(follower, protocol=None, protocol_type=None, version=4).is_waiting
 
 
-def test_strangers_get_nothing(driver: ClassicDriver) -> None:
+def test_syncs_for_unknown_members_or_groups_are_rejected(driver: ClassicDriver) -> None:
     completing(driver)
     assert driver.sync("somebody").error is ErrorCode.UNKNOWN_MEMBER_ID
     assert driver.sync("somebody", group_id="no group").error is ErrorCode.UNKNOWN_MEMBER_ID
     assert driver.sync("somebody", group_id="").error is ErrorCode.INVALID_GROUP_ID
 
 
-def test_fetching_over_another_connection_takes_the_answer_there(driver: ClassicDriver) -> None:
+def test_a_second_sync_of_a_member_supersedes_its_pending_one(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     first: Answer = driver.sync(follower)
     second = driver.sync(follower)
@@ -177,7 +177,7 @@ def test_fetching_over_another_connection_takes_the_answer_there(driver: Classic
     assert second.response.assignment == b"f"
 
 
-def test_an_assignment_of_an_older_generation_does_not_count(driver: ClassicDriver) -> None:
+def test_an_assignment_sent_after_a_new_rebalance_started_is_not_persisted(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     driver.join(follower, protocols=[("range", b"new")], session_ms=300_000)
     assert driver.sync(leader, {leader: b"old"}).error is ErrorCode.REBALANCE_IN_PROGRESS

@@ -1,4 +1,4 @@
-"""Groups that become classic while others ask, and whose records are not known to be committed."""
+"""Downgrades to a classic group with concurrent requests and uncommitted records."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def members() -> Classic:
 
 
 def reconciling(members: Classic) -> tuple[str, str]:
-    """Return two classic members: the first has what the second is to get when it has given it up."""
+    """Return two classic members, of which the first still owns partitions in the second's target."""
     old = members.form_classic()
     members.join("consumer")
     late = members.join_classic(group_instance_id="late").member_id
@@ -33,7 +33,7 @@ def reconciling(members: Classic) -> tuple[str, str]:
     return old, late
 
 
-def test_nobody_is_given_what_another_has_before_a_downgrade_is_committed(members: Classic) -> None:
+def test_no_partition_is_assigned_twice_while_a_downgrade_is_uncommitted(members: Classic) -> None:
     _, late = reconciling(members)
     generation = members.group.group_epoch
     members.host.commit_delay_ms = lambda: COMMIT_MS
@@ -58,7 +58,7 @@ def test_nobody_is_given_what_another_has_before_a_downgrade_is_committed(member
     assert (answer.error_code, bytes(answer.assignment)) == (ErrorCode.REBALANCE_IN_PROGRESS, b"")
 
 
-def test_deadlines_of_a_group_that_became_classic_run_although_its_records_are_never_known_to_be_committed(
+def test_a_downgraded_groups_timers_run_before_its_records_are_committed(
     members: Classic,
 ) -> None:
     reconciling(members)
@@ -70,7 +70,7 @@ def test_deadlines_of_a_group_that_became_classic_run_although_its_records_are_n
     assert members.classic_group.is_empty
 
 
-def test_nobody_is_given_what_another_has_after_a_restart(members: Classic) -> None:
+def test_no_partition_is_assigned_twice_after_a_downgrade_and_restart(members: Classic) -> None:
     old, late = reconciling(members)
     generation = members.group.group_epoch
     members.beat("consumer", -1)
@@ -91,7 +91,7 @@ def test_a_generation_that_follows_a_downgrade_is_stable_after_a_restart(members
     assert members.classic_group.state is ClassicGroupState.STABLE
 
 
-def test_nobody_is_given_what_another_has_when_a_static_consumer_comes_back_classic(members: Classic) -> None:
+def test_no_partition_is_assigned_twice_when_a_static_member_rejoins_as_classic(members: Classic) -> None:
     old = members.form_classic()
     members.join("consumer", instance_id="i")
     back = members.join_classic(group_instance_id="i")
@@ -102,7 +102,7 @@ def test_nobody_is_given_what_another_has_when_a_static_consumer_comes_back_clas
     assert members.classic_beat(old, 1) == ErrorCode.ILLEGAL_GENERATION
 
 
-def test_a_consumer_that_comes_while_a_downgraded_group_rebalances_waits_for_what_others_have(
+def test_an_upgrade_during_a_downgrades_rebalance_keeps_partition_owners(
     members: Classic,
 ) -> None:
     old, _ = reconciling(members)
@@ -113,7 +113,7 @@ def test_a_consumer_that_comes_while_a_downgraded_group_rebalances_waits_for_wha
     assert not any(member.assigned for name, member in group.members.items() if name != old)
 
 
-def test_what_a_member_has_not_given_up_yet_is_told_as_its_own(members: Classic) -> None:
+def test_a_downgrade_keeps_partitions_pending_revocation_with_their_owner(members: Classic) -> None:
     old, _ = reconciling(members)
     members.join_classic(old, owned={"t": [0, 1, 2, 3, 4, 5]})
     assert members.group.members[old].pending_revocation

@@ -1,4 +1,4 @@
-"""Groups that change their protocol while they run, and classic members in consumer groups."""
+"""Online group upgrade and downgrade, and classic members in consumer groups."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ def members() -> Classic:
 # Classic to consumer
 
 
-def test_a_consumer_makes_a_consumer_group_of_a_classic_one_whose_members_keep_what_they_have(
+def test_an_upgrade_keeps_the_classic_members_assignments(
     members: Classic,
 ) -> None:
     old = members.form_classic()
@@ -38,7 +38,7 @@ def test_a_consumer_makes_a_consumer_group_of_a_classic_one_whose_members_keep_w
     assert group.members[old].member_epoch == 1
 
 
-def test_a_classic_member_gives_up_by_joining_again_and_the_consumer_gets_it(members: Classic) -> None:
+def test_a_classic_member_revokes_partitions_by_rejoining(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     assert members.classic_beat(old, 1) == ErrorCode.REBALANCE_IN_PROGRESS
@@ -47,7 +47,7 @@ def test_a_classic_member_gives_up_by_joining_again_and_the_consumer_gets_it(mem
     assert first.leader == ""
     assert members.has(old, 1) == [0, 1, 2]
     assert members.beat("new", 2, owned={}).assignment is None
-    # It heartbeats on with what it is to keep, is told to join once more, and has let go by then.
+    # It must rejoin once more, and that join acknowledges the revocation.
     assert members.classic_beat(old, 1) == ErrorCode.REBALANCE_IN_PROGRESS
     second = members.join_classic(old, owned={"t": [0, 1, 2]})
     assert second.generation_id == 2
@@ -56,7 +56,7 @@ def test_a_classic_member_gives_up_by_joining_again_and_the_consumer_gets_it(mem
     assert members.given(members.beat("new", 2, owned={})) == {"t": [3, 4, 5]}
 
 
-def test_whoever_waits_in_the_classic_group_is_told_to_join_again(members: Classic) -> None:
+def test_an_upgrade_fails_pending_joins_only_with_rebalance_in_progress(members: Classic) -> None:
     old = members.form_classic()
     waiting = HostConnection("waiting")
     members.host.send(waiting, Classic.join_request(old, session_timeout_ms=SESSION_MS), 9)
@@ -70,14 +70,14 @@ def test_whoever_waits_in_the_classic_group_is_told_to_join_again(members: Class
 
 
 @pytest.mark.parametrize("policy", ["disabled", "downgrade"])
-def test_without_leave_to_upgrade_a_classic_group_stays_one(policy: str) -> None:
+def test_the_migration_policy_can_forbid_an_upgrade(policy: str) -> None:
     members = Classic(group_initial_rebalance_delay_ms=0, group_consumer_migration_policy=policy)
     members.form_classic()
     assert members.join("new").error_code == ErrorCode.GROUP_ID_NOT_FOUND
     assert members.classic_group.state is ClassicGroupState.STABLE
 
 
-def test_a_group_of_another_kind_or_too_large_stays_as_it_is(members: Classic) -> None:
+def test_non_consumer_and_oversized_groups_are_not_upgraded(members: Classic) -> None:
     members.form_classic(protocol_type="connect", metadata=b"whatever")
     refused = members.join("new")
     assert refused.error_code == ErrorCode.GROUP_ID_NOT_FOUND
@@ -95,7 +95,7 @@ def test_a_subscription_that_cannot_be_read_keeps_the_group_classic(members: Cla
     assert members.classic_group.members
 
 
-def test_a_member_of_a_classic_group_that_never_hears_of_the_upgrade_is_gone_after_its_session(
+def test_a_silent_classic_member_expires_after_an_upgrade(
     members: Classic,
 ) -> None:
     old = members.form_classic()
@@ -106,7 +106,7 @@ def test_a_member_of_a_classic_group_that_never_hears_of_the_upgrade_is_gone_aft
     assert list(members.group.members) == ["new"]
 
 
-def test_deadlines_of_one_life_as_a_consumer_group_do_not_reach_into_the_next(members: Classic) -> None:
+def test_timers_from_before_a_downgrade_do_not_fire_after_the_next_upgrade(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     assert members.classic_beat(old, 1) == ErrorCode.REBALANCE_IN_PROGRESS
@@ -156,7 +156,7 @@ def test_when_the_last_consumer_is_fenced_the_group_becomes_classic(members: Cla
     assert list(members.classic_group.members) == [old]
 
 
-def test_sessions_of_a_group_that_became_classic_end_as_they_do_there(members: Classic) -> None:
+def test_member_sessions_expire_after_a_downgrade(members: Classic) -> None:
     members.form_classic()
     members.join("new")
     members.beat("new", -1)
@@ -164,7 +164,7 @@ def test_sessions_of_a_group_that_became_classic_end_as_they_do_there(members: C
     assert members.classic_group.is_empty
 
 
-def test_without_leave_to_downgrade_it_stays_a_consumer_group() -> None:
+def test_the_migration_policy_can_forbid_a_downgrade() -> None:
     members = Classic(group_initial_rebalance_delay_ms=0, group_consumer_migration_policy="upgrade")
     old = members.form_classic()
     members.join("new")
@@ -180,7 +180,9 @@ def test_a_downgrade_that_cannot_be_written_leaves_a_consumer_group(members: Cla
     assert "new" in members.group.members
 
 
-def test_a_static_member_that_was_the_last_consumer_comes_back_classic(members: Classic) -> None:
+def test_the_last_consumer_rejoining_as_a_static_classic_member_downgrades_the_group(
+    members: Classic,
+) -> None:
     old = members.form_classic()
     members.join("new", instance_id="i")
     members.join_classic(old, owned={"t": [0, 1, 2, 3, 4, 5]})
@@ -207,13 +209,13 @@ def test_a_classic_member_joins_a_consumer_group_without_waiting(members: Classi
     assert (joined.error_code, joined.generation_id, joined.protocol_type) == (0, 3, "consumer")
     assert members.has(joined.member_id, 3) == []
     members.settle("new")
-    # Its partitions are free now: it is told to come for them.
+    # Its partitions are free now, so the heartbeat makes it rejoin.
     assert members.classic_beat(joined.member_id, 3) == ErrorCode.REBALANCE_IN_PROGRESS
     members.join_classic(joined.member_id, owned={})
     assert members.has(joined.member_id, 3) == [3, 4, 5]
 
 
-def test_an_old_client_without_id_is_let_in_at_once(members: Classic) -> None:
+def test_before_version_4_a_classic_member_joins_a_consumer_group_without_an_id(members: Classic) -> None:
     members.join("new")
     assert members.join_classic(version=3).error_code == 0
 
@@ -234,7 +236,7 @@ def test_with_migration_disabled_no_classic_member_gets_in() -> None:
         ({"session_timeout_ms": 1}, ErrorCode.INVALID_SESSION_TIMEOUT),
     ],
 )
-def test_classic_members_that_do_not_fit_are_refused(
+def test_invalid_classic_joins_to_a_consumer_group_are_rejected(
     members: Classic, fields: dict[str, Any], expected: ErrorCode
 ) -> None:
     members.join("new")
@@ -256,7 +258,7 @@ def test_requests_of_members_are_checked(members: Classic) -> None:
     assert members.classic_beat(old, 1, group_instance_id="i") == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_a_classic_member_lives_by_its_own_session_timeout(members: Classic) -> None:
+def test_a_classic_member_expires_after_its_own_session_timeout(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     members.join_classic(old, owned={})
@@ -267,7 +269,7 @@ def test_a_classic_member_lives_by_its_own_session_timeout(members: Classic) -> 
     assert list(members.group.members) == ["new"]
 
 
-def test_who_joins_and_does_not_sync_is_fenced_after_its_rebalance_timeout(members: Classic) -> None:
+def test_a_classic_member_that_does_not_sync_is_fenced(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     epoch = members.join_classic(old, owned={}).generation_id
@@ -277,7 +279,7 @@ def test_who_joins_and_does_not_sync_is_fenced_after_its_rebalance_timeout(membe
     assert list(members.group.members) == ["new"]
 
 
-def test_who_is_told_to_join_and_does_not_is_fenced_after_its_rebalance_timeout(members: Classic) -> None:
+def test_a_classic_member_that_does_not_rejoin_is_fenced(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     for _ in range(2):
@@ -286,7 +288,7 @@ def test_who_is_told_to_join_and_does_not_is_fenced_after_its_rebalance_timeout(
     assert list(members.group.members) == ["new"]
 
 
-def test_who_joined_and_synced_in_time_is_not_fenced_later(members: Classic) -> None:
+def test_a_classic_member_that_rejoins_and_syncs_in_time_is_not_fenced(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     assert members.classic_beat(old, 1) == ErrorCode.REBALANCE_IN_PROGRESS
@@ -309,14 +311,14 @@ def test_leave_group_removes_members_of_either_protocol(members: Classic) -> Non
     assert list(members.group.members) == ["c"]
 
 
-def test_a_member_of_either_protocol_is_told_apart(members: Classic) -> None:
+def test_describe_reports_each_members_protocol(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     described = members.ask(messages.ConsumerGroupDescribeRequest(group_ids=[GROUP]), 1).groups[0]
     assert {member.member_id: member.member_type for member in described.members} == {old: 0, "new": 1}
 
 
-def test_an_empty_consumer_group_gives_way_to_a_classic_one(members: Classic) -> None:
+def test_a_classic_group_replaces_an_empty_consumer_group(members: Classic) -> None:
     members.join("new")
     members.beat("new", -1)
     members.form_classic()
@@ -338,7 +340,7 @@ def test_a_classic_group_that_never_had_a_generation_can_become_a_consumer_group
     assert len(members.has(member_id, members.group.members[member_id].member_epoch)) == 3
 
 
-def test_the_rebalance_timeout_of_a_classic_member_runs_from_when_it_is_told_to_join(
+def test_a_classic_members_rejoin_timeout_starts_at_rebalance_in_progress(
     members: Classic,
 ) -> None:
     old = members.form_classic()
@@ -351,7 +353,7 @@ def test_the_rebalance_timeout_of_a_classic_member_runs_from_when_it_is_told_to_
     assert old in members.group.members
 
 
-def test_an_assignment_with_data_of_an_assignor_of_its_own_keeps_the_group_classic(members: Classic) -> None:
+def test_user_data_in_an_assignment_prevents_an_upgrade(members: Classic) -> None:
     member_id = members.form_classic()
     given = messages.ConsumerProtocolAssignment(user_data=b"mine")
     members.classic_group.members[member_id].assignment = b"\0\3" + given.encode(3)

@@ -1,4 +1,4 @@
-"""One member's step towards its target."""
+"""Reconciliation of one member towards its target assignment."""
 
 from dataclasses import replace
 
@@ -44,25 +44,25 @@ def test_free_partitions_are_taken_with_the_epoch_of_the_target() -> None:
     assert (after.state, after.member_epoch, after.previous_member_epoch) == (MemberState.STABLE, 6, 5)
 
 
-def test_partitions_to_give_up_come_first_and_the_epoch_stays() -> None:
+def test_revocation_comes_first_and_keeps_the_member_epoch() -> None:
     before = member(assigned={T: {0: 2, 1: 3}})
     after = reconcile(before, goal(6, {T: {0, 2}}), {T: [0, 1]})
     assert after.state is MemberState.UNREVOKED_PARTITIONS
     assert (after.member_epoch, after.assigned, after.pending_revocation) == (5, {T: {0: 2}}, {T: {1: 3}})
 
 
-def test_what_the_client_does_not_have_need_not_be_given_up() -> None:
+def test_partitions_that_the_client_does_not_own_need_no_revocation() -> None:
     after = reconcile(member(assigned={T: {0: 2, 1: 3}}), goal(6, {T: {0}}), {T: [0]})
     assert (after.state, after.member_epoch, after.assigned) == (MemberState.STABLE, 6, {T: {0: 2}})
 
 
 @pytest.mark.parametrize("owned", [None, {T: [1]}, {T: [0, 1]}])
-def test_who_has_or_may_have_what_it_must_give_up_waits(owned: dict[bytes, list[int]] | None) -> None:
+def test_a_member_waits_until_it_acknowledges_its_revocation(owned: dict[bytes, list[int]] | None) -> None:
     before = member(state=MemberState.UNREVOKED_PARTITIONS, pending_revocation={T: {1: 3}})
     assert reconcile(before, goal(6, {}), owned) is before
 
 
-def test_who_has_given_up_moves_on() -> None:
+def test_an_acknowledged_revocation_advances_the_member_epoch() -> None:
     before = member(
         state=MemberState.UNREVOKED_PARTITIONS, assigned={T: {0: 2}}, pending_revocation={T: {1: 3}}
     )
@@ -79,13 +79,13 @@ def test_partitions_that_others_hold_are_waited_for() -> None:
     assert (done.state, done.assigned) == (MemberState.STABLE, {T: {0: 6, 1: 6}})
 
 
-def test_a_partition_on_its_way_out_is_held_by_the_member_itself_and_may_come_back() -> None:
+def test_a_partition_pending_revocation_can_be_reassigned_to_the_same_member() -> None:
     before = member(state=MemberState.UNREVOKED_PARTITIONS, pending_revocation={T: {1: 3}})
     after = reconcile(before, goal(6, {T: {1}}, held={(T, 1): 5}), {})
     assert (after.state, after.assigned) == (MemberState.STABLE, {T: {1: 6}})
 
 
-def test_a_static_member_away_holds_its_partitions() -> None:
+def test_a_temporarily_absent_static_member_keeps_its_partitions() -> None:
     after = reconcile(member(), goal(6, {T: {0}}, held={(T, 0): -2}), {})
     assert (after.state, after.assigned) == (MemberState.UNRELEASED_PARTITIONS, {})
 
@@ -95,7 +95,7 @@ def test_a_target_of_a_topic_that_is_no_longer_subscribed_to_is_not_taken() -> N
     assert after.assigned == {U: {0: 6}}
 
 
-def test_a_topic_unsubscribed_just_now_is_given_up_in_the_same_epoch() -> None:
+def test_an_unsubscribed_topic_is_revoked_in_the_same_epoch() -> None:
     before = member(assigned={T: {0: 5}, U: {0: 5}})
     target = {T: {0}, U: {0}}
     after = reconcile(before, goal(5, target, topic_ids=frozenset({T}), changed=True), None)
@@ -105,7 +105,7 @@ def test_a_topic_unsubscribed_just_now_is_given_up_in_the_same_epoch() -> None:
     assert (gone.state, gone.assigned, gone.pending_revocation) == (MemberState.STABLE, {T: {0: 5}}, {})
 
 
-def test_unsubscribing_while_giving_up_adds_to_what_is_to_be_given_up() -> None:
+def test_unsubscribing_adds_to_the_pending_revocation() -> None:
     before = member(
         state=MemberState.UNREVOKED_PARTITIONS,
         assigned={T: {0: 5}, U: {0: 5}},
@@ -115,7 +115,7 @@ def test_unsubscribing_while_giving_up_adds_to_what_is_to_be_given_up() -> None:
     assert (after.assigned, after.pending_revocation) == ({U: {0: 5}}, {T: {0: 5, 1: 3}})
 
 
-def test_a_member_in_a_state_of_a_newer_broker_begins_anew() -> None:
+def test_a_member_in_an_unknown_state_is_fenced_until_it_owns_nothing() -> None:
     before = member(state=MemberState.UNKNOWN)
     for owned in (None, {T: [0]}):
         with pytest.raises(ApiError) as refused:

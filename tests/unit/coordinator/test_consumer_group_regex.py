@@ -1,4 +1,4 @@
-"""Subscriptions by regular expression: checked at once, resolved behind the request, and again when due."""
+"""Regex subscriptions: validation, background resolution and refresh."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def join(members: Members, member_id: str, regex: str, **fields: object) -> obje
 
 
 @pytest.mark.parametrize("regex", ["a(", "*", "[z-a]", "a{2000}", "\\", "(?=a)", "(a)\\1"])
-def test_an_expression_that_is_none_is_refused_with_the_reason(regex: str) -> None:
+def test_an_invalid_regex_is_rejected_with_the_reason(regex: str) -> None:
     with pytest.raises(ApiError) as refused:
         check_regex(regex)
     assert refused.value.code is ErrorCode.INVALID_REGULAR_EXPRESSION
@@ -48,13 +48,13 @@ def test_a_large_expression_is_matched_against_few_names_per_step() -> None:
     assert len(resolution.found["(.?){1000}"]) == 10
 
 
-def test_an_expression_that_would_take_others_for_ever_takes_no_time() -> None:
+def test_a_regex_cannot_cause_catastrophic_backtracking() -> None:
     resolution = RegexResolution(["(a+)+b"], ["a" * 249])
     assert resolution.step()
     assert resolution.found == {"(a+)+b": set()}
 
 
-def test_the_topics_come_with_a_later_heartbeat(members: Members) -> None:
+def test_matched_topics_are_assigned_at_a_later_heartbeat(members: Members) -> None:
     joined = join(members, "a", "orders-.*")
     assert joined.error_code == 0
     assert members.given(joined) == {}
@@ -64,7 +64,7 @@ def test_the_topics_come_with_a_later_heartbeat(members: Members) -> None:
     assert members.settle("a")["a"] == {"orders-1": [0], "orders-2": [0]}
 
 
-def test_a_wrong_expression_is_the_answer_and_changes_nothing(members: Members) -> None:
+def test_an_invalid_regex_fails_the_heartbeat_and_changes_nothing(members: Members) -> None:
     members.join("a", "other")
     refused = members.beat("a", 2, subscribed_topic_regex="a(")
     assert refused.error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
@@ -101,7 +101,7 @@ def test_without_new_topics_it_is_resolved_again_when_the_refresh_interval_is_ov
     assert members.written() == ["ConsumerGroupRegularExpression"]
 
 
-def test_names_and_expression_add_up(members: Members) -> None:
+def test_topic_names_and_regex_matches_are_combined(members: Members) -> None:
     members.join("a", "other", subscribed_topic_regex="orders-.*")
     members.host.advance_ms(0)
     assert members.settle("a")["a"] == {"orders-1": [0], "orders-2": [0], "other": [0]}
@@ -117,7 +117,7 @@ def test_a_second_member_with_the_same_expression_need_not_wait(members: Members
     assert members.group.is_homogeneous
 
 
-def test_an_expression_nobody_uses_any_more_is_forgotten(members: Members) -> None:
+def test_an_unused_regex_gets_a_tombstone(members: Members) -> None:
     join(members, "a", "orders-.*")
     join(members, "b", "other")
     members.host.advance_ms(20_000)
@@ -145,7 +145,7 @@ def test_the_result_for_a_group_that_is_gone_is_dropped(members: Members) -> Non
     assert not members.written()
 
 
-def test_after_a_restart_the_topics_are_known_and_looked_for_again(members: Members) -> None:
+def test_resolved_topics_survive_a_restart_and_are_resolved_again(members: Members) -> None:
     join(members, "a", "orders-.*")
     members.host.advance_ms(0)
     members.settle("a")

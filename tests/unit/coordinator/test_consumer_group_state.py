@@ -1,4 +1,4 @@
-"""What a consumer group answers to those who do not care how it rebalances, and what records make of it."""
+"""Consumer group state: offset validation, derived indexes and record replay."""
 
 import pytest
 
@@ -43,7 +43,7 @@ def group() -> ConsumerGroup:
 def commit(
     group: ConsumerGroup, member_id: str, epoch: int, partition: int = 0, version: int = 9, **more: bool
 ) -> ErrorCode:
-    """Return the error that a commit of one partition comes to."""
+    """Return the error code for committing one partition."""
     instance_id = None
     try:
         check = group.check_offset_commit(
@@ -76,7 +76,7 @@ def commit(
         ("b", 5, 0, ErrorCode.NONE),
     ],
 )
-def test_an_older_epoch_may_commit_what_it_has_had_since(
+def test_an_older_epoch_can_commit_partitions_owned_since_that_epoch(
     group: ConsumerGroup, member_id: str, epoch: int, partition: int, expected: ErrorCode
 ) -> None:
     assert commit(group, member_id, epoch, partition) == expected
@@ -88,7 +88,7 @@ def test_commits_without_member_need_an_empty_group_or_a_transaction(group: Cons
     assert commit(group, "", -1, is_transactional=True) == ErrorCode.NONE
 
 
-def test_a_consumer_commits_with_a_version_that_knows_its_epoch(group: ConsumerGroup) -> None:
+def test_consumer_protocol_members_need_offset_commit_v9(group: ConsumerGroup) -> None:
     assert commit(group, "a", 5, version=8) == ErrorCode.UNSUPPORTED_VERSION
     assert commit(group, "b", 5, version=8) == ErrorCode.NONE
     assert commit(group, "a", 5, version=3, is_transactional=True) == ErrorCode.NONE
@@ -152,7 +152,7 @@ def test_no_partition_is_held_twice(group: ConsumerGroup) -> None:
         group.update_member(ConsumerGroupMember(member_id="c", member_epoch=5, assigned={T: {0: 5}}))
 
 
-def test_counts_return_to_nothing_when_members_go(group: ConsumerGroup) -> None:
+def test_removing_all_members_clears_the_indexes(group: ConsumerGroup) -> None:
     for member_id in ("a", "b"):
         group.remove_member(member_id)
     assert not list(group.subscriptions.topics)
@@ -161,7 +161,7 @@ def test_counts_return_to_nothing_when_members_go(group: ConsumerGroup) -> None:
 
 
 @pytest.mark.parametrize("names", [("",), ("range", "range"), ("", "range", "")])
-def test_classic_members_count_once_whatever_they_call_their_protocols(
+def test_duplicate_protocol_names_count_once_per_classic_member(
     group: ConsumerGroup, names: tuple[str, ...]
 ) -> None:
     protocols = tuple(ClassicProtocol(name=name, metadata=b"") for name in names)
@@ -188,7 +188,7 @@ def test_the_tombstones_of_a_group_end_it(group: ConsumerGroup) -> None:
     assert not groups
 
 
-def test_tombstones_of_what_never_came_are_passed_over() -> None:
+def test_tombstones_for_an_unknown_group_are_skipped() -> None:
     groups: dict[str, Group] = {}
     replay_all(groups, ConsumerGroup("g").tombstones())
     replay_all(groups, records.member_tombstones("g", "a"))
@@ -196,7 +196,7 @@ def test_tombstones_of_what_never_came_are_passed_over() -> None:
     assert not groups
 
 
-def test_records_that_contradict_each_other_are_not_taken() -> None:
+def test_contradictory_records_are_rejected() -> None:
     groups: dict[str, Group] = {"g": ConsumerGroup("g")}
     replay_all(
         groups, [records.member_record("g", CONSUMER), records.current_assignment_record("g", CONSUMER)]
@@ -216,7 +216,7 @@ def test_a_member_is_read_back_as_it_was_written(group: ConsumerGroup) -> None:
     assert read.members == {"a": CONSUMER}
 
 
-def test_a_record_from_before_assignment_epochs_counts_from_the_members_epoch() -> None:
+def test_a_record_without_assignment_epochs_uses_the_member_epoch() -> None:
     value = messages.ConsumerGroupCurrentMemberAssignmentValue(
         member_epoch=7,
         previous_member_epoch=6,
@@ -254,7 +254,7 @@ def test_a_record_of_partition_metadata_is_deleted_at_the_next_change() -> None:
         ([set(), set()], ["r", ""], {"r": {"t"}}, False),
     ],
 )
-def test_subscriptions_are_alike_when_names_or_the_one_expression_are(
+def test_subscriptions_are_homogeneous_with_equal_names_or_one_regex(
     names: list[set[str]], regexes: list[str], resolved: dict[str, set[str]], expected: bool
 ) -> None:
     group = ConsumerGroup("g")
@@ -271,7 +271,7 @@ def test_subscriptions_are_alike_when_names_or_the_one_expression_are(
     assert group.is_homogeneous is expected
 
 
-def test_what_another_has_taken_over_meanwhile_is_not_released(group: ConsumerGroup) -> None:
+def test_removing_a_member_keeps_partitions_that_another_now_owns(group: ConsumerGroup) -> None:
     group.update_member(ConsumerGroupMember(member_id="c", member_epoch=6, assigned={T: {0: 6}}))
     group.remove_member("a")
     assert group.partition_epoch(T, 0) == 6

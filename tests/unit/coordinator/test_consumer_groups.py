@@ -1,4 +1,4 @@
-"""Heartbeats of consumer groups: joining, reconciling, leaving, deadlines, and what is written for it."""
+"""ConsumerGroupHeartbeat: joining, reconciling, leaving, timeouts and the records written."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def members() -> Members:
     return Members()
 
 
-def test_the_first_member_gets_everything_at_once(members: Members) -> None:
+def test_the_first_member_gets_all_partitions_immediately(members: Members) -> None:
     response = members.join("a")
     assert (response.error_code, response.member_epoch) == (0, 2)
     assert members.given(response) == {"t": [0, 1, 2, 3, 4, 5]}
@@ -32,7 +32,7 @@ def test_the_first_member_gets_everything_at_once(members: Members) -> None:
     assert members.group.state is ConsumerGroupState.STABLE
 
 
-def test_a_heartbeat_that_says_nothing_new_writes_nothing(members: Members) -> None:
+def test_an_unchanged_heartbeat_writes_no_records(members: Members) -> None:
     members.join("a")
     members.written()
     response = members.beat("a", 2, owned={"t": range(6)})
@@ -40,7 +40,7 @@ def test_a_heartbeat_that_says_nothing_new_writes_nothing(members: Members) -> N
     assert not members.written()
 
 
-def test_everything_said_again_is_answered_with_the_assignment(members: Members) -> None:
+def test_a_full_heartbeat_gets_the_assignment(members: Members) -> None:
     members.join("a")
     members.written()
     response = members.beat(
@@ -50,14 +50,14 @@ def test_everything_said_again_is_answered_with_the_assignment(members: Members)
     assert not members.written()
 
 
-def test_a_partition_is_given_only_when_the_other_has_said_that_it_gave_it_up(members: Members) -> None:
+def test_a_partition_moves_only_after_its_owner_acknowledges_the_revocation(members: Members) -> None:
     members.join("a")
     joined = members.join("b")
     assert (joined.member_epoch, members.given(joined)) == (3, {})
     assert members.group.members["b"].state is MemberState.UNRELEASED_PARTITIONS
     told = members.beat("a", 2, owned={"t": range(6)})
     assert (told.member_epoch, members.given(told)) == (2, {"t": [0, 1, 2]})
-    # It still has them, says the owner: nothing for the other yet.
+    # The owner still reports the partitions, so the other member gets none yet.
     assert members.beat("b", 3, owned={}).assignment is None
     assert members.beat("a", 2, owned={"t": range(6)}).assignment is None
     assert members.beat("a", 2, owned={"t": [0, 1, 2]}).member_epoch == 3
@@ -65,7 +65,7 @@ def test_a_partition_is_given_only_when_the_other_has_said_that_it_gave_it_up(me
     assert members.group.state is ConsumerGroupState.STABLE
 
 
-def test_a_heartbeat_that_does_not_tell_what_it_owns_confirms_nothing(members: Members) -> None:
+def test_a_heartbeat_without_owned_partitions_acknowledges_no_revocation(members: Members) -> None:
     members.join("a")
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)})
@@ -73,7 +73,7 @@ def test_a_heartbeat_that_does_not_tell_what_it_owns_confirms_nothing(members: M
     assert members.group.members["a"].state is MemberState.UNREVOKED_PARTITIONS
 
 
-def test_who_leaves_is_gone_at_once_and_the_others_share_what_it_had(members: Members) -> None:
+def test_a_leaving_member_is_removed_and_its_partitions_are_reassigned(members: Members) -> None:
     members.join("a")
     members.join("b")
     members.settle("a", "b")
@@ -90,7 +90,7 @@ def test_who_leaves_is_gone_at_once_and_the_others_share_what_it_had(members: Me
     assert members.beat("b", 3).error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_the_last_to_leave_leaves_an_empty_group_that_assigns_at_once_again(members: Members) -> None:
+def test_an_emptied_group_assigns_to_its_next_member_immediately(members: Members) -> None:
     members.join("a")
     members.beat("a", -1)
     assert members.group.state is ConsumerGroupState.EMPTY
@@ -102,7 +102,7 @@ def test_targets_are_computed_once_in_an_interval_however_many_join() -> None:
     members = Members(group_consumer_assignment_interval_ms=1000)
     members.join("a")
     joined = members.join("b")
-    # The old targets hold: it has nothing and is in their epoch.
+    # The old targets still apply: the new member gets their epoch and no partitions.
     assert (joined.member_epoch, members.given(joined)) == (2, {})
     assert members.group.state is ConsumerGroupState.ASSIGNING
     members.host.advance_ms(999)
@@ -113,7 +113,7 @@ def test_targets_are_computed_once_in_an_interval_however_many_join() -> None:
     assert members.group.assignment_epoch == members.group.group_epoch == 3
 
 
-def test_a_session_ends_without_heartbeats_and_not_with_them(members: Members) -> None:
+def test_only_members_that_stop_heartbeating_expire(members: Members) -> None:
     members.join("a")
     members.join("b")
     members.settle("a", "b")
@@ -123,7 +123,7 @@ def test_a_session_ends_without_heartbeats_and_not_with_them(members: Members) -
     assert list(members.group.members) == ["a"]
 
 
-def test_who_does_not_give_up_in_time_is_fenced(members: Members) -> None:
+def test_a_member_that_does_not_revoke_in_time_is_fenced(members: Members) -> None:
     members.join("a", rebalance_timeout_ms=10_000)
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)})
@@ -136,7 +136,7 @@ def test_who_does_not_give_up_in_time_is_fenced(members: Members) -> None:
     assert members.given(members.beat("b", 3, owned={})) == {"t": [0, 1, 2, 3, 4, 5]}
 
 
-def test_who_has_given_up_is_not_fenced_later(members: Members) -> None:
+def test_a_member_that_revoked_in_time_is_not_fenced(members: Members) -> None:
     members.join("a", rebalance_timeout_ms=10_000)
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)})
@@ -145,12 +145,12 @@ def test_who_has_given_up_is_not_fenced_later(members: Members) -> None:
     assert "a" in members.group.members
 
 
-def test_a_lost_answer_is_made_up_for_by_the_previous_epoch(members: Members) -> None:
+def test_the_previous_epoch_is_accepted_after_a_lost_response(members: Members) -> None:
     members.join("a")
     members.join("b")
     members.settle("a", "b")
     members.beat("b", -1)
-    members.beat("a", 3, owned={"t": [0, 1, 2]})  # its answer is lost: the client is still in epoch 3
+    members.beat("a", 3, owned={"t": [0, 1, 2]})  # the response is lost: the client stays at epoch 3
     assert members.group.members["a"].member_epoch == 4
     assert members.beat("a", 3, owned={"t": [0, 1, 2]}).member_epoch == 4
     fenced = members.beat("a", 2, owned={"t": [0, 1, 2]})
@@ -159,7 +159,7 @@ def test_a_lost_answer_is_made_up_for_by_the_previous_epoch(members: Members) ->
     assert members.beat("a", 5, owned={}).error_code == ErrorCode.FENCED_MEMBER_EPOCH
 
 
-def test_unsubscribing_takes_the_topic_away_before_there_is_a_target_that_says_so() -> None:
+def test_unsubscribing_revokes_the_topic_before_a_new_target_is_computed() -> None:
     members = Members({"t": 2, "u": 2}, group_consumer_assignment_interval_ms=60_000)
     members.join("a", "t", "u")
     told = members.beat("a", 2, {"t": [0, 1], "u": [0, 1]}, subscribed_topic_names=["t"])
@@ -170,7 +170,7 @@ def test_unsubscribing_takes_the_topic_away_before_there_is_a_target_that_says_s
     assert members.group.members["a"].pending_revocation == {}
 
 
-def test_topics_that_come_grow_and_go_reach_the_group_at_its_next_heartbeat() -> None:
+def test_created_expanded_and_deleted_topics_update_the_assignment() -> None:
     members = Members({"t": 2})
     members.join("a", "t", "u")
     assert members.assigned("a") == {"t": [0, 1]}
@@ -186,7 +186,7 @@ def test_topics_that_come_grow_and_go_reach_the_group_at_its_next_heartbeat() ->
     assert members.group.group_epoch == epoch
 
 
-def test_a_topic_created_anew_is_another_topic() -> None:
+def test_a_recreated_topic_is_assigned_under_its_new_id() -> None:
     members = Members({"t": 2})
     members.join("a")
     members.host.delete_topic("t")
@@ -216,7 +216,7 @@ def test_a_member_that_joins_again_keeps_its_partitions(members: Members) -> Non
     assert members.group.group_epoch == epoch
 
 
-def test_the_assignor_that_most_wish_is_used(members: Members) -> None:
+def test_the_assignor_preferred_by_most_members_is_used(members: Members) -> None:
     members.join("a", server_assignor="range")
     assert members.group.subscriptions.assignors.most_frequent(["uniform", "range"]) == "range"
     epoch = members.group.group_epoch
@@ -230,7 +230,7 @@ def test_the_assignor_that_most_wish_is_used(members: Members) -> None:
 # Static members
 
 
-def test_a_static_member_that_comes_back_has_what_it_had_and_nobody_moves(members: Members) -> None:
+def test_a_returning_static_member_keeps_its_partitions_without_a_rebalance(members: Members) -> None:
     members.join("a", instance_id="i")
     members.join("b")
     had = members.settle("a", "b")["a"]
@@ -243,7 +243,7 @@ def test_a_static_member_that_comes_back_has_what_it_had_and_nobody_moves(member
     assert sorted(members.group.members) == ["a2", "b"]
 
 
-def test_a_static_member_may_come_back_under_its_own_id_and_lives_on(members: Members) -> None:
+def test_a_static_member_can_rejoin_with_the_same_member_id(members: Members) -> None:
     members.join("a", instance_id="i")
     members.beat("a", -2, instance_id="i")
     assert members.join("a", instance_id="i").error_code == 0
@@ -268,7 +268,7 @@ def test_a_static_member_that_stays_away_is_gone_after_its_session(members: Memb
     assert not members.group.members
 
 
-def test_a_static_member_may_commit_with_any_epoch_since_it_went_away(members: Members) -> None:
+def test_a_temporary_leave_resets_assignment_epochs_to_0(members: Members) -> None:
     members.join("a", instance_id="i")
     members.beat("a", -2, instance_id="i")
     assert set(members.group.members["a"].assigned[members.host.topic_id("t")].values()) == {0}
@@ -296,7 +296,7 @@ def test_a_restart_changes_nothing_of_a_group(members: Members, compacted: bool)
     members.settle("a", "b")
 
 
-def test_after_a_restart_everybody_has_a_whole_session(members: Members) -> None:
+def test_consumer_group_members_get_a_full_session_after_a_restart(members: Members) -> None:
     members.join("a")
     members.host.advance_ms(SESSION_MS - 1)
     members.host.restart()
@@ -306,7 +306,7 @@ def test_after_a_restart_everybody_has_a_whole_session(members: Members) -> None
     assert not members.group.members
 
 
-def test_after_a_restart_who_must_give_up_still_must(members: Members) -> None:
+def test_the_revocation_timeout_applies_after_a_restart(members: Members) -> None:
     members.join("a", rebalance_timeout_ms=10_000)
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)})
@@ -318,7 +318,7 @@ def test_after_a_restart_who_must_give_up_still_must(members: Members) -> None:
 # Appends that fail
 
 
-def test_what_cannot_be_written_has_not_happened(members: Members) -> None:
+def test_a_failed_append_leaves_the_group_unchanged(members: Members) -> None:
     members.join("a")
     before = dict(members.group.members)
     members.host.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
@@ -328,7 +328,7 @@ def test_what_cannot_be_written_has_not_happened(members: Members) -> None:
     assert members.join("b").member_epoch == 3
 
 
-def test_a_deadline_that_cannot_be_written_is_tried_again(members: Members) -> None:
+def test_a_session_expiry_is_retried_after_a_failed_append(members: Members) -> None:
     members.join("a")
     members.host.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
     members.host.advance_ms(SESSION_MS + 100)
@@ -338,7 +338,7 @@ def test_a_deadline_that_cannot_be_written_is_tried_again(members: Members) -> N
     assert not members.group.members
 
 
-def test_topics_are_looked_at_again_when_the_new_epoch_could_not_be_written(members: Members) -> None:
+def test_topic_metadata_is_rechecked_after_a_failed_epoch_bump(members: Members) -> None:
     members.join("a")
     members.host.grow_topic("t", 7)
     members.host.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
@@ -347,7 +347,7 @@ def test_topics_are_looked_at_again_when_the_new_epoch_could_not_be_written(memb
     assert members.settle("a")["a"] == {"t": [0, 1, 2, 3, 4, 5, 6]}
 
 
-# What else is asked
+# Other cases
 
 
 def test_statistics_count_groups_members_and_new_epochs(members: Members) -> None:
@@ -358,7 +358,7 @@ def test_statistics_count_groups_members_and_new_epochs(members: Members) -> Non
     assert (counted.members, counted.rebalances) == (2, 2)
 
 
-def test_an_empty_classic_group_gives_way_and_its_offsets_stay(members: Members) -> None:
+def test_a_consumer_group_replaces_an_empty_classic_group(members: Members) -> None:
     members.host.shard.classic.make_empty(GROUP)
     assert members.join("a").error_code == 0
     assert members.written()[0] == "-GroupMetadata"
@@ -387,7 +387,7 @@ def test_targets_that_stay_as_they_are_are_not_written_again() -> None:
     assert members.written().count("ConsumerGroupTargetAssignmentMember") == 1
 
 
-def test_who_gave_up_within_its_epoch_is_not_fenced_later() -> None:
+def test_revoking_within_the_same_epoch_cancels_the_rebalance_timeout() -> None:
     members = Members({"t": 2, "u": 2}, group_consumer_assignment_interval_ms=60_000)
     members.join("a", "t", "u", rebalance_timeout_ms=10_000)
     members.beat("a", 2, {"t": [0, 1], "u": [0, 1]}, subscribed_topic_names=["t"])
@@ -397,7 +397,7 @@ def test_who_gave_up_within_its_epoch_is_not_fenced_later() -> None:
     assert "a" in members.group.members
 
 
-def test_a_static_member_may_go_away_while_it_gives_up(members: Members) -> None:
+def test_a_static_member_that_leaves_temporarily_while_revoking_is_not_fenced(members: Members) -> None:
     members.join("a", instance_id="i", rebalance_timeout_ms=10_000)
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)}, instance_id="i")
@@ -406,7 +406,7 @@ def test_a_static_member_may_go_away_while_it_gives_up(members: Members) -> None
     assert "a" in members.group.members
 
 
-def test_who_comes_back_before_its_leaving_is_committed_lives_on(members: Members) -> None:
+def test_rejoining_before_the_leave_is_committed_keeps_the_session_timer(members: Members) -> None:
     members.join("a")
     members.host.commit_delay_ms = lambda: 1_000
     leaving = HostConnection("leaving")
@@ -426,7 +426,7 @@ def test_who_comes_back_before_its_leaving_is_committed_lives_on(members: Member
     assert not members.group.members
 
 
-def test_what_a_broker_before_4_1_kept_of_topics_is_deleted_at_the_next_epoch(members: Members) -> None:
+def test_a_pre_4_1_partition_metadata_record_is_deleted_at_the_next_epoch(members: Members) -> None:
     members.join("a")
     key = messages.ConsumerGroupPartitionMetadataKey(group_id=GROUP)
     members.host.shard.consumers.replay(key, messages.ConsumerGroupPartitionMetadataValue())
@@ -437,7 +437,7 @@ def test_what_a_broker_before_4_1_kept_of_topics_is_deleted_at_the_next_epoch(me
     assert "-ConsumerGroupPartitionMetadata" not in members.written()
 
 
-def test_what_a_member_gives_up_is_described_as_its_own_until_it_has(members: Members) -> None:
+def test_describe_includes_partitions_pending_revocation_in_the_assignment(members: Members) -> None:
     members.join("a")
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)})
@@ -451,7 +451,7 @@ def test_what_a_member_gives_up_is_described_as_its_own_until_it_has(members: Me
     )
 
 
-def test_a_client_under_another_name_is_noted_without_a_new_epoch(members: Members) -> None:
+def test_a_changed_client_id_is_stored_without_an_epoch_bump(members: Members) -> None:
     members.join("a")
     members.written()
     request = messages.ConsumerGroupHeartbeatRequest(group_id=GROUP, member_id="a", member_epoch=2)

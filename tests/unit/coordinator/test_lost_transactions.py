@@ -1,4 +1,4 @@
-"""After a power failure logs know more than the coordinator: nothing hangs, nothing is committed along."""
+"""Transactions that the coordinator lost in a power failure neither hang nor get committed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from barnabas.replica.partition_state import PartitionState
 from tests.support.transaction_setup import FIRST_PRODUCER_ID, OFFSETS, P0, P1, Transactions, producer
 
 
-def test_records_of_an_id_that_is_lost_do_not_hold_back_readers() -> None:
+def test_a_transaction_of_a_lost_transactional_id_is_aborted() -> None:
     world = Transactions()
     world.produce(world.begun(P0))
     world.lose_power(keep=0)
@@ -21,7 +21,7 @@ def test_records_of_an_id_that_is_lost_do_not_hold_back_readers() -> None:
 def test_records_of_a_transaction_that_is_lost_are_not_committed_with_the_next_one() -> None:
     world = Transactions()
     world.produce(world.begun(P0))
-    world.lose_power(keep=1)  # the id is known, and that nothing was begun
+    world.lose_power(keep=1)  # only the InitProducerId record survives
     assert world.markers() == [(FIRST_PRODUCER_ID, 1, "ABORT")]
     assert world.add(producer(FIRST_PRODUCER_ID, 0)).error == "PRODUCER_FENCED"
     who = world.init().reply
@@ -43,8 +43,8 @@ def test_a_transaction_that_lost_one_of_its_partitions_is_aborted_as_a_whole() -
     assert world.end(who).error == "PRODUCER_FENCED"
 
 
-def test_an_epoch_that_a_log_has_seen_is_not_given_again() -> None:
-    """Or records of the new producer would be taken for repeated ones of the old."""
+def test_an_epoch_found_in_a_partition_log_is_not_reissued() -> None:
+    """Otherwise the new producer's records would be dropped as duplicates."""
     world = Transactions()
     who = world.begun(P0)
     for _ in range(3):
@@ -61,7 +61,7 @@ def test_an_epoch_that_a_log_has_seen_is_not_given_again() -> None:
     assert world.broker.partition(0).log.log_end_offset == before + 1
 
 
-def test_an_epoch_that_a_log_has_seen_is_not_given_again_after_a_clean_stop_either() -> None:
+def test_the_bumped_epoch_survives_a_later_clean_restart() -> None:
     world = Transactions()
     who = world.begun(P0)
     for _ in range(3):
@@ -69,11 +69,11 @@ def test_an_epoch_that_a_log_has_seen_is_not_given_again_after_a_clean_stop_eith
         world.produce(who)
         who = world.end(who).reply
     world.lose_power(keep=1)
-    world.crash_and_restart()  # cleanly: nobody looks at the logs
+    world.crash_and_restart()  # a clean restart, which does not scan the logs
     assert world.init().reply.producer_epoch > 3
 
 
-def test_nothing_is_aborted_while_some_ids_are_out_of_reach() -> None:
+def test_nothing_is_aborted_while_a_transaction_state_partition_is_offline() -> None:
     world = Transactions()
     who = world.begun(P0)
     world.produce(who)
@@ -86,7 +86,7 @@ def test_nothing_is_aborted_while_some_ids_are_out_of_reach() -> None:
 
 
 @pytest.mark.parametrize("was_clean", [True, False])
-def test_what_is_known_goes_on_whether_the_stop_was_clean_or_not(was_clean: bool) -> None:
+def test_a_known_transaction_survives_clean_and_unclean_restarts(was_clean: bool) -> None:
     world = Transactions()
     who = world.begun(P0, OFFSETS)
     world.produce(who)
@@ -98,8 +98,8 @@ def test_what_is_known_goes_on_whether_the_stop_was_clean_or_not(was_clean: bool
     assert not world.groups.error
 
 
-def test_after_a_clean_stop_nothing_is_aborted_that_nobody_knows() -> None:
-    """Apache Kafka leaves such a transaction to its administrators, and so do we."""
+def test_unknown_transactions_are_not_aborted_after_a_clean_shutdown() -> None:
+    """As in Apache Kafka, such a transaction is left to the administrator."""
     world = Transactions()
     world.produce(world.begun(P0))
     world.coordinator.stop()
@@ -109,22 +109,22 @@ def test_after_a_clean_stop_nothing_is_aborted_that_nobody_knows() -> None:
     assert world.markers() == []
 
 
-def test_a_decision_does_not_take_the_next_transaction_along() -> None:
-    """The next one's records are there, its beginning is lost, and so is the end of the one before."""
+def test_a_resumed_commit_does_not_commit_the_next_lost_transaction() -> None:
+    """The second transaction's data survives, but not its start record or the first one's completion."""
     world = Transactions()
     who = world.begun(P0)
     world.produce(who)
     who = world.end(who).reply
     world.add(who, [P0])
     world.produce(who)
-    world.lose_power(keep=3)  # the id, the first transaction, the decision to commit it
+    world.lose_power(keep=3)  # the Empty, Ongoing and PrepareCommit records
     kinds = [kind for _, _, kind in world.markers()]
     assert kinds[:2] == ["COMMIT", "ABORT"]
     assert world.last_stable_offset() == world.broker.partition(0).log.log_end_offset
 
 
-def test_what_belongs_to_no_id_is_aborted_as_soon_as_all_are_known() -> None:
-    """Not later: after a clean stop nobody would look again."""
+def test_unknown_transactions_are_aborted_as_soon_as_all_shards_are_loaded() -> None:
+    """It cannot be postponed, because a later clean restart would not check again."""
     world = Transactions()
     world.produce(world.begun(P0))
     partition_of = world.coordinator.partition_of

@@ -1,4 +1,4 @@
-"""Offsets: who may commit, what is read, what expires, what transactions make of them."""
+"""Committed offsets: commit, fetch, deletion, transactions and expiration."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -107,7 +107,7 @@ def codes(answers: Answers) -> list[int]:
 # Committing
 
 
-def test_what_is_committed_is_read_and_survives_a_restart() -> None:
+def test_committed_offsets_can_be_fetched_and_survive_a_restart() -> None:
     groups = Groups()
     assert codes(commit(groups, {0: 5, 1: 6})) == [0, 0]
     commit(groups, {1: 7})
@@ -116,7 +116,7 @@ def test_what_is_committed_is_read_and_survives_a_restart() -> None:
     assert fetched(groups) == {0: 5, 1: 7}
 
 
-def test_who_only_commits_makes_an_empty_classic_group() -> None:
+def test_a_commit_without_membership_creates_an_empty_classic_group() -> None:
     groups = Groups()
     commit(groups, {0: 5})
     group = groups.shard(G).groups[G]
@@ -124,7 +124,7 @@ def test_who_only_commits_makes_an_empty_classic_group() -> None:
 
 
 @pytest.mark.parametrize(("version", "error"), [(8, "ILLEGAL_GENERATION"), (9, "GROUP_ID_NOT_FOUND")])
-def test_a_member_of_no_group_may_not_commit(version: int, error: str) -> None:
+def test_a_member_cannot_commit_to_a_missing_group(version: int, error: str) -> None:
     groups = Groups()
     answers = commit(groups, {0: 5}, version, generation_id_or_member_epoch=1, member_id="m")
     assert answers.error == error
@@ -189,7 +189,7 @@ def test_a_commit_keeps_the_topics_id() -> None:
 # Reading
 
 
-def test_what_was_not_committed_is_minus_one() -> None:
+def test_a_partition_without_a_commit_has_offset_minus_one() -> None:
     groups = Groups()
     assert fetched(groups, [0, 9]) == {0: -1, 9: -1}
     assert fetched(groups) == {}
@@ -197,7 +197,7 @@ def test_what_was_not_committed_is_minus_one() -> None:
     assert fetched(groups, [0, 9]) == {0: 1, 9: -1}
 
 
-def test_an_offset_of_another_topic_with_the_same_name_is_not_told() -> None:
+def test_an_offset_with_another_topic_id_is_hidden() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     assert fetched(groups, [0], topic_id=OTHER_ID) == {0: -1}
@@ -209,7 +209,7 @@ def test_an_offset_of_another_topic_with_the_same_name_is_not_told() -> None:
 # Deleting
 
 
-def test_no_more_is_told_than_there_is_room_for() -> None:
+def test_fetches_fail_once_the_response_budget_is_exceeded() -> None:
     groups = Groups()
     commit(groups, {0: 1, 1: 1})
     everything = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=G, topics=None)
@@ -225,7 +225,7 @@ def test_no_more_is_told_than_there_is_room_for() -> None:
     assert ask().error == "INVALID_REQUEST"
 
 
-def test_metadata_takes_room_each_time_it_is_told() -> None:
+def test_metadata_is_charged_to_the_budget_for_each_repetition() -> None:
     groups = Groups()
     commit(groups, {0: 1}, metadata="m" * 1000)
     topic = messages.OffsetFetchRequestOffsetFetchRequestTopics(name=T, partition_indexes=[0] * 6)
@@ -255,11 +255,11 @@ def test_deleted_offsets_are_gone_and_stay_so() -> None:
     assert fetched(groups) == {1: 2}
 
 
-def test_offsets_of_no_group_cannot_be_deleted() -> None:
+def test_offset_delete_on_a_missing_group_gets_group_id_not_found() -> None:
     assert delete(Groups(), 0).error == "GROUP_ID_NOT_FOUND"
 
 
-def test_deleting_also_drops_what_a_transaction_would_commit() -> None:
+def test_offset_delete_also_drops_pending_transactional_offsets() -> None:
     groups = Groups()
     txn_commit(groups, 5)
     delete(groups, 0)
@@ -270,7 +270,7 @@ def test_deleting_also_drops_what_a_transaction_would_commit() -> None:
 # Transactions
 
 
-def test_a_transactions_offsets_count_when_it_is_committed() -> None:
+def test_transactional_offsets_take_effect_on_commit() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     txn_commit(groups, 5)
@@ -291,7 +291,7 @@ def test_an_aborted_transactions_offsets_are_dropped() -> None:
     assert fetched(groups, stable=True) == {0: 1}
 
 
-def test_an_undecided_transaction_is_so_after_a_restart() -> None:
+def test_pending_offsets_stay_unstable_after_a_restart() -> None:
     groups = Groups()
     txn_commit(groups, 5)
     groups.restart()
@@ -299,7 +299,7 @@ def test_an_undecided_transaction_is_so_after_a_restart() -> None:
     assert fetched(groups, [0]) == {0: -1}
 
 
-def test_a_later_commit_outlives_an_earlier_transaction() -> None:
+def test_a_later_plain_commit_wins_over_an_earlier_transactional_one() -> None:
     groups = Groups()
     txn_commit(groups, 5)
     commit(groups, {0: 9})
@@ -307,7 +307,7 @@ def test_a_later_commit_outlives_an_earlier_transaction() -> None:
     assert fetched(groups) == {0: 9}
 
 
-def test_transactions_of_one_partition_do_not_hide_each_other() -> None:
+def test_a_partition_is_unstable_until_all_its_transactions_end() -> None:
     groups = Groups()
     txn_commit(groups, 5, producer_id=1)
     txn_commit(groups, 6, producer_id=2)
@@ -318,7 +318,7 @@ def test_transactions_of_one_partition_do_not_hide_each_other() -> None:
 
 
 @pytest.mark.parametrize(("version", "error"), [(5, "ILLEGAL_GENERATION"), (6, "GROUP_ID_NOT_FOUND")])
-def test_a_transaction_of_a_member_of_no_group_is_refused(version: int, error: str) -> None:
+def test_a_members_transactional_commit_to_a_missing_group_is_rejected(version: int, error: str) -> None:
     answers = txn_commit(Groups(), 1, version=version, generation_id_or_member_epoch=3, member_id="m")
     assert answers.error == error
 
@@ -341,14 +341,14 @@ def test_pending_offsets_leave_nothing_behind() -> None:
 
 
 def pass_days(groups: Groups, days: float) -> None:
-    """Let time pass in steps of a check."""
+    """Advance the clock in steps, so that the expiration checks run."""
     left_ms = int(days * DAY_MS)
     while left_ms > 0:
         groups.broker.pass_ms(min(left_ms, CHECK_MS * 100))
         left_ms -= CHECK_MS * 100
 
 
-def test_offsets_of_a_group_that_only_commits_expire_by_their_commit_and_the_group_with_them() -> None:
+def test_a_simple_groups_offsets_expire_by_commit_time_and_then_the_group_is_deleted() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     pass_days(groups, 5)
@@ -366,7 +366,7 @@ def test_offsets_of_a_group_that_only_commits_expire_by_their_commit_and_the_gro
     assert fetched(groups) == {}
 
 
-def test_a_retention_of_the_clients_own_counts_from_its_commit() -> None:
+def test_client_specified_retention_counts_from_the_commit() -> None:
     groups = Groups()
     commit(groups, {0: 1}, 2, retention_time_ms=DAY_MS)
     commit(groups, {1: 1})
@@ -377,7 +377,7 @@ def test_a_retention_of_the_clients_own_counts_from_its_commit() -> None:
     assert fetched(groups) == {1: 1}
 
 
-def test_a_retention_beyond_all_time_lasts_as_long_as_time_can_be_told() -> None:
+def test_the_maximum_retention_time_does_not_overflow() -> None:
     groups = Groups()
     commit(groups, {0: 1}, 2, retention_time_ms=2**63 - 1)
     groups.restart()
@@ -393,7 +393,7 @@ def test_an_offset_with_an_open_transaction_does_not_expire() -> None:
     assert fetched(groups) == {0: 1}
 
 
-def test_expiry_goes_on_after_a_restart() -> None:
+def test_offset_expiration_resumes_after_a_restart() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     groups.restart()
@@ -402,7 +402,7 @@ def test_expiry_goes_on_after_a_restart() -> None:
     assert fetched(groups) == {}
 
 
-def test_offsets_with_a_member_that_reads_the_topic_stay() -> None:
+def test_offsets_of_subscribed_topics_do_not_expire() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     shard = groups.shard(G)
@@ -426,7 +426,7 @@ def test_offsets_with_a_member_that_reads_the_topic_stay() -> None:
     assert list(shard.offsets.committed.by_group[G]) == [T]
 
 
-def test_many_offsets_that_expire_at_once_go_a_few_at_a_time() -> None:
+def test_expired_offsets_are_deleted_in_chunks() -> None:
     groups = Groups()
     for start in range(0, 5_000, 500):
         commit(groups, dict.fromkeys(range(start, start + 500), 1))
@@ -442,7 +442,7 @@ def test_many_offsets_that_expire_at_once_go_a_few_at_a_time() -> None:
     assert G not in offsets.groups
 
 
-def test_what_expired_and_was_not_written_in_one_turn_follows_at_once() -> None:
+def test_remaining_expired_offsets_are_deleted_without_waiting_for_the_next_check() -> None:
     groups = Groups()
     for start in range(0, 5_000, 500):
         commit(groups, dict.fromkeys(range(start, start + 500), 1))
@@ -455,10 +455,10 @@ def test_what_expired_and_was_not_written_in_one_turn_follows_at_once() -> None:
     assert G not in offsets.groups
 
 
-# Topics that go
+# Deleted topics
 
 
-def test_many_offsets_of_a_deleted_topic_go_a_few_at_a_time() -> None:
+def test_offsets_of_a_deleted_topic_are_deleted_in_chunks() -> None:
     groups = Groups()
     groups.create_topic(T, T_ID, 1)
     for start in range(0, 5_000, 500):
@@ -477,7 +477,7 @@ def test_many_offsets_of_a_deleted_topic_go_a_few_at_a_time() -> None:
     assert offsets.deleted_topics == {}
 
 
-def test_offsets_of_a_deleted_topic_go_with_it() -> None:
+def test_deleting_a_topic_deletes_its_offsets() -> None:
     groups = Groups()
     groups.create_topic(T, T_ID, 2)
     commit(groups, {0: 1})

@@ -1,4 +1,4 @@
-"""Where groups belong: the figures are Java's own."""
+"""Key-to-partition hashing, checked against values computed by Java."""
 
 import pytest
 from hypothesis import given

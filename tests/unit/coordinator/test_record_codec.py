@@ -1,4 +1,4 @@
-"""Coordinator records as bytes: what comes in, what is refused, and the short way for offset commits."""
+"""Coordinator record encoding, decoding errors, and the fast path for offset commits."""
 
 import pytest
 from hypothesis import given
@@ -28,7 +28,7 @@ int32s = st.integers(-(2**31), 2**31 - 1)
     timestamp=int64s,
     topic_id=st.one_of(st.just(bytes(16)), st.binary(min_size=16, max_size=16)),
 )
-def test_the_short_way_writes_what_the_generated_encoders_write(
+def test_the_fast_path_encodes_like_the_generated_encoders(
     group: str, topic: str, partition: int, offset: int, leader_epoch: int, metadata: str, timestamp: int,
     topic_id: bytes,
 ) -> None:  # fmt: skip
@@ -48,7 +48,7 @@ def test_the_short_way_writes_what_the_generated_encoders_write(
 
 
 @given(st.data())
-def test_the_short_way_reads_what_the_generated_decoders_read(data: st.DataObject) -> None:
+def test_the_fast_path_decodes_like_the_generated_decoders(data: st.DataObject) -> None:
     key = messages.OffsetCommitKey(group="group", topic="topic", partition=3)
     value = messages.OffsetCommitValue(
         offset=1, leader_epoch=2, metadata="metadata", commit_timestamp=4, topic_id=bytes(range(16))
@@ -70,7 +70,7 @@ def test_the_short_way_reads_what_the_generated_decoders_read(data: st.DataObjec
     assert told[0] == told[1]
 
 
-def test_what_does_not_fit_is_refused() -> None:
+def test_an_oversized_group_id_cannot_be_encoded() -> None:
     key = messages.OffsetCommitKey(group="g" * 40_000, topic="t", partition=0)
     value = messages.OffsetCommitValue(offset=1, metadata="", commit_timestamp=1)
     with pytest.raises(ValueError, match=r".*"):
@@ -92,7 +92,7 @@ def test_a_tombstone_has_no_value() -> None:
         (b"\x00\x02\x00\x01g", b"\xff\xff"),
     ],
 )
-def test_records_of_other_brokers_are_unknown(key: bytes, value: bytes | None) -> None:
+def test_unknown_types_and_versions_raise_unknown_record_error(key: bytes, value: bytes | None) -> None:
     with pytest.raises(UnknownRecordError):
         SHORT.decode(key, value)
 
@@ -109,7 +109,7 @@ def test_records_of_other_brokers_are_unknown(key: bytes, value: bytes | None) -
         (b"\x00\x02\x00\x01g", b"\x00\x03\x00\x00" + b"\x7f" * 40),
     ],
 )
-def test_damaged_records_are_told_from_unknown_ones(key: bytes | None, value: bytes | None) -> None:
+def test_corrupt_records_are_not_reported_as_unknown(key: bytes | None, value: bytes | None) -> None:
     with pytest.raises(DecodeError) as caught:
         SHORT.decode(key, value)
     assert not isinstance(caught.value, UnknownRecordError)

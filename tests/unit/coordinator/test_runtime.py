@@ -1,4 +1,4 @@
-"""The runtime: append, replay, answer; load and unload; deadlines."""
+"""The coordinator runtime: append, replay and response; unloading; timers."""
 
 from typing import Any
 
@@ -35,10 +35,10 @@ def records_of(log: Any) -> list[list[Any]]:
     return [parse_records(data, position, header) for position, header in iter_batches(data)]
 
 
-# Append, replay, answer
+# Append, replay and response
 
 
-def test_what_is_written_is_in_the_log_and_in_the_state_before_it_is_answered() -> None:
+def test_records_are_appended_and_replayed_before_the_response() -> None:
     toy = ToyCoordinator()
     seen: list[Any] = []
     toy.runtime.write(
@@ -50,7 +50,7 @@ def test_what_is_written_is_in_the_log_and_in_the_state_before_it_is_answered() 
     assert seen == [("done", 1, {"a": "1"})]
 
 
-def test_records_of_one_outcome_are_one_batch_of_one_time() -> None:
+def test_an_outcomes_records_form_one_batch_with_one_timestamp() -> None:
     toy = ToyCoordinator()
     toy.write("a", lambda shard, now_ms: Outcome(records=[entry("a", "1"), entry("b", None)]))
     (batch,) = records_of(toy.log("a"))
@@ -75,7 +75,7 @@ def test_an_outcome_without_records_appends_nothing() -> None:
     assert toy.log("a").log_end_offset == 0
 
 
-def test_appended_is_told_before_the_answer_goes_out() -> None:
+def test_the_appended_callback_runs_before_the_response() -> None:
     toy = ToyCoordinator()
     order: list[Any] = []
     outcome = Outcome(
@@ -87,7 +87,7 @@ def test_appended_is_told_before_the_answer_goes_out() -> None:
     assert order == [(None, {"a": "1"}), "x"]
 
 
-def test_who_asked_is_answered_even_if_others_cannot_be(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_failing_appended_callback_gives_unknown_server_error(caplog: pytest.LogCaptureFixture) -> None:
     toy = ToyCoordinator()
 
     def appended(error: ApiError | None) -> None:
@@ -98,7 +98,7 @@ def test_who_asked_is_answered_even_if_others_cannot_be(caplog: pytest.LogCaptur
     assert toy.read("a").reply == "1"
 
 
-def test_what_follows_a_replay_and_fails_is_a_fault(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_failing_replayed_callback_gives_unknown_server_error(caplog: pytest.LogCaptureFixture) -> None:
     toy = ToyCoordinator()
 
     def replayed() -> None:
@@ -119,14 +119,14 @@ def test_an_operation_that_refuses_changes_nothing() -> None:
     assert toy.log("a").log_end_offset == 0
 
 
-def test_a_fault_in_an_operation_is_its_own(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_internal_error_fails_only_its_own_operation(caplog: pytest.LogCaptureFixture) -> None:
     toy = ToyCoordinator()
     assert toy.write("a", lambda shard, now_ms: 1 // 0).error == "UNKNOWN_SERVER_ERROR"
     assert "ZeroDivisionError" in caplog.text
     assert toy.put("a", "1").reply == "1"
 
 
-def test_an_operation_begun_by_an_answer_runs_when_the_first_is_through() -> None:
+def test_an_operation_started_by_a_response_runs_after_the_current_one() -> None:
     toy = ToyCoordinator()
     order: list[str] = []
 
@@ -143,7 +143,7 @@ def test_an_operation_begun_by_an_answer_runs_when_the_first_is_through() -> Non
     assert order == ["first", "second runs", "second"]
 
 
-def test_an_answer_that_fails_does_not_stop_who_waits_behind_it() -> None:
+def test_a_failing_reply_callback_does_not_block_queued_operations() -> None:
     toy = ToyCoordinator()
     later: list[Answers] = []
 
@@ -204,7 +204,7 @@ def test_topic_configs_apply_to_a_coordinators_batches(config, codec, timestamp_
     assert crc_matches(data, 0, header)
 
 
-def test_what_need_not_be_one_batch_may_be_several() -> None:
+def test_a_non_atomic_outcome_is_split_into_batches_that_fit() -> None:
     broker = Broker(partitions=0)
     broker.configs[OFFSETS_TOPIC] = LogConfig(max_message_bytes=300)
     broker.create(OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS)
@@ -233,7 +233,7 @@ def two_replicas() -> ToyCoordinator:
 
 
 def replicate(toy: ToyCoordinator, key: str) -> None:
-    """The other replica fetches up to the log's end."""
+    """Make the follower catch up to the log end offset."""
     partition = toy.broker.partition(toy.runtime.partition_of(key), OFFSETS_TOPIC)
     partition.update_follower_fetch_state(
         partition.replica_set.followers[OTHER],
@@ -247,7 +247,7 @@ def replicate(toy: ToyCoordinator, key: str) -> None:
     toy.broker.settle()
 
 
-def test_nothing_is_answered_before_it_is_committed() -> None:
+def test_responses_wait_until_the_log_is_committed() -> None:
     toy = two_replicas()
     first, second = toy.put("a", "1"), toy.put("a", "2")
     seen, looked = toy.read("a"), toy.write("a", lambda shard, now_ms: Outcome(response="looked"))
@@ -256,7 +256,7 @@ def test_nothing_is_answered_before_it_is_committed() -> None:
     assert (first.reply, second.reply, seen.reply, looked.reply) == ("1", "2", "2", "looked")
 
 
-def test_replayed_is_told_before_it_is_committed() -> None:
+def test_the_replayed_callback_runs_before_the_commit() -> None:
     toy = two_replicas()
     order: list[Any] = []
     toy.put("a", "1", replayed=lambda: order.append(dict(toy.shard("a").values)), appended=order.append)
@@ -265,7 +265,7 @@ def test_replayed_is_told_before_it_is_committed() -> None:
     assert order == [{"a": "1"}, None]
 
 
-def test_a_commit_that_takes_too_long_is_told_and_the_next_ones_go_on() -> None:
+def test_a_commit_timeout_fails_its_request_but_not_later_ones() -> None:
     toy = two_replicas()
     first = toy.put("a", "1")
     toy.broker.pass_ms(toy.config.commit_timeout_ms + 1)
@@ -275,7 +275,7 @@ def test_a_commit_that_takes_too_long_is_told_and_the_next_ones_go_on() -> None:
     assert (first.count, second.reply) == (1, "2")
 
 
-def test_who_waits_for_a_commit_is_told_when_the_partition_goes() -> None:
+def test_unloading_fails_requests_that_wait_for_a_commit() -> None:
     toy = two_replicas()
     waiting = toy.put("a", "1")
     toy.runtime.stop()
@@ -285,7 +285,7 @@ def test_who_waits_for_a_commit_is_told_when_the_partition_goes() -> None:
     assert waiting.count == 1
 
 
-def test_a_record_that_cannot_be_replayed_is_a_fault_and_the_others_count(
+def test_a_replay_error_fails_the_request_but_other_records_are_applied(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     toy = ToyCoordinator()
@@ -297,10 +297,10 @@ def test_a_record_that_cannot_be_replayed_is_a_fault_and_the_others_count(
     assert "could not be replayed" in caplog.text
 
 
-# Coming and going
+# Leadership and unloading
 
 
-def test_a_partition_that_is_not_here_has_no_coordinator() -> None:
+def test_a_partition_that_is_not_led_here_gives_not_coordinator() -> None:
     broker = Broker(partitions=0)
     assert ToyCoordinator(broker).put("a", "1").error == "NOT_COORDINATOR"
     broker.create(OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS, leader=OTHER, replicas=(LOCAL_ID, OTHER))
@@ -328,7 +328,7 @@ def test_a_failed_log_directory_unloads() -> None:
     assert toy.put("a", "2").error == "NOT_COORDINATOR"
 
 
-def test_a_new_leader_epoch_loads_anew() -> None:
+def test_a_new_leader_epoch_reloads_the_shard() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     before = toy.shard("a")
@@ -341,7 +341,7 @@ def test_a_new_leader_epoch_loads_anew() -> None:
     assert toy.shard("a") is not before
 
 
-def test_the_number_of_partitions_stays_while_the_topic_does() -> None:
+def test_the_partition_count_changes_only_with_the_topic_id() -> None:
     toy = ToyCoordinator()
     toy.runtime.topic_is(OFFSETS_TOPIC_ID, 4)
     before = [toy.runtime.partition_of(key) for key in "abcdefgh"]
@@ -351,10 +351,10 @@ def test_the_number_of_partitions_stays_while_the_topic_does() -> None:
     assert [toy.runtime.partition_of(key) for key in "abcdefgh"] != before
 
 
-# Deadlines
+# Timers
 
 
-def test_a_deadline_runs_its_operation_once_when_it_has_come() -> None:
+def test_a_timer_runs_its_operation_once_at_its_deadline() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     times: list[int] = []
@@ -373,7 +373,7 @@ def test_a_deadline_runs_its_operation_once_when_it_has_come() -> None:
     assert toy.shard("a").values == {"a": "timer"}
 
 
-def test_a_key_has_one_deadline() -> None:
+def test_scheduling_a_key_again_replaces_its_timer() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     timers = toy.shard("a").timers
@@ -397,7 +397,7 @@ def test_a_key_has_one_deadline() -> None:
     assert not timers.is_scheduled("t")
 
 
-def test_a_deadline_that_cannot_append_tries_again() -> None:
+def test_a_timer_is_retried_after_a_failed_append() -> None:
     toy = two_replicas()
     toy.put("a", "1")
     replicate(toy, "a")
@@ -413,7 +413,7 @@ def test_a_deadline_that_cannot_append_tries_again() -> None:
     assert len(ran) == 3
 
 
-def test_deadlines_end_with_their_shard() -> None:
+def test_unloading_cancels_the_shards_timers() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     timers = toy.shard("a").timers
@@ -440,5 +440,5 @@ def test_statistics_count() -> None:
     assert told.shards["Active"] == 1
 
 
-def test_a_coordinator_record_is_a_value() -> None:
+def test_coordinator_records_compare_by_value() -> None:
     assert CoordinatorRecord(messages.GroupMetadataKey(group="a"), None) == entry("a", None)

@@ -1,4 +1,4 @@
-"""The runtime: what a start replays, in which pieces, and what it passes over."""
+"""Loading a shard from its log: time slices, skipped records and cold reads."""
 
 from typing import Any
 
@@ -32,7 +32,7 @@ def test_a_restart_replays_what_was_written() -> None:
     assert all(shard.story[-1] == "loaded" for shard in toy.shards.values())
 
 
-def test_an_empty_partition_is_there_at_once() -> None:
+def test_an_empty_partition_loads_immediately() -> None:
     assert ToyCoordinator().put("a", "1").reply == "1"
 
 
@@ -59,7 +59,7 @@ def test_a_load_goes_through_all_segments_from_the_logs_start() -> None:
 
 
 def slow_load(toy: ToyCoordinator, step_us: int) -> None:
-    """Let every look at the clock take time."""
+    """Make every clock read advance the time by `step_us`."""
     clock: Any = toy.broker.clock
     original = clock.monotonic_us
 
@@ -74,7 +74,7 @@ def slow_load(toy: ToyCoordinator, step_us: int) -> None:
     toy.runtime._clock = Slow()  # type: ignore[assignment]
 
 
-def test_a_long_load_sends_requests_away_and_goes_on_in_pieces() -> None:
+def test_a_long_load_runs_in_slices_and_rejects_requests_meanwhile() -> None:
     toy = ToyCoordinator()
     for number in range(200):
         toy.put("a", str(number))
@@ -87,7 +87,7 @@ def test_a_long_load_sends_requests_away_and_goes_on_in_pieces() -> None:
 
 
 @pytest.mark.parametrize("start", [150, 200])
-def test_a_log_that_loses_its_beginning_while_it_is_loaded_is_loaded_from_there(start: int) -> None:
+def test_a_load_survives_the_log_start_offset_advancing(start: int) -> None:
     broker = Broker(partitions=0)
     broker.configs[OFFSETS_TOPIC] = LogConfig(segment_bytes=400)
     broker.create(OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS)
@@ -103,7 +103,7 @@ def test_a_log_that_loses_its_beginning_while_it_is_loaded_is_loaded_from_there(
     assert toy.put("a", "x").reply == "x"
 
 
-def test_a_long_load_is_told_while_it_goes_on_and_at_its_end(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_long_load_logs_its_progress_and_completion(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     toy = ToyCoordinator()
     for number in range(200):
@@ -120,7 +120,7 @@ def test_a_long_load_is_told_while_it_goes_on_and_at_its_end(caplog: pytest.LogC
     )
 
 
-def test_a_short_load_is_not_told(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_short_load_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     toy = ToyCoordinator()
     toy.put("a", "1")
@@ -130,7 +130,7 @@ def test_a_short_load_is_not_told(caplog: pytest.LogCaptureFixture) -> None:
     assert not caplog.records
 
 
-def test_the_time_between_two_loads_is_no_part_of_the_second(caplog: pytest.LogCaptureFixture) -> None:
+def test_idle_time_between_loads_is_not_counted_as_load_time(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     toy = ToyCoordinator()
     for key in "ab":
@@ -173,7 +173,7 @@ def encoded(toy: ToyCoordinator, key: str, value: str) -> tuple[bytes, bytes | N
     return toy.runtime._codec.encode(entry(key, value))
 
 
-def test_records_of_newer_brokers_are_passed_over_with_one_warning(caplog: pytest.LogCaptureFixture) -> None:
+def test_unknown_records_are_skipped_with_one_warning(caplog: pytest.LogCaptureFixture) -> None:
     toy = ToyCoordinator()
     key, value = encoded(toy, "a", "1")
     assert value is not None
@@ -185,7 +185,7 @@ def test_records_of_newer_brokers_are_passed_over_with_one_warning(caplog: pytes
     assert toy.log("a").log_end_offset == 4
 
 
-def test_a_damaged_record_costs_only_itself(caplog: pytest.LogCaptureFixture) -> None:
+def test_loading_skips_only_the_corrupt_records(caplog: pytest.LogCaptureFixture) -> None:
     toy = ToyCoordinator()
     key, value = encoded(toy, "a", "1")
     assert value is not None
@@ -194,7 +194,7 @@ def test_a_damaged_record_costs_only_itself(caplog: pytest.LogCaptureFixture) ->
     assert caplog.text.count("corrupt") == 3
 
 
-def test_a_damaged_batch_costs_only_itself(caplog: pytest.LogCaptureFixture) -> None:
+def test_loading_skips_only_the_corrupt_batch(caplog: pytest.LogCaptureFixture) -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     log = toy.log("a")
@@ -209,7 +209,7 @@ def test_a_damaged_batch_costs_only_itself(caplog: pytest.LogCaptureFixture) -> 
     assert "checksum" in caplog.text
 
 
-def test_a_log_whose_batches_cannot_be_told_apart_has_no_coordinator(
+def test_corrupt_batch_framing_fails_the_shard(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     toy = ToyCoordinator()
@@ -229,7 +229,9 @@ def test_a_log_whose_batches_cannot_be_told_apart_has_no_coordinator(
     assert toy.put(other, "1").reply == "1"
 
 
-def test_a_fault_in_a_load_ends_it(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_while_loading_fails_the_shard(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     toy.restart()
@@ -287,7 +289,7 @@ def test_a_transaction_is_ended_by_a_marker_in_the_log(committed: bool) -> None:
 
 
 class Helpers:
-    """Reads off the loop, when the test says so."""
+    """Fake worker threads that run cold reads when the test calls `help_out`."""
 
     def __init__(self, toy: ToyCoordinator) -> None:
         self.waiting: list[tuple[Any, Any]] = []
@@ -331,7 +333,7 @@ def test_a_load_never_waits_for_the_disk() -> None:
     assert [toy.read(key).reply for key in "abcdefgh"] == ["19" * 1000] * 8
 
 
-def test_what_is_unloaded_while_helpers_read_stays_so() -> None:
+def test_a_shard_unloaded_during_a_cold_read_does_not_resume_loading() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     helpers = Helpers(toy)

@@ -1,4 +1,4 @@
-"""A coordinator whose topic has `flush.messages`: what it answers is synced, what it does is not held up."""
+"""With `flush.messages`, coordinator responses wait for the fsync but operations do not."""
 
 import errno
 
@@ -15,7 +15,7 @@ def synced_coordinator() -> tuple[ToyCoordinator, FlushedBroker]:
     return ToyCoordinator(broker), broker
 
 
-def test_what_is_answered_is_synced_and_later_changes_share_syncs() -> None:
+def test_responses_wait_for_one_shared_fsync() -> None:
     toy, broker = synced_coordinator()
     answers = [toy.put("a", str(number)) for number in range(5)]
     seen = toy.read("a")
@@ -27,7 +27,7 @@ def test_what_is_answered_is_synced_and_later_changes_share_syncs() -> None:
     assert seen.reply == "4"
 
 
-def test_time_spent_waiting_for_the_disk_is_not_that_of_replicas() -> None:
+def test_waiting_for_an_fsync_does_not_count_towards_the_commit_timeout() -> None:
     toy, broker = synced_coordinator()
     answer = toy.put("a", "1")
     broker.pass_ms(toy.config.commit_timeout_ms * 2)
@@ -36,7 +36,7 @@ def test_time_spent_waiting_for_the_disk_is_not_that_of_replicas() -> None:
     assert answer.reply == "1"
 
 
-def test_a_sync_that_fails_is_told_and_ends_the_coordinator() -> None:
+def test_a_failed_fsync_fails_pending_requests_and_unloads_the_shard() -> None:
     toy, broker = synced_coordinator()
     first, second = toy.put("a", "1"), toy.put("a", "2")
     broker.settle()

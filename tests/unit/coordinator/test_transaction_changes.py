@@ -1,4 +1,4 @@
-"""What requests make of a transactional id: every state against every request."""
+"""Transaction state transitions: every state against every request."""
 
 import re
 from itertools import count
@@ -39,7 +39,7 @@ def next_producer(found: TransactionMetadata, expected: Any = None) -> Transacti
 
 
 def end(found: TransactionMetadata, who: tuple[int, int], *, commit: bool, version: int) -> str:
-    """What an EndTxn comes to: a code, `prepare`, or `done before`."""
+    """Return the result of an EndTxn: an error name, `prepare`, or `done before` for a retry."""
     try:
         due = changes.is_end_due(found, producer(*who), commit=commit, client_version=version)
     except ApiError as error:
@@ -51,14 +51,14 @@ def end(found: TransactionMetadata, who: tuple[int, int], *, commit: bool, versi
 
 
 @pytest.mark.parametrize("state", [S.EMPTY, S.COMPLETE_COMMIT, S.COMPLETE_ABORT])
-def test_a_producer_that_begins_gets_the_next_epoch(state: S) -> None:
+def test_a_new_producer_gets_the_next_epoch(state: S) -> None:
     changed = next_producer(metadata(state))
     assert (changed.producer_id, changed.producer_epoch, changed.last_producer_epoch) == (7, 4, -1)
     assert changed.state is S.EMPTY
     assert (changed.partitions, changed.start_ms, changed.updated_ms) == (frozenset(), -1, NOW)
 
 
-def test_a_producer_that_goes_on_keeps_its_last_epoch_for_asking_again() -> None:
+def test_a_retried_epoch_bump_returns_the_same_epoch() -> None:
     first = next_producer(metadata(), (7, 3))
     assert (first.producer_epoch, first.last_producer_epoch) == (4, 3)
     again = next_producer(first, (7, 3))
@@ -66,7 +66,7 @@ def test_a_producer_that_goes_on_keeps_its_last_epoch_for_asking_again() -> None
 
 
 @pytest.mark.parametrize("expected", [(7, 2), (7, 4), (8, 3), (6, LAST_EPOCH_GIVEN)])
-def test_a_producer_that_is_somebody_else_is_fenced(expected: tuple[int, int]) -> None:
+def test_a_mismatched_producer_id_or_epoch_is_fenced(expected: tuple[int, int]) -> None:
     with pytest.raises(ApiError, match="PRODUCER_FENCED"):
         next_producer(metadata(last_producer_epoch=1), expected)
 
@@ -79,14 +79,14 @@ def test_when_epochs_are_used_up_there_is_a_new_producer_id(epoch: int) -> None:
     assert changed.previous_producer_id == 7
 
 
-def test_the_new_producer_id_is_told_again_to_who_missed_it() -> None:
+def test_a_retry_after_epoch_exhaustion_gets_the_same_new_producer_id() -> None:
     changed = next_producer(metadata(producer_epoch=LAST_EPOCH_GIVEN), (7, LAST_EPOCH_GIVEN))
     assert changed.last_producer_epoch == LAST_EPOCH_GIVEN
     again = next_producer(changed, (7, LAST_EPOCH_GIVEN))
     assert again.producer == producer(NEW_ID, 0)
 
 
-def test_an_epoch_nobody_has_while_epochs_are_used_up_is_no_reason_for_a_new_id() -> None:
+def test_a_wrong_epoch_at_exhaustion_gets_no_new_producer_id() -> None:
     with pytest.raises(ApiError, match="UNKNOWN_SERVER_ERROR"):
         next_producer(metadata(producer_epoch=LAST_EPOCH_GIVEN), (7, 5))
 
@@ -104,13 +104,13 @@ OTHER = {True: False, False: True}
         (S.ONGOING, "prepare", "prepare"),
     ],
 )
-def test_the_end_of_an_undecided_transaction(state: S, same: str, other: str, *, commit: bool) -> None:
+def test_end_txn_in_the_empty_and_ongoing_states(state: S, same: str, other: str, *, commit: bool) -> None:
     assert end(metadata(state), (7, 3), commit=commit, version=0) == same
     assert end(metadata(state), (7, 3), commit=OTHER[commit], version=0) == other
 
 
 @pytest.mark.parametrize("commit", [True, False])
-def test_the_end_of_a_decided_transaction(*, commit: bool) -> None:
+def test_end_txn_in_the_prepare_and_complete_states(*, commit: bool) -> None:
     prepare = S.PREPARE_COMMIT if commit else S.PREPARE_ABORT
     complete = S.COMPLETE_COMMIT if commit else S.COMPLETE_ABORT
     assert end(metadata(prepare), (7, 3), commit=commit, version=0) == "CONCURRENT_TRANSACTIONS"
@@ -162,13 +162,13 @@ def test_an_older_clients_transaction_keeps_the_epoch() -> None:
         (S.COMPLETE_ABORT, 3, True, "INVALID_TXN_STATE"),
     ],
 )
-def test_by_its_epoch_an_end_asked_again_is_told_from_the_next_one(
+def test_the_epoch_distinguishes_an_end_txn_retry_from_a_new_end_txn(
     state: S, epoch: int, comes_to: str, *, commit: bool
 ) -> None:
     assert end(metadata(state), (7, epoch), commit=commit, version=2) == comes_to
 
 
-def test_every_end_gives_the_next_epoch() -> None:
+def test_every_end_txn_bumps_the_epoch() -> None:
     decided = changes.prepared(
         metadata(S.ONGOING), commit=True, client_version=2, now_ms=NOW, new_producer_id=count().__next__
     )
@@ -179,7 +179,7 @@ def test_every_end_gives_the_next_epoch() -> None:
     assert (done.state, done.partitions, done.start_ms) == (S.COMPLETE_COMMIT, frozenset(), 1_000)
 
 
-def test_an_end_that_uses_up_the_epochs_gives_a_new_producer_id() -> None:
+def test_an_end_txn_that_exhausts_the_epoch_gives_a_new_producer_id() -> None:
     decided = changes.prepared(
         metadata(S.ONGOING, producer_epoch=LAST_EPOCH_GIVEN),
         commit=True,
@@ -187,7 +187,7 @@ def test_an_end_that_uses_up_the_epochs_gives_a_new_producer_id() -> None:
         now_ms=NOW,
         new_producer_id=count(NEW_ID).__next__,
     )
-    # The markers carry the old id, with the epoch that no producer has.
+    # The markers carry the old producer id with the epoch reserved for fencing.
     assert decided.producer == producer(7, PRODUCER_EPOCH_MAX)
     assert decided.next_producer_id == NEW_ID
     done = changes.completed(decided, now_ms=NOW)
@@ -201,7 +201,7 @@ def test_an_end_that_uses_up_the_epochs_gives_a_new_producer_id() -> None:
     assert end(done, (7, LAST_EPOCH_GIVEN), commit=False, version=2) == "INVALID_TXN_STATE"
 
 
-def test_an_abort_without_partitions_begins_and_ends_at_once() -> None:
+def test_an_abort_without_partitions_goes_straight_to_prepare_abort() -> None:
     decided = changes.prepared(
         metadata(), commit=False, client_version=2, now_ms=NOW, new_producer_id=count().__next__
     )
@@ -231,10 +231,10 @@ def test_fencing_never_leaves_the_range_of_epochs(version: int) -> None:
     assert decided.producer_epoch == PRODUCER_EPOCH_MAX
 
 
-# The table
+# The transition table
 
 
-def test_no_change_leaves_the_table() -> None:
+def test_an_illegal_transaction_state_transition_is_rejected() -> None:
     with pytest.raises(AssertionError, match="PrepareCommit cannot become Ongoing"):
         changes.with_partitions(metadata(S.PREPARE_COMMIT), frozenset([P0]), client_version=2, now_ms=NOW)
 

@@ -1,4 +1,4 @@
-"""The records of `__transaction_state`: their bytes, and what they say of each step."""
+"""The encoding and contents of `__transaction_state` records."""
 
 from typing import Any
 
@@ -32,7 +32,7 @@ def metadata(**more: Any) -> TransactionMetadata:
 
 
 @pytest.mark.parametrize("state", [state for state in S if state not in (S.DEAD, S.PREPARE_EPOCH_FENCE)])
-def test_a_record_says_all_there_is_to_remember(state: S) -> None:
+def test_transaction_metadata_round_trips_through_its_record(state: S) -> None:
     partitions = frozenset() if state is S.EMPTY else frozenset([P0, P1, OFFSETS])
     said = metadata(state=state, partitions=partitions)
     codec = RecordCodec(RECORD_FILE)
@@ -40,7 +40,7 @@ def test_a_record_says_all_there_is_to_remember(state: S) -> None:
     assert metadata_of(record.key, record.value) == said
 
 
-def test_before_kip_890_a_record_says_what_older_brokers_know() -> None:
+def test_transaction_version_0_omits_the_tagged_fields() -> None:
     codec = RecordCodec(RECORD_FILE)
     key, value = codec.encode(record_of(metadata(), server_version=0))
     assert value is not None
@@ -50,7 +50,7 @@ def test_before_kip_890_a_record_says_what_older_brokers_know() -> None:
     assert said == metadata(previous_producer_id=-1, next_producer_id=-1, client_version=0)
 
 
-def test_an_id_without_a_transaction_has_no_partitions_rather_than_none_of_them() -> None:
+def test_partitions_are_null_in_the_empty_state_and_an_empty_list_when_complete() -> None:
     record: Any = record_of(metadata(state=S.EMPTY, partitions=frozenset()), server_version=2)
     assert record.value.transaction_partitions is None
     record = record_of(metadata(state=S.COMPLETE_COMMIT, partitions=frozenset()), server_version=2)
@@ -75,7 +75,7 @@ def test_a_tombstone_has_the_key_alone() -> None:
     assert RecordCodec(RECORD_FILE).encode(tombstone_of("t")) == (bytes.fromhex("0000000174"), None)
 
 
-def test_a_state_that_does_not_exist_is_damage() -> None:
+def test_an_unknown_transaction_state_is_a_decode_error() -> None:
     value = messages.TransactionLogValue(transaction_status=9)
     with pytest.raises(DecodeError, match="transaction state 9"):
         metadata_of(messages.TransactionLogKey(transactional_id="t"), value)

@@ -1,4 +1,4 @@
-"""A process that dies at any point of a transaction's end: the next one ends it in the same way, once."""
+"""After a crash at any point of EndTxn, a restart completes the transaction with the same outcome."""
 
 from dataclasses import replace
 from typing import Any
@@ -14,7 +14,7 @@ S = TransactionState
 
 
 class Dying:
-    """Lets so many appends through; from then on nothing reaches the disk, as of a process that is dead."""
+    """Simulates a crash: lets `appends` appends succeed and fails all later ones."""
 
     def __init__(self, transactions: Transactions, appends: int) -> None:
         self.left = appends
@@ -37,9 +37,7 @@ class Dying:
 @pytest.mark.parametrize("commit", [True, False])
 @pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize("appends", [0, 1, 2, 3])
-def test_an_end_is_whole_or_not_begun_wherever_the_process_dies(
-    appends: int, version: int, *, commit: bool
-) -> None:
+def test_end_txn_is_atomic_across_a_crash_at_any_append(appends: int, version: int, *, commit: bool) -> None:
     transactions = Transactions()
     who = transactions.begun(P0, P1, version=version)
     transactions.produce(who, 0)
@@ -62,15 +60,15 @@ def test_an_end_is_whole_or_not_begun_wherever_the_process_dies(
         assert set(transactions.markers(number)) == {(who.producer_id, epoch, kind)}
         assert transactions.last_stable_offset(number) >= 2
     assert transactions.state() is (S.COMPLETE_COMMIT if commit else S.COMPLETE_ABORT)
-    # Asked again by a client that saw no answer.
+    # A client that got no response retries.
     assert transactions.end(who, commit=commit, version=version).reply == producer(who.producer_id, epoch)
 
 
-def test_a_second_marker_ends_nothing() -> None:
+def test_a_duplicate_marker_after_a_restart_is_harmless() -> None:
     transactions = Transactions()
     who = transactions.begun(P0, OFFSETS)
     transactions.produce(who)
-    dying = Dying(transactions, 2)  # the decision and the data's marker; not that all is complete
+    dying = Dying(transactions, 2)  # PrepareCommit and the data marker, but not CompleteCommit
     transactions.end(who)
     dying.end()
     transactions.crash_and_restart()
@@ -79,7 +77,7 @@ def test_a_second_marker_ends_nothing() -> None:
     assert transactions.state() is S.COMPLETE_COMMIT
 
 
-def test_an_open_transaction_keeps_its_producer_and_its_time_over_a_restart() -> None:
+def test_an_open_transaction_keeps_its_producer_and_timeout_across_a_restart() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     transactions.produce(who)
@@ -93,7 +91,7 @@ def test_an_open_transaction_keeps_its_producer_and_its_time_over_a_restart() ->
     assert transactions.last_stable_offset() == 2
 
 
-def test_a_clock_that_was_set_back_gives_an_open_transaction_no_more_than_its_time() -> None:
+def test_setting_the_clock_back_does_not_extend_the_timeout_after_a_restart() -> None:
     transactions = Transactions()
     transactions.begun(P0)
     clock = transactions.broker.clock
@@ -104,7 +102,7 @@ def test_a_clock_that_was_set_back_gives_an_open_transaction_no_more_than_its_ti
 
 
 @pytest.mark.parametrize("state", ["begun", "ended", "idle"])
-def test_a_restarted_coordinator_knows_what_the_running_one_did(state: str) -> None:
+def test_transaction_metadata_survives_a_restart(state: str) -> None:
     transactions = Transactions()
     who = transactions.begun(P0, P1)
     if state != "begun":
@@ -117,7 +115,7 @@ def test_a_restarted_coordinator_knows_what_the_running_one_did(state: str) -> N
     assert transactions.metadata() == before
 
 
-def test_an_abort_for_time_that_cannot_be_written_is_tried_again() -> None:
+def test_a_timeout_abort_is_retried_after_a_failed_append() -> None:
     transactions = Transactions()
     transactions.begun(P0)
     dying = Dying(transactions, 0)
@@ -145,7 +143,7 @@ def test_markers_that_fail_are_tried_until_they_are_written() -> None:
     assert transactions.state() is S.COMPLETE_COMMIT
 
 
-def test_a_coordinator_that_stops_answers_no_more() -> None:
+def test_a_stopped_coordinator_returns_coordinator_not_available() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     transactions.coordinator.stop()

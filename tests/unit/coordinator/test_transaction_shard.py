@@ -1,4 +1,4 @@
-"""Transactional ids over real logs: what clients are told, what is written, what partitions get."""
+"""The transaction coordinator over real logs: responses, records and markers."""
 
 from dataclasses import replace
 from typing import Any
@@ -25,7 +25,7 @@ DAY_MS = 24 * 60 * 60 * 1000
 
 
 def exhaust(transactions: Transactions, who: Any, epoch: int) -> Any:
-    """Bring an id near the end of its epochs, without thirty thousand requests."""
+    """Set the producer epoch directly, instead of sending thirty thousand requests."""
     shard: Any = next(
         shard for shard in transactions.coordinator._runtime.active_shards() if "t" in shard.transactions
     )
@@ -60,7 +60,7 @@ def test_a_timeout_must_be_within_bounds(timeout_ms: int, *, error: bool) -> Non
     assert found == ("INVALID_TRANSACTION_TIMEOUT" if error else None)
 
 
-def test_who_begins_aborts_what_is_under_way_and_fences_its_producer() -> None:
+def test_init_producer_id_aborts_an_ongoing_transaction_and_fences_its_producer() -> None:
     transactions = Transactions()
     old = transactions.begun(P0)
     transactions.produce(old)
@@ -73,7 +73,7 @@ def test_who_begins_aborts_what_is_under_way_and_fences_its_producer() -> None:
     assert transactions.end(old).error == "PRODUCER_FENCED"
 
 
-def test_before_kip_890_fencing_takes_one_epoch_as_well() -> None:
+def test_fencing_bumps_the_epoch_once_before_kip_890_too() -> None:
     transactions = Transactions(version=1)
     old = transactions.begun(P0, version=0)
     assert transactions.init().error == "CONCURRENT_TRANSACTIONS"
@@ -81,7 +81,7 @@ def test_before_kip_890_fencing_takes_one_epoch_as_well() -> None:
     assert transactions.init().reply == producer(old.producer_id, old.producer_epoch + 2)
 
 
-def test_a_producer_that_goes_on_after_an_error_asks_again_without_losing_an_epoch() -> None:
+def test_retrying_init_producer_id_does_not_bump_the_epoch_again() -> None:
     transactions = Transactions()
     who = transactions.init().reply
     first = transactions.init(expected=(who.producer_id, who.producer_epoch)).reply
@@ -89,7 +89,7 @@ def test_a_producer_that_goes_on_after_an_error_asks_again_without_losing_an_epo
     assert first.producer_epoch == who.producer_epoch + 1
 
 
-def test_a_restart_forgets_the_epoch_before_as_apache_kafka_does() -> None:
+def test_the_last_producer_epoch_is_not_persisted_as_in_apache_kafka() -> None:
     transactions = Transactions()
     who = transactions.init().reply
     transactions.init(expected=(who.producer_id, who.producer_epoch))
@@ -128,7 +128,7 @@ def test_partitions_of_an_unknown_id_or_another_producer_are_refused() -> None:
     assert transactions.add(producer(who.producer_id, 1)).error == "PRODUCER_FENCED"
 
 
-def test_verifying_tells_of_each_partition() -> None:
+def test_verification_returns_a_code_for_each_partition() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     assert transactions.verify(who, P0, P1).reply == {
@@ -138,7 +138,7 @@ def test_verifying_tells_of_each_partition() -> None:
     assert transactions.verify(producer(who.producer_id, 9), P0).error == "PRODUCER_FENCED"
 
 
-def test_a_groups_offsets_are_a_partition_like_others() -> None:
+def test_add_offsets_adds_the_groups_offsets_partition() -> None:
     transactions = Transactions()
     who = transactions.init().reply
     errors: list[ApiError] = []
@@ -150,7 +150,7 @@ def test_a_groups_offsets_are_a_partition_like_others() -> None:
     assert transactions.metadata().partitions == {OFFSETS}
 
 
-# The end
+# EndTxn
 
 
 @pytest.mark.parametrize(("commit", "kind"), [(True, "COMMIT"), (False, "ABORT")])
@@ -189,7 +189,7 @@ def test_the_next_transaction_begins_at_once() -> None:
         assert transactions.metadata().producer_epoch == round_number + 1
 
 
-def test_an_end_asked_again_is_told_the_same_and_writes_nothing() -> None:
+def test_a_retried_end_txn_gets_the_same_response_and_writes_nothing() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     told = transactions.end(who).reply
@@ -200,7 +200,7 @@ def test_an_end_asked_again_is_told_the_same_and_writes_nothing() -> None:
     assert len(transactions.markers()) == 1
 
 
-def test_an_end_over_the_last_epoch_gives_a_new_producer_id_and_is_told_again() -> None:
+def test_end_txn_at_the_last_epoch_and_its_retry_get_a_new_producer_id() -> None:
     transactions = Transactions()
     who = exhaust(transactions, transactions.begun(P0), LAST_EPOCH_GIVEN)
     transactions.produce(who)
@@ -211,7 +211,7 @@ def test_an_end_over_the_last_epoch_gives_a_new_producer_id_and_is_told_again() 
     assert transactions.add(told).error is None
 
 
-def test_a_fetch_of_committed_records_is_woken_by_the_end_and_by_nothing_before() -> None:
+def test_a_read_committed_fetch_wakes_only_when_the_transaction_ends() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     committed = FetchIsolation.TXN_COMMITTED
@@ -226,10 +226,10 @@ def test_a_fetch_of_committed_records_is_woken_by_the_end_and_by_nothing_before(
     outcome.release()
 
 
-# Trouble with markers
+# Marker failures
 
 
-def test_a_partition_that_cannot_take_its_marker_now_gets_it_later() -> None:
+def test_a_failed_marker_is_retried_for_its_partition_only() -> None:
     transactions = Transactions()
     who = transactions.begun(P0, OFFSETS)
     transactions.groups.error = ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
@@ -246,7 +246,7 @@ def test_a_partition_that_cannot_take_its_marker_now_gets_it_later() -> None:
     assert transactions.state() is S.COMPLETE_COMMIT
 
 
-def test_a_topic_that_is_deleted_keeps_no_transaction_from_its_end() -> None:
+def test_a_deleted_topic_does_not_block_completion() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     transactions.remove_topic()
@@ -254,7 +254,7 @@ def test_a_topic_that_is_deleted_keeps_no_transaction_from_its_end() -> None:
     assert transactions.state() is S.COMPLETE_COMMIT
 
 
-def test_a_partition_that_knows_a_newer_producer_keeps_no_transaction_from_its_end() -> None:
+def test_a_partition_with_a_newer_producer_epoch_does_not_block_completion() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     transactions.produce(producer(who.producer_id, who.producer_epoch + 5))
@@ -263,7 +263,7 @@ def test_a_partition_that_knows_a_newer_producer_keeps_no_transaction_from_its_e
     assert transactions.state() is S.COMPLETE_COMMIT
 
 
-# Time
+# Timeouts and expiration
 
 
 def test_a_transaction_is_aborted_when_its_time_is_up() -> None:
@@ -271,7 +271,7 @@ def test_a_transaction_is_aborted_when_its_time_is_up() -> None:
     who = transactions.begun(P0)
     transactions.produce(who)
     transactions.broker.pass_ms(TIMEOUT_MS - 1)
-    # More partitions give it no more time.
+    # Adding partitions does not extend the timeout.
     transactions.add(who, [P1])
     assert transactions.state() is S.ONGOING
     transactions.broker.pass_ms(1)
@@ -283,7 +283,7 @@ def test_a_transaction_is_aborted_when_its_time_is_up() -> None:
     assert transactions.add(who).error == "PRODUCER_FENCED"
 
 
-def test_each_transaction_has_its_own_time() -> None:
+def test_the_timeout_restarts_with_each_transaction() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     transactions.broker.pass_ms(TIMEOUT_MS // 2)
@@ -296,7 +296,7 @@ def test_each_transaction_has_its_own_time() -> None:
 
 
 @pytest.mark.parametrize("hours", [-5, 5])
-def test_a_clock_that_is_set_neither_lengthens_nor_shortens_a_transaction(hours: int) -> None:
+def test_wall_clock_changes_do_not_affect_the_transaction_timeout(hours: int) -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     clock = transactions.broker.clock
@@ -308,7 +308,7 @@ def test_a_clock_that_is_set_neither_lengthens_nor_shortens_a_transaction(hours:
     assert transactions.state() is S.COMPLETE_ABORT
 
 
-def test_ids_that_are_not_used_are_forgotten() -> None:
+def test_unused_transactional_ids_expire() -> None:
     transactions = Transactions(
         transactional_id_expiration_ms=DAY_MS, remove_expired_interval_ms=DAY_MS // 24
     )

@@ -1,4 +1,4 @@
-"""A broker without network: the real controller, replicas and logs on a disk in memory, two directories."""
+"""A broker without a network: real controller, replicas and logs in two in-memory directories."""
 
 from types import MappingProxyType
 

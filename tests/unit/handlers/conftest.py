@@ -1,4 +1,4 @@
-"""A broker's services with doubles where the network and the log would be."""
+"""Broker services with test doubles for the network and the log."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -10,7 +10,7 @@ from tests.support.handler_setup import Peer, services_with
 
 
 class FakeReplicas:
-    """Answers with what a test puts into it and keeps what it was asked."""
+    """Returns the results that a test sets, and records the calls."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[str, Any]] = []

@@ -1,7 +1,7 @@
-"""Logs as a fetch handler sees them: bounds and bytes of partitions that a test moves by hand.
+"""A fake FetchService, for testing fetch sessions without real logs.
 
-Stands in for FetchService, so that what a session tells can be tested without a log. A byte is a record and
-an offset; reads keep Apache Kafka's shared limit and its exception for the first partition with data.
+Tests set each partition's offsets by hand. One byte is one record and one offset. Reads follow Apache Kafka's
+shared byte limit, including its exception for the first partition with data.
 """
 
 from typing import Any
@@ -16,9 +16,9 @@ class Log:
     """One partition's log.
 
     Attributes:
-        error: what reading it gives instead of records.
-        preferred: the replica it sends consumers to, -1 for none.
-        diverging: what it tells of the reader's history, None for nothing.
+        error: returned by reads instead of records.
+        preferred: the preferred read replica, -1 for none.
+        diverging: the diverging epoch and its end offset, or None.
     """
 
     def __init__(self) -> None:
@@ -30,7 +30,7 @@ class Log:
 
 
 class Slice(bytes):
-    """Stands for a file slice."""
+    """A fake FileSlice."""
 
     released = False
 
@@ -46,7 +46,7 @@ class Slice(bytes):
 
 
 class FakeLogs:
-    """Answers fetches from its logs, at once or when `answer_parked` is called.
+    """Serves fetches from fake logs, immediately or when `answer_parked` is called.
 
     Attributes:
         parks: whether fetches wait for `answer_parked`.
@@ -71,12 +71,12 @@ class FakeLogs:
             respond(self._outcome(params, partitions))
 
     def answer_parked(self) -> None:
-        """Answer the longest parked fetch with what is there now."""
+        """Complete the oldest parked fetch with the current data."""
         params, partitions, respond = self.parked.pop(0)
         respond(self._outcome(params, partitions))
 
     def settle(self, session: Any, outcome: FetchOutcome) -> None:
-        """These logs change without a word, so that everything is read each time."""
+        """Do nothing: these logs send no change notifications, so every partition is read each time."""
 
     def _outcome(self, params: Any, partitions: Any) -> FetchOutcome:
         asked = list(partitions)
@@ -111,7 +111,7 @@ class FakeLogs:
 
 
 class Reader:
-    """A client with sessions over FakeLogs; topics are made and deleted in the metadata, too."""
+    """A fetch session client over FakeLogs, which also keeps the topic metadata up to date."""
 
     def __init__(self, services: Any, version: int) -> None:
         self.version = version
@@ -127,7 +127,7 @@ class Reader:
         return self.version >= 13
 
     def make(self, name: str, partitions: int = 2) -> bytes:
-        """Make a topic; its id tells its name and how often there was one of it."""
+        """Create a topic. Its id encodes the name and how often that name has been used."""
         topic_id = name.encode().ljust(15, b"-") + bytes([len(self.all_ids.setdefault(name, [])) + 1])
         self.announce(name, topic_id)
         replay(
@@ -145,7 +145,7 @@ class Reader:
         return topic_id
 
     def announce(self, name: str, topic_id: bytes) -> None:
-        """Let requests ask for an id, whether there is such a topic or not."""
+        """Register a topic id for use in requests, whether or not the topic exists."""
         self.all_ids.setdefault(name, []).append(topic_id)
         self.names[topic_id] = name
         self.logs.ids[name] = topic_id
@@ -160,7 +160,7 @@ class Reader:
         self.logs.logs[name, partition].high_watermark += count
 
     def topic(self, name: str, *parts: Any, topic_id: bytes | None = None) -> messages.FetchRequestFetchTopic:
-        """Ask for partitions: numbers, or (number, offset), or (number, offset, max bytes)."""
+        """Build a request topic. Each part is a partition, (partition, offset), or that plus max bytes."""
         made = messages.FetchRequestFetchTopic(partitions=[_asked(part) for part in parts])
         if self.with_ids:
             made.topic_id = self.logs.ids[name] if topic_id is None else topic_id
@@ -169,7 +169,7 @@ class Reader:
         return made
 
     def fetch(self, session_id: int, epoch: int, *topics: Any, forget: Any = (), **fields: Any) -> Any:
-        """Send a fetch and return its answer, None when it parked.
+        """Send a fetch and return its response, or None if it parked.
 
         Args:
             forget: (name, partition)s.
@@ -198,7 +198,7 @@ class Reader:
         return request
 
     def told(self, response: Any) -> list[tuple[str, int, int, int, int]]:
-        """Return (topic, partition, error, high watermark, bytes) of an answer."""
+        """Return (topic, partition, error, high watermark, bytes) for each partition of a response."""
         return [
             (
                 topic.topic or self.names.get(bytes(topic.topic_id), "?"),

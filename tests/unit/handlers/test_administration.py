@@ -1,4 +1,4 @@
-"""The administrative APIs over a real controller; what Apache Kafka answers is compared in tests/golden."""
+"""The admin APIs over a real controller. tests/golden compares the responses with Apache Kafka's."""
 
 import logging
 import re
@@ -104,7 +104,7 @@ def _alter(kind, name, *changes, validate_only=False):
 
 
 @pytest.mark.parametrize("version", _versions(ApiKey.DESCRIBE_CONFIGS))
-def test_a_topics_config_tells_where_it_comes_from(peer, version):
+def test_a_topic_config_reports_its_source(peer, version):
     peer.send(_alter(TOPIC, "alpha", ("retention.ms", 0, "60000")), 1)
     (result,) = peer.send(_describe((TOPIC, "alpha"), keys=["retention.ms", "segment.ms"]), version).results
     found = {c.name: (c.value, c.config_source) for c in result.configs}
@@ -129,14 +129,14 @@ def test_public_configs_are_documented(peer, kind, name):
     assert [config.name for config in told if not config.documentation] == []
 
 
-def test_topics_that_set_the_same_are_described_alike_and_others_not(peer):
+def test_topics_share_a_description_only_with_equal_overrides(peer):
     peer.send(_alter(TOPIC, "beta", ("retention.ms", 0, "1")), 1)
     request = _describe((TOPIC, "alpha"), (TOPIC, "beta"), (TOPIC, "alpha"), keys=["retention.ms"])
     told = [(r.resource_name, r.configs[0].value) for r in peer.send(request, 4).results]
     assert told == [("alpha", "604800000"), ("beta", "1"), ("alpha", "604800000")]
 
 
-def test_secrets_are_not_told(peer):
+def test_sensitive_config_values_are_null(peer):
     key = "listener.name.plaintext.ssl.keystore.password"
     assert peer.send(_alter(BROKER, "1", (key, 0, "secret")), 1).responses[0].error_code == 0
     (config,) = peer.send(_describe((BROKER, "1"), keys=[key], include_synonyms=True), 4).results[0].configs
@@ -194,7 +194,7 @@ def test_kip412_loggers_can_be_seen_set_and_reset(peer, own_logger):
     assert level() == before
 
 
-def test_loggers_are_named_before_they_wrote_a_line(peer):
+def test_all_loggers_are_listed_before_first_use(peer):
     told = peer.send(_describe((LOGGER, "1")), 4).results[0].configs
     package = Path(barnabas.__file__).parent
     logging_modules = {
@@ -228,11 +228,11 @@ def test_the_request_log_is_switched_at_run_time(peer, services):
         (("barnabas", 7, "INFO"), ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_loggers_refuse_what_makes_no_sense(peer, change, code):
+def test_invalid_logger_changes_are_rejected(peer, change, code):
     assert peer.send(_alter(LOGGER, "1", change), 1).responses[0].error_code == code
 
 
-def test_validated_loggers_stay(peer, own_logger):
+def test_validate_only_leaves_log_levels_unchanged(peer, own_logger):
     request = _alter(LOGGER, "1", (own_logger, 0, "TRACE"), validate_only=True)
     assert peer.send(request, 1).responses[0].error_code == 0
     assert not logging.getLogger(own_logger).isEnabledFor(5)
@@ -250,7 +250,7 @@ def test_resources_with_configs_are_listed(peer):
 
 
 @pytest.mark.parametrize("version", _versions(ApiKey.DESCRIBE_LOG_DIRS))
-def test_replicas_are_told_where_they_lie(peer, services, version):
+def test_describe_log_dirs_reports_each_replicas_directory_and_size(peer, services, version):
     log = services.replicas.partitions.get("alpha", 0).log
     services.replicas.partitions.get("alpha", 0).append_as_leader(
         batch(), acks=1, origin=_client(), request_version=13, now_ms=1_700_000_000_000
@@ -275,7 +275,7 @@ def _client():
     return AppendOrigin.CLIENT
 
 
-def test_a_failed_directory_hides_nothing_of_the_others(peer, services):
+def test_an_offline_directory_does_not_hide_the_others(peer, services):
     services.logs.directories[1].failed(OSError(5, "broken"), "testing")
     good, bad = peer.send(m.DescribeLogDirsRequest(topics=None), 4).results
     assert (good.error_code, bad.error_code) == (0, ErrorCode.KAFKA_STORAGE_ERROR)
@@ -321,7 +321,7 @@ def test_the_broker_limits_a_page_too(peer):
 # The rest --------------------------------------------------------------------------------------------
 
 
-def test_kip966_eligible_leader_replicas_are_told(peer, services):
+def test_kip966_eligible_leader_replicas_are_reported(peer, services):
     topic_id = services.image.topics["alpha"].topic_id
     change = m.PartitionChangeRecord(
         partition_id=0, topic_id=topic_id, eligible_leader_replicas=[1], last_known_elr=[2]
@@ -332,7 +332,7 @@ def test_kip966_eligible_leader_replicas_are_told(peer, services):
     assert (told.eligible_leader_replicas, told.last_known_elr) == ([1], [2])
 
 
-def test_only_a_leader_tells_of_producers(peer, services):
+def test_describe_producers_needs_the_partition_leader(peer, services):
     services.replicas.partitions.get("alpha", 0).leader_id = 2
     topic = m.DescribeProducersRequestTopicRequest(name="alpha", partition_indexes=[0, 1])
     parts = peer.send(m.DescribeProducersRequest(topics=[topic]), 0).topics[0].partitions
@@ -370,7 +370,7 @@ def test_features_change_all_or_none(peer, services):
     assert services.image.features["share.version"] == 1
 
 
-def test_a_partition_that_lay_on_more_brokers_can_be_drawn_together(peer, services):
+def test_a_reassignment_can_shrink_a_partition_to_one_broker(peer, services):
     topic_id = services.image.topics["alpha"].topic_id
     replay(
         services.image,
@@ -414,14 +414,14 @@ def test_a_reassignment_can_be_cancelled(peer, services):
     assert services.image.partition("alpha", 0).replicas == (1,)
 
 
-def test_a_broker_that_is_gone_can_be_forgotten(peer, services):
+def test_only_another_broker_can_be_unregistered(peer, services):
     replay(services.image, m.RegisterBrokerRecord(broker_id=2, broker_epoch=7))
     assert peer.send(m.UnregisterBrokerRequest(broker_id=2), 0).error_code == 0
     assert set(services.image.brokers) == {1}
     assert peer.send(m.UnregisterBrokerRequest(broker_id=1), 0).error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_cordoned_everywhere_nothing_new_is_placed(peer, services):
+def test_partitions_cannot_be_created_when_all_directories_are_cordoned(peer, services):
     services.controller.cordon(services.controller._node.log_dirs)
     topic = m.CreateTopicsRequestCreatableTopic(name="new", num_partitions=1, replication_factor=1)
     refused = peer.send(m.CreateTopicsRequest(topics=[topic]), 7).topics[0]

@@ -18,7 +18,7 @@ def _software(**fields):
 
 
 @pytest.mark.parametrize("version", range(6))
-def test_p5_api_versions_tells_what_is_served(peer, version):
+def test_p5_api_versions_lists_the_supported_apis(peer, version):
     response = peer.send(_software() if version >= 3 else messages.ApiVersionsRequest(), version)
     assert response.error_code == 0
     told = {api.api_key: (api.min_version, api.max_version) for api in response.api_keys}
@@ -34,7 +34,7 @@ def test_api_versions_leaves_out_minimum_zero_below_version_4(peer):
     assert {"group.version", "transaction.version", "metadata.version"} <= four
 
 
-def test_api_versions_tells_finalized_features(peer, services):
+def test_api_versions_reports_finalized_features(peer, services):
     services.image.features = {"metadata.version": 33, "group.version": 1}
     response = peer.send(_software(), 3)
     assert {f.name: f.max_version_level for f in response.finalized_features} == {
@@ -62,7 +62,9 @@ def test_kip511_software_must_look_like_a_name(peer, name):
         ("cluster", -1, ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_kip1242_a_client_that_means_another_node_is_sent_back(peer, cluster_id, node_id, expected):
+def test_kip1242_a_wrong_expected_cluster_or_node_gets_rebootstrap_required(
+    peer, cluster_id, node_id, expected
+):
     response = peer.send(_software(cluster_id=cluster_id, node_id=node_id), 5)
     assert response.error_code == expected
 
@@ -152,7 +154,7 @@ def test_producer_ids_are_given_once(peer, version):
     assert ids == [1000, 1001, 1002]
 
 
-def test_producer_ids_go_on_with_the_next_block(services, peer):
+def test_producer_ids_continue_with_the_next_block(services, peer):
     from barnabas.coordinator.transactions.producer_ids import ProducerIds
 
     blocks = iter([range(2), range(1000, 1002)])
@@ -180,7 +182,7 @@ def test_null_topic_id_is_no_id(peer):
     assert peer.send(messages.MetadataRequest(topics=asked), 12).topics[0].name == "events"
 
 
-def test_create_topics_refuses_a_partition_placed_twice_and_keeps_the_others(peer, services):
+def test_create_topics_rejects_only_the_topic_with_a_duplicate_assignment(peer, services):
     asked = []
     services.controller.create_topics = lambda creations, validate_only: (
         asked.extend(creations) or [TopicCreationResult(name=creation.name) for creation in creations]
@@ -206,13 +208,13 @@ def test_metadata_refuses_a_topic_with_neither_name_nor_id_in_every_version(peer
 
 
 @pytest.mark.parametrize("name", ["", ".", "no/slash", "x" * 250])
-def test_metadata_tells_wrong_names_from_unknown_ones(peer, name):
+def test_metadata_distinguishes_invalid_topic_names_from_unknown_ones(peer, name):
     topics = [messages.MetadataRequestMetadataRequestTopic(name=asked) for asked in (name, "nope")]
     request = messages.MetadataRequest(topics=topics, allow_auto_topic_creation=False)
     errors = {t.name: t.error_code for t in peer.send(request, 9).topics}
     assert errors == {name: ErrorCode.INVALID_TOPIC_EXCEPTION, "nope": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
 
 
-def test_unstable_versions_are_neither_served_nor_told():
+def test_unstable_versions_are_neither_served_nor_advertised():
     assert ROUTES[22].versions.stop - 1 == 5
     assert ROUTES[22].advertised.stop - 1 == 5

@@ -1,4 +1,4 @@
-"""From frame to route: what is not served, what fails, and who pays for it."""
+"""Dispatching: unsupported APIs and versions, malformed frames and internal errors."""
 
 import logging
 
@@ -18,7 +18,7 @@ def _header(key: int, version: int) -> bytes:
     return frames.encode_request_header(key, version, 7, "test")
 
 
-def test_p5_an_unknown_api_versions_version_is_answered_in_version_0(peer):
+def test_p5_an_unknown_api_versions_version_gets_a_version_0_response(peer):
     frame = memoryview(bytearray(_header(ApiKey.API_VERSIONS, 99) + b"whatever"))
     peer.dispatcher.request_received(peer.connection, frame)
     response = peer.decode("ApiVersions", 0)
@@ -46,7 +46,7 @@ def test_a_body_that_ends_early_is_a_decode_error(peer):
     assert peer.connection.sent == []
 
 
-def test_a_fault_of_ours_is_logged_and_answered(peer, services, caplog):
+def test_an_internal_error_is_logged_and_returned_as_unknown_server_error(peer, services, caplog):
     def broken() -> int:
         raise RuntimeError("broken on purpose")
 
@@ -58,14 +58,14 @@ def test_a_fault_of_ours_is_logged_and_answered(peer, services, caplog):
     assert "InitProducerId v4 correlation 7 client 'test'" in caplog.text
 
 
-def test_an_answer_that_cannot_be_encoded_costs_only_its_connection(peer, services, caplog):
+def test_an_encoding_error_closes_the_connection(peer, services, caplog):
     services.cluster_id = 5
     with caplog.at_level(logging.ERROR):
         assert peer.send(messages.DescribeClusterRequest(), 0) is None
     assert peer.connection.closed == "the response could not be encoded"
 
 
-def test_an_answer_that_cannot_be_encoded_gives_its_slices_back(peer, services):
+def test_an_encoding_error_releases_the_responses_slices(peer, services):
     _, file = leased(b"records")
     data = messages.FetchResponsePartitionData(records=FileSlice(file, 0, 7), high_watermark="none")
     topic = messages.FetchResponseFetchableTopicResponse(topic="t", partitions=[data])
@@ -76,13 +76,13 @@ def test_an_answer_that_cannot_be_encoded_gives_its_slices_back(peer, services):
     assert file.holders == 1
 
 
-def test_a_closed_connection_drops_what_it_waits_for(peer, replicas):
+def test_closing_a_connection_drops_its_parked_requests(peer, replicas):
     peer.dispatcher.connection_closed(peer.connection)
     assert replicas.calls == [("connection_gone", peer.connection)]
 
 
 class TestParkedFetch:
-    """F33: what arrives behind a parked fetch."""
+    """F33: requests that arrive while a fetch is parked."""
 
     def _waiting(self, peer, request, version):
         peer.dispatcher.request_waiting(peer.connection, peer.frame(request, version))
@@ -99,7 +99,7 @@ class TestParkedFetch:
         self._waiting(peer, messages.FetchRequest(session_id=8, session_epoch=-1), 12)
         assert replicas.calls == [("complete_parked_fetches", peer.connection)]
 
-    def test_f33_mute_waits_as_kafka_does(self, services, replicas):
+    def test_f33_the_parked_fetch_keeps_waiting_if_early_completion_is_off(self, services, replicas):
         from tests.support.handler_setup import Peer
 
         peer = Peer(services, complete_parked_fetches=False)
@@ -107,8 +107,8 @@ class TestParkedFetch:
         assert replicas.calls == []
 
 
-def test_every_route_answers_a_failure_in_every_version(services):
-    """An error must always be answerable: each error_response encodes in each served version."""
+def test_every_error_response_encodes_in_every_version(services):
+    """Each error_response must encode in every supported version."""
     from barnabas.base.errors import ApiError
 
     for route in ROUTES.values():

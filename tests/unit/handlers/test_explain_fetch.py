@@ -1,4 +1,4 @@
-"""The explanation of a whole Fetch request: sessions, versions, limits, sending; over real replicas."""
+"""Explaining a Fetch request over real replicas: sessions, versions, limits and sending."""
 
 import json
 import random
@@ -24,7 +24,7 @@ PLAINTEXT = ListenerSending(
 
 
 class Explained:
-    """A broker's handlers over a real replica layer, asked and explained."""
+    """Handlers over a real replica layer, for sending a fetch and for explaining it."""
 
     def __init__(self, partitions: int = 1, config: LogConfig | None = None) -> None:
         self.replicas = Broker(partitions, config=config)
@@ -49,7 +49,7 @@ class Explained:
         return explain(self.broker, question)
 
     def fetch(self, asked: dict[int, int], session: tuple[int, int], **more: Any) -> messages.FetchResponse:
-        """Fetch without a wait: partition -> offset."""
+        """Fetch without waiting. `asked` maps partitions to offsets."""
         limit = more.get("partition_max_bytes", 1 << 20)
         partitions = [
             messages.FetchRequestFetchPartition(
@@ -74,7 +74,7 @@ def text(explained: dict[str, Any], step: str) -> str:
     return next(entry["text"] for entry in explained["steps"] if entry["step"] == step)
 
 
-def test_f35_and_f37_sessions_of_several_partitions_are_explained_as_they_go_on() -> None:
+def test_f35_and_f37_explanations_match_the_responses_of_a_multi_partition_session() -> None:
     made = Explained(3)
     rng = random.Random(3)
     offsets = dict.fromkeys(range(3), 0)
@@ -110,7 +110,7 @@ def test_f35_and_f37_sessions_of_several_partitions_are_explained_as_they_go_on(
             assert length == len(found[number].records)
 
 
-def test_f34_a_full_fetch_says_what_becomes_of_sessions() -> None:
+def test_f34_explaining_reports_session_changes_without_making_them() -> None:
     made = Explained()
     assert "opens a session" in text(made.explain(session=(0, 0)), "session")
     assert text(made.explain(session=(77, -1)), "session").startswith("session (77, -1): closes session 77")
@@ -149,7 +149,7 @@ def test_f4_the_brokers_limit_is_named() -> None:
         ("zero_copy", False, 0, 9, "encrypt"),
     ],
 )
-def test_f41_how_the_bytes_go_out(
+def test_f41_the_send_method_depends_on_listener_and_size(
     fetch_mode: str, zero_copy: bool, zero_copy_min_bytes: int, length: int, how: str
 ) -> None:
     listener = ListenerSending(
@@ -158,7 +158,7 @@ def test_f41_how_the_bytes_go_out(
     assert listener.how_sent(length) == how
 
 
-def test_unknown_topics_and_partitions_are_told_as_the_version_tells_them() -> None:
+def test_unknown_topics_and_partitions_get_their_versions_error_code() -> None:
     made = Explained()
     by_id = explain(made.broker, FetchQuestion(topic="nope", partition=0, offset=0))
     by_name = explain(made.broker, FetchQuestion(topic="nope", partition=0, offset=0, version=12))
@@ -167,7 +167,7 @@ def test_unknown_topics_and_partitions_are_told_as_the_version_tells_them() -> N
     assert codes == [100, 3, 3]
 
 
-def test_questions_come_as_json() -> None:
+def test_explain_arguments_are_parsed_and_validated() -> None:
     asked = {"topic": "t", "partition": 1, "offset": 5, "session": [7, 2], "read_committed": True}
     question = question_of(asked)
     assert (question.session, question.read_committed, question.version) == ((7, 2), True, 18)
@@ -196,7 +196,7 @@ def local_services(replicas: Broker, cold_reads: Any) -> Any:
 
 
 @pytest.mark.parametrize("read_committed", [False, True])
-def test_f44_a_look_at_what_is_on_the_disk_holds_up_nobody(read_committed: bool) -> None:
+def test_f44_explaining_cold_data_does_not_block_the_event_loop(read_committed: bool) -> None:
     replicas = ColdBroker()
     asked = {"topic": TOPIC, "partition": 0, "offset": 20, "read_committed": read_committed}
     pieces = explain_locally(local_services(replicas, replicas.reads), {"fetch": asked})
@@ -214,7 +214,7 @@ def test_f44_a_look_at_what_is_on_the_disk_holds_up_nobody(read_committed: bool)
     assert sending["facts"]["listener"] == "PLAINTEXT"
 
 
-def test_without_helpers_a_look_waits_itself() -> None:
+def test_without_worker_threads_explaining_blocks_on_the_disk() -> None:
     replicas = ColdBroker(cold=False)
     asked = {"topic": TOPIC, "partition": 0, "offset": 20}
     (piece,) = explain_locally(local_services(replicas, None), {"fetch": asked})

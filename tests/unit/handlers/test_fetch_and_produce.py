@@ -1,4 +1,4 @@
-"""Fetch, Produce and ListOffsets: how requests become partitions and results become answers."""
+"""The Fetch, Produce and ListOffsets handlers over a fake replica layer."""
 
 import pytest
 
@@ -49,7 +49,7 @@ def _fetch(*topics, version, **fields):
 
 
 @pytest.mark.parametrize("version", range(4, 19))
-def test_f2_every_version_carries_the_bounds(peer, replicas, version):
+def test_f2_every_version_returns_the_partition_offsets(peer, replicas, version):
     replicas.fetch_outcome = _outcome(_result())
     response = peer.send(_fetch(_topic("events", 1), version=version), version)
     (topic,) = response.responses
@@ -76,7 +76,7 @@ def test_f8_records_are_empty_never_null(peer, replicas, version):
 @pytest.mark.skipif(extension is None, reason="compares the C encoder with the generated one")
 @pytest.mark.parametrize("version", sorted(NATIVE_VERSIONS))
 @pytest.mark.parametrize("fields", [{}, {"aborted_transactions": []}, {"preferred_read_replica": 3}])
-def test_one_partition_is_answered_alike_with_and_without_a_message(
+def test_native_and_generated_encoders_give_the_same_fetch_response(
     peer, replicas, monkeypatch, version, fields
 ):
     replicas.fetch_outcome = _outcome(_result(**fields))
@@ -103,7 +103,7 @@ def test_f8_only_consecutive_partitions_share_a_topic_and_failures_come_last(pee
     ]
 
 
-def test_f8_of_what_is_not_there_unknown_ids_come_first(peer, replicas):
+def test_f8_unknown_topic_ids_precede_unknown_partitions(peer, replicas):
     replicas.fetch_outcome = _outcome(_result())
     request = _fetch(_topic("", 9, 0), _topic("", 4, topic_id=UNKNOWN_ID), version=13)
     response = peer.send(request, 13)
@@ -135,7 +135,7 @@ def test_f9_unknown_names_and_ids(peer, replicas):
     assert missing.responses[0].partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_f4_the_broker_bounds_what_a_client_may_ask(peer, replicas):
+def test_f4_the_broker_caps_max_bytes_and_min_bytes(peer, replicas):
     replicas.fetch_outcome = _outcome(_result())
     request = _fetch(_topic("events", 0), version=12)
     request.max_bytes, request.min_bytes = 100 * 1024 * 1024, 80 * 1024 * 1024
@@ -155,7 +155,9 @@ def test_f4_the_broker_bounds_what_a_client_may_ask(peer, replicas):
         (15, {"isolation_level": 1}, -1, FetchIsolation.TXN_COMMITTED),
     ],
 )
-def test_f1_who_fetches(peer, replicas, version, fields, replica_id, isolation):
+def test_f1_replica_id_and_isolation_level_determine_the_fetch_isolation(
+    peer, replicas, version, fields, replica_id, isolation
+):
     replicas.fetch_outcome = _outcome(_result())
     if "replica_state" in fields:
         follower, epoch = fields["replica_state"]
@@ -176,7 +178,7 @@ def test_f12_only_from_version_11_a_follower_may_serve(peer, replicas, version, 
     assert (replicas.calls[-1][1][0].client_metadata is not None) == has_client
 
 
-def test_f12_who_asks_is_told_where_replicas_are_selected(peer, replicas):
+def test_f12_the_replica_selector_gets_the_client_metadata(peer, replicas):
     replicas.selects_replicas = True
     replicas.fetch_outcome = _outcome(_result())
     peer.send(_fetch(_topic("events", 0), version=12, rack_id="far"), 12)
@@ -188,7 +190,7 @@ def test_f12_who_asks_is_told_where_replicas_are_selected(peer, replicas):
 
 
 class _Slice(bytes):
-    """Stands for a file slice."""
+    """A fake FileSlice."""
 
     released = False
 
@@ -202,7 +204,7 @@ def test_f35_a_session_that_is_not_there_cannot_be_continued(peer, replicas):
     assert replicas.calls == []
 
 
-def test_f16_diverging_epoch_is_told(peer, replicas):
+def test_f16_the_diverging_epoch_is_returned(peer, replicas):
     replicas.fetch_outcome = _outcome(_result(diverging_epoch=(2, 40)))
     data = peer.send(_fetch(_topic("events", 0), version=12), 12).responses[0].partitions[0]
     assert (data.diverging_epoch.epoch, data.diverging_epoch.end_offset) == (2, 40)
@@ -239,7 +241,7 @@ def _appended(*results):
 
 
 @pytest.mark.parametrize("version", range(3, 14))
-def test_p1_every_version_answers_where_it_was_appended(peer, replicas, version):
+def test_p1_every_version_returns_the_base_offset(peer, replicas, version):
     replicas.append_outcome = _appended(AppendPartitionResult(base_offset=42, log_start_offset=1))
     topic = ("events", bytes(16), [0]) if version < 13 else ("", TOPIC_ID, [0])
     response = peer.send(_produce(topic), version)
@@ -251,21 +253,21 @@ def test_p1_every_version_answers_where_it_was_appended(peer, replicas, version)
     assert replicas.calls[-1][1]["request_version"] == version
 
 
-def test_p1_acks_0_gets_no_answer(peer, replicas):
+def test_p1_acks_0_gets_no_response(peer, replicas):
     replicas.append_outcome = _appended(AppendPartitionResult(base_offset=42))
     assert peer.send(_produce(("events", bytes(16), [0]), acks=0), 9) is None
     assert peer.connection.completed_without_response == 1
     assert peer.connection.closed is None
 
 
-def test_p1_acks_0_hangs_up_on_an_error(peer, replicas):
+def test_p1_acks_0_closes_the_connection_on_an_error(peer, replicas):
     replicas.append_outcome = _appended(AppendPartitionResult(ErrorCode.CORRUPT_MESSAGE))
     peer.send(_produce(("events", bytes(16), [0]), acks=0), 9)
     assert peer.connection.closed == "produce with acks=0 failed: events-0 CORRUPT_MESSAGE"
     assert peer.connection.completed_without_response == 0
 
 
-def test_p1_acks_0_hangs_up_on_an_unknown_topic(peer, replicas):
+def test_p1_acks_0_closes_the_connection_on_an_unknown_topic(peer, replicas):
     replicas.append_outcome = _appended()
     peer.send(_produce(("nope", bytes(16), [0]), acks=0), 9)
     assert peer.connection.closed == "produce with acks=0 failed: UNKNOWN_TOPIC_OR_PARTITION"
@@ -286,7 +288,7 @@ def test_produce_to_unknown_topics_fails_only_there(peer, replicas):
     assert (answer.topic_id, answer.partition_responses[0].error_code) == (UNKNOWN_ID, 100)
 
 
-def test_kip467_record_errors_are_told(peer, replicas):
+def test_kip467_record_errors_are_returned(peer, replicas):
     replicas.append_outcome = _appended(
         AppendPartitionResult(
             ErrorCode.INVALID_RECORD,
@@ -350,7 +352,7 @@ def test_a_partition_named_twice_is_read_once(peer, replicas):
 
 
 @pytest.mark.parametrize("version", range(9, 19))
-def test_f11_a_fenced_leader_epoch_is_told_in_every_version(peer, replicas, version):
+def test_f11_fenced_leader_epoch_is_returned_in_every_version(peer, replicas, version):
     failed = _result(error_code=ErrorCode.FENCED_LEADER_EPOCH, leader_id=1, leader_epoch=3)
     replicas.fetch_outcome = _outcome(failed)
     response = peer.send(_fetch(_topic("events", 1), version=version), version)
@@ -379,7 +381,7 @@ def test_f5_an_unknown_isolation_level_is_refused(peer, replicas, version):
     assert not replicas.calls
 
 
-def test_f35_a_negative_session_epoch_continues_a_session_that_is_not_there(peer, replicas):
+def test_f35_a_negative_session_epoch_gets_fetch_session_id_not_found(peer, replicas):
     request = _fetch(_topic("events", 1), version=12, session_epoch=-2)
     assert peer.send(request, 12).error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
@@ -399,7 +401,7 @@ def test_transactional_records_need_a_transactional_id(peer, replicas):
     assert not replicas.calls
 
 
-def test_p1_acks_0_hangs_up_when_the_whole_request_fails(peer, replicas):
+def test_p1_acks_0_closes_the_connection_when_the_whole_request_fails(peer, replicas):
     request = _produce(("events", bytes(16), [0]), acks=0)
     request.topic_data[0].partition_data[0].records = _transactional()
     assert peer.send(request, 9) is None

@@ -1,4 +1,4 @@
-"""What clients with fetch sessions are told (KIP-227, F34-F37), by names and by ids."""
+"""Fetch session responses (KIP-227, F34-F37), with topic names and with topic ids."""
 
 import logging
 
@@ -45,7 +45,7 @@ def test_f34_a_full_fetch_opens_a_session_from_its_partitions(reader):
     assert info.client_host == "127.0.0.1"
 
 
-def test_f34_the_session_is_made_when_the_answer_is(reader):
+def test_f34_the_session_is_created_at_response_time(reader):
     reader.logs.parks = True
     assert reader.fetch(0, 0, reader.topic("a", 0)) is None
     assert live(reader) == {}
@@ -73,7 +73,7 @@ def test_f34_a_full_fetch_ends_the_session_it_names(reader, epoch):
     assert reader.fetch(session_id, 1).error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_f34_a_close_without_partitions_is_answered(reader):
+def test_f34_closing_a_session_without_partitions_gets_an_empty_response(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, -1)
     assert (response.error_code, response.session_id, response.responses) == (0, 0, [])
@@ -93,7 +93,7 @@ def test_f34_versions_without_sessions_have_none(services):
     assert live(reader) == {}
 
 
-def test_f38_without_a_slot_the_answer_is_whole_and_the_id_0(reader):
+def test_f38_a_full_session_cache_gives_full_responses_with_session_id_0(reader):
     reader.services.fetch_sessions = FetchSessionCache(slots=0, entropy=None)
     for _ in range(3):
         response = reader.fetch(0, 0, reader.topic("a", 0, 1))
@@ -115,7 +115,7 @@ def test_f36_the_epoch_counts_requests_and_wraps(reader):
     assert reader.fetch(session_id, 1).session_id == session_id
 
 
-def test_f36_the_epoch_moves_at_the_request_not_at_the_answer(reader):
+def test_f36_the_epoch_advances_on_the_request_not_the_response(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.logs.parks = True
     reader.fetch(session_id, 1)
@@ -123,7 +123,7 @@ def test_f36_the_epoch_moves_at_the_request_not_at_the_answer(reader):
 
 
 @pytest.mark.parametrize("epoch", [1, 7, -2, EPOCH_MAX, -(2**31)])
-def test_f35_an_unknown_id_is_told(reader, epoch):
+def test_f35_an_unknown_session_id_gets_fetch_session_id_not_found(reader, epoch):
     asked = len(reader.logs.asked)
     for session_id in (0, 99, -99):
         response = reader.fetch(session_id, epoch, reader.topic("a", 0))
@@ -147,14 +147,14 @@ def test_f35_names_and_ids_do_not_mix(reader):
     assert live(reader)[session_id].epoch == 1
 
 
-def test_f35_what_a_request_names_is_added_or_changed(reader):
+def test_f35_an_incremental_request_adds_or_updates_partitions(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, 1, reader.topic("b", 1))
     assert reader.told(response) == [("b", 1, 0, 0, 0)]
     reader.append("a", 0, 10)
     response = reader.fetch(session_id, 2, reader.topic("a", (0, 7, 2)))
     assert reader.told(response) == [("a", 0, 0, 10, 2)]
-    # What was changed stays changed.
+    # The session keeps the updated offset and limit.
     assert reader.told(reader.fetch(session_id, 3)) == [("a", 0, 0, 10, 2)]
     assert reader.logs.asked[-1] == [("b", 1), ("a", 0)]
 
@@ -166,7 +166,7 @@ def test_f35_partitions_are_added_before_others_are_forgotten(reader):
     assert live(reader)[session_id].size == 1
 
 
-def test_f35_what_is_forgotten_is_not_read_again(reader):
+def test_f35_forgotten_partitions_are_not_read_again(reader):
     session_id = opened(reader, reader.topic("a", 0, 1), reader.topic("b", 0))
     reader.fetch(session_id, 1)
     reader.fetch(session_id, 2, forget=[("a", 1)])
@@ -182,14 +182,14 @@ def test_f35_an_emptied_session_is_gone(reader):
     assert live(reader) == {}
 
 
-def test_f35_a_session_emptied_of_what_the_request_names_answers_that(reader):
+def test_f35_a_request_that_empties_its_session_is_served_as_sessionless(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, 1, reader.topic("a", 0, 1), forget=[("a", 0), ("a", 1)])
     assert (response.session_id, len(reader.told(response))) == (0, 2)
     assert live(reader) == {}
 
 
-def test_f35_an_answer_that_another_request_overtook_is_an_error(reader):
+def test_f35_a_parked_fetch_overtaken_by_a_newer_request_gets_an_error(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.logs.parks = True
     reader.fetch(session_id, 1)
@@ -205,7 +205,7 @@ def test_f35_an_answer_that_another_request_overtook_is_an_error(reader):
     assert not reader.logs.slices[-1].released
 
 
-def test_f35_an_answer_whose_session_was_emptied_meanwhile_is_an_error(reader):
+def test_f35_a_parked_fetch_whose_session_was_emptied_gets_an_error(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.logs.parks = True
     reader.fetch(session_id, 1)
@@ -216,7 +216,7 @@ def test_f35_an_answer_whose_session_was_emptied_meanwhile_is_an_error(reader):
     assert (response.error_code, response.session_id, response.responses) == (71, session_id, [])
 
 
-def test_f35_a_session_closed_meanwhile_still_answers_what_was_parked(reader):
+def test_f35_a_parked_fetch_completes_after_its_session_is_closed(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.logs.parks = True
     reader.fetch(session_id, 1)
@@ -229,7 +229,7 @@ def test_f35_a_session_closed_meanwhile_still_answers_what_was_parked(reader):
     assert reader.told(response) == [("a", 0, 0, 1, 1)]
 
 
-def test_f33_only_a_fetch_that_ends_a_session_has_a_parked_one_answered(reader):
+def test_f33_only_a_fetch_that_closes_its_session_completes_a_parked_one(reader):
     def request_waiting(session_id, epoch):
         frame = reader.peer.frame(reader.request(session_id, epoch), reader.version)
         header = frames.decode_request_header(frame)
@@ -240,10 +240,10 @@ def test_f33_only_a_fetch_that_ends_a_session_has_a_parked_one_answered(reader):
     assert not any(request_waiting(*pair) for pair in ((0, -1), (5, 0), (5, 1), (0, 0)))
 
 
-# F37: what is told ----------------------------------------------------------------------------------
+# F37: incremental responses ----------------------------------------------------------------------
 
 
-def test_f37_records_are_told_until_they_are_read(reader):
+def test_f37_records_are_returned_until_the_fetch_offset_advances(reader):
     session_id = opened(reader, reader.topic("a", 0, 1))
     reader.append("a", 1, 3)
     for epoch in (1, 2):
@@ -252,7 +252,7 @@ def test_f37_records_are_told_until_they_are_read(reader):
     assert reader.told(response) == []
 
 
-def test_f37_a_moved_high_watermark_is_told_once(reader):
+def test_f37_a_changed_high_watermark_is_returned_once(reader):
     session_id = opened(reader, reader.topic("a", (0, 0)))
     reader.append("a", 0, 5)
     response = reader.fetch(session_id, 1, reader.topic("a", (0, 5)))
@@ -260,7 +260,7 @@ def test_f37_a_moved_high_watermark_is_told_once(reader):
     assert reader.told(reader.fetch(session_id, 2)) == []
 
 
-def test_f37_a_moved_log_start_is_told_once(reader):
+def test_f37_a_changed_log_start_offset_is_returned_once(reader):
     reader.append("a", 0, 5)
     session_id = opened(reader, reader.topic("a", (0, 5)))
     reader.logs.logs["a", 0].log_start_offset = 4
@@ -270,7 +270,7 @@ def test_f37_a_moved_log_start_is_told_once(reader):
     assert reader.told(reader.fetch(session_id, 2)) == []
 
 
-def test_f37_an_error_is_told_always_and_its_end_too(reader):
+def test_f37_an_error_is_returned_every_time_and_recovery_once(reader):
     session_id = opened(reader, reader.topic("a", 0))
     log = reader.logs.logs["a", 0]
     log.error = ErrorCode.KAFKA_STORAGE_ERROR
@@ -281,7 +281,7 @@ def test_f37_an_error_is_told_always_and_its_end_too(reader):
     assert reader.told(reader.fetch(session_id, 4)) == []
 
 
-def test_f37_the_end_of_an_error_is_told_though_nothing_moved(reader):
+def test_f37_recovery_from_an_error_is_returned_even_with_unchanged_offsets(reader):
     reader.append("a", 0, 5)
     session_id = opened(reader, reader.topic("a", (0, 5)))
     assert reader.told(reader.fetch(session_id, 1, reader.topic("a", (0, 99)))) == [("a", 0, 1, -1, 0)]
@@ -289,7 +289,7 @@ def test_f37_the_end_of_an_error_is_told_though_nothing_moved(reader):
     assert reader.told(reader.fetch(session_id, 3)) == []
 
 
-def test_f37_an_error_at_the_opening_is_followed_by_its_end(reader):
+def test_f37_recovery_from_an_error_in_the_full_fetch_is_returned(reader):
     reader.logs.logs["a", 0].error = ErrorCode.NOT_LEADER_OR_FOLLOWER
     session_id = opened(reader, reader.topic("a", 0))
     reader.logs.logs["a", 0].error = ErrorCode.NONE
@@ -299,7 +299,7 @@ def test_f37_an_error_at_the_opening_is_followed_by_its_end(reader):
 @pytest.mark.parametrize(
     ("field", "version"), [("preferred", 11), ("preferred", 13), ("diverging", 12), ("diverging", 18)]
 )
-def test_f37_a_preferred_replica_or_a_diverging_epoch_is_told_always(services, field, version):
+def test_f37_a_preferred_replica_or_diverging_epoch_is_always_returned(services, field, version):
     reader = Reader(services, version)
     reader.make("a")
     session_id = opened(reader, reader.topic("a", 0))
@@ -310,7 +310,7 @@ def test_f37_a_preferred_replica_or_a_diverging_epoch_is_told_always(services, f
     assert reader.told(reader.fetch(session_id, 3)) == []
 
 
-def test_f21_f37_partitions_with_records_move_behind_the_others(reader):
+def test_f21_f37_partitions_that_returned_records_move_to_the_end(reader):
     session_id = opened(reader, reader.topic("a", 0, 1), reader.topic("b", 0))
     asked = reader.logs.asked
     assert asked[-1] == [("a", 0), ("a", 1), ("b", 0)]
@@ -321,7 +321,7 @@ def test_f21_f37_partitions_with_records_move_behind_the_others(reader):
     reader.append("a", 1)
     reader.append("a", 0)
     reader.fetch(session_id, 3)
-    reader.make("c")  # sorted out anew, in the same order
+    reader.make("c")  # forces the partition list to be rebuilt
     reader.fetch(session_id, 4)
     assert asked[-1] == [("b", 0), ("a", 1), ("a", 0)]
 
@@ -336,7 +336,7 @@ def test_f21_f37_no_partition_starves_under_the_shared_limit(reader):
         told = reader.told(reader.fetch(session_id, epoch, max_bytes=100))
         seen += [(name, number) for name, number, _, _, count in told if count]
     turns = [("a", 0), ("a", 1), ("b", 0), ("b", 1)]
-    # A full fetch moves nobody, so the first has its turn twice.
+    # A full fetch does not rotate the partitions, so the first is served twice.
     assert seen == turns * 2
 
 
@@ -368,7 +368,7 @@ def test_f37_a_topic_deleted_and_made_again(reader):
         assert reader.told(reader.fetch(session_id, epoch))[0][1:] == (0, 3, -1, 0)
     first = reader.logs.ids["a"]
     second = reader.make("a")
-    # By name it is the same topic; an id once resolved keeps its name, under which there is another id now.
+    # By name, this is the same topic. By id, the session's cached name now maps to another id.
     expected = (0, ErrorCode.INCONSISTENT_TOPIC_ID, -1, 0) if reader.with_ids else (0, 0, 0, 0)
     assert reader.told(reader.fetch(session_id, 3))[0][1:] == expected
     if reader.with_ids:
@@ -380,7 +380,7 @@ def test_f37_a_topic_deleted_and_made_again(reader):
         assert reader.told(response) == [("a", 0, 0, 0, 0)]
 
 
-def test_f8_f37_what_is_missing_comes_last_and_stays_in_the_session(reader):
+def test_f8_f37_unknown_partitions_come_last_and_stay_in_the_session(reader):
     session_id = opened(reader, reader.topic("a", 9, 0), reader.topic("b", 0))
     reader.append("a", 0)
     reader.append("b", 0)
@@ -409,7 +409,9 @@ def test_f37_partitions_are_the_same_objects_from_request_to_request(reader):
 
 @pytest.mark.parametrize("version", sorted(NATIVE_VERSIONS))
 @pytest.mark.parametrize("appended", [0, 1])
-def test_short_answers_are_the_same_with_and_without_a_message(services, monkeypatch, version, appended):
+def test_native_and_generated_encoders_give_the_same_incremental_response(
+    services, monkeypatch, version, appended
+):
     reader = Reader(services, version)
     reader.make("a")
     session_id = opened(reader, reader.topic("a", 0))
@@ -421,7 +423,7 @@ def test_short_answers_are_the_same_with_and_without_a_message(services, monkeyp
     assert b"".join(short) == b"".join(message)
 
 
-def test_f35_a_session_that_does_not_fit_is_no_news_for_the_log(reader, caplog):
+def test_f35_session_errors_are_not_logged(reader, caplog):
     session_id = opened(reader, reader.topic("a", 0))
     with caplog.at_level(logging.INFO):
         assert reader.fetch(99, 1).error_code == 70

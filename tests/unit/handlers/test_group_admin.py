@@ -11,10 +11,10 @@ OPERATIONS = 3400
 
 
 class Host(GroupHost):
-    """A host of which some groups are still loaded, or are answered only later.
+    """A group host that can simulate loading shards and delayed operations.
 
     Attributes:
-        loading: ids of groups that are not known yet.
+        loading: ids of groups whose shard is still loading.
         held: operations that wait to be run by the test; None runs them at once.
     """
 
@@ -88,7 +88,7 @@ def test_groups_are_described_while_others_still_load(host):
     ]
 
 
-def test_a_group_named_twice_is_told_twice(host):
+def test_a_duplicate_group_id_is_described_twice(host):
     commit(host, "known")
     names = ["known", "unknown", "known"]
     assert [group.group_id for group in described(host, *names)] == names
@@ -96,7 +96,7 @@ def test_a_group_named_twice_is_told_twice(host):
     assert [group.group_id for group in ask(host, request, 1).groups] == ["a", "b", "a"]
 
 
-def test_no_more_repetitions_are_told_than_one_answer_may_hold(host, monkeypatch):
+def test_descriptions_beyond_the_response_size_limit_get_invalid_request(host, monkeypatch):
     commit(host, "known")
     monkeypatch.setattr("barnabas.base.limits.RESPONSE_BYTES_MAX", 200)
     found = described(host, *["known"] * 100, "unknown")
@@ -111,7 +111,7 @@ def test_no_more_repetitions_are_told_than_one_answer_may_hold(host, monkeypatch
     assert codes[0] == ErrorCode.GROUP_ID_NOT_FOUND
 
 
-def test_descriptions_go_out_together_in_the_order_asked(host):
+def test_descriptions_are_sent_together_in_request_order(host):
     for name in "abc":
         commit(host, name)
     host.held = []
@@ -127,13 +127,13 @@ def test_descriptions_go_out_together_in_the_order_asked(host):
 
 
 @pytest.mark.parametrize("version", [3, 5, 6])
-def test_operations_are_told_when_asked_for(host, version):
+def test_authorized_operations_are_returned_on_request(host, version):
     commit(host, "g")
     assert described(host, "g", version=version, operations=True)[0].authorized_operations == OPERATIONS
     assert described(host, "g", version=version)[0].authorized_operations == -(2**31)
 
 
-def test_what_is_not_there_is_dead_and_from_version_6_on_an_error(host):
+def test_a_missing_group_is_dead_and_an_error_from_version_6(host):
     (old,) = described(host, "nobody", version=5)
     assert (old.error_code, old.group_state) == (ErrorCode.NONE, "Dead")
     (new,) = described(host, "nobody")
@@ -156,7 +156,7 @@ def test_lists_are_filtered_by_state_and_type_in_any_case(host):
     assert names(["Empty"], ["classic"]) == ["offsets"]
 
 
-def test_a_list_that_would_lack_groups_is_refused(host):
+def test_list_groups_fails_while_a_shard_is_loading(host):
     commit(host, "g")
     host.is_loading = True
     answer = ask(host, m.ListGroupsRequest(), 5)
@@ -196,6 +196,6 @@ def test_a_deletion_that_cannot_be_written_deletes_nothing(host):
     assert "g" in host.shard.offsets.committed.by_group
 
 
-def test_nothing_asked_is_nothing_answered(host):
+def test_empty_requests_get_empty_responses(host):
     assert described(host) == []
     assert ask(host, m.DeleteGroupsRequest(groups_names=[]), 2).results == []

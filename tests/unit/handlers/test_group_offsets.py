@@ -1,6 +1,6 @@
 """FindCoordinator, OffsetCommit, OffsetFetch and OffsetDelete in every version, over a real coordinator.
 
-What Apache Kafka answers is compared in tests/golden/test_scenarios.py.
+tests/golden/test_scenarios.py compares the responses with Apache Kafka's.
 """
 
 from typing import Any
@@ -43,7 +43,9 @@ def versions(key: ApiKey) -> list[int]:
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.FIND_COORDINATOR))
-def test_the_coordinator_is_told_and_its_topic_made(peer: Peer, services: Services, version: int) -> None:
+def test_find_coordinator_creates_the_offsets_topic_and_returns_the_broker(
+    peer: Peer, services: Services, version: int
+) -> None:
     batched = version >= 4
     request = m.FindCoordinatorRequest(
         key="" if batched else "g", coordinator_keys=["g", ""] if batched else []
@@ -62,7 +64,7 @@ def test_share_coordinators_need_version_6(peer: Peer) -> None:
     assert found.error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_a_topic_that_cannot_be_made_is_told_with_the_reason_and_logged_once(
+def test_a_failed_offsets_topic_creation_is_returned_and_logged_once(
     peer: Peer, services: Services, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def refuse(creations: Any) -> list[TopicCreationResult]:
@@ -77,7 +79,7 @@ def test_a_topic_that_cannot_be_made_is_told_with_the_reason_and_logged_once(
 
 
 @pytest.mark.parametrize("key_type", [0, 1], ids=["group", "transaction"])
-def test_a_disk_that_fails_under_the_topic_is_no_coordinator(
+def test_a_storage_error_creating_the_topic_gives_coordinator_not_available(
     key_type: int, peer: Peer, services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(creations: Any) -> list[TopicCreationResult]:
@@ -89,7 +91,7 @@ def test_a_disk_that_fails_under_the_topic_is_no_coordinator(
     assert (found.error_code, found.error_message) == (15, "disk")
 
 
-def test_an_unknown_kind_is_an_invalid_request(peer: Peer) -> None:
+def test_an_unknown_key_type_is_an_invalid_request(peer: Peer) -> None:
     request = m.FindCoordinatorRequest(key_type=3, coordinator_keys=["k"])
     assert peer.send(request, 4).coordinators[0].error_code == ErrorCode.INVALID_REQUEST
 
@@ -102,7 +104,7 @@ def find(peer: Peer) -> None:
 
 
 def topic_of(services: Services, version: int, name: str) -> dict[str, Any]:
-    """A topic as the version names it."""
+    """Return the field that identifies a topic in this version: its name or its id."""
     if version < FIRST_WITH_IDS:
         return {"name": name}
     known = services.image.topics.get(name)
@@ -112,7 +114,7 @@ def topic_of(services: Services, version: int, name: str) -> dict[str, Any]:
 def commit(
     peer: Peer, services: Services, version: int, asked: dict[str, dict[int, int]], **more: Any
 ) -> list[tuple[str, int, int]]:
-    """Commit and return (topic, partition, error) of each partition, in the answer's order."""
+    """Commit and return (topic, partition, error) for each partition, in response order."""
     topics = [
         m.OffsetCommitRequestOffsetCommitRequestTopic(
             partitions=[
@@ -170,7 +172,7 @@ def fetch(
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_COMMIT))
-def test_what_does_not_exist_fails_alone_and_comes_first(
+def test_unknown_partitions_fail_individually_and_come_first(
     peer: Peer, services: Services, version: int
 ) -> None:
     find(peer)
@@ -182,7 +184,9 @@ def test_what_does_not_exist_fails_alone_and_comes_first(
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_COMMIT))
-def test_a_commit_of_nothing_that_exists_makes_no_group(peer: Peer, services: Services, version: int) -> None:
+def test_a_commit_of_only_unknown_topics_creates_no_group(
+    peer: Peer, services: Services, version: int
+) -> None:
     find(peer)
     assert len(commit(peer, services, version, {"none": {0: 1}})) == 1
     groups = [shard.groups for shard in services.groups.active_shards()]
@@ -208,7 +212,7 @@ def test_topics_that_do_not_exist_have_no_offsets(peer: Peer, services: Services
         assert fetch(peer, services, version, {"none": [0]}) == {("none", 0): (-1, "", 0)}
 
 
-def test_groups_of_one_request_are_answered_in_order_each_on_its_own(peer: Peer, services: Services) -> None:
+def test_a_multi_group_fetch_has_a_result_per_group_in_request_order(peer: Peer, services: Services) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5}})
     group = m.OffsetFetchRequestOffsetFetchRequestGroup
@@ -218,10 +222,10 @@ def test_groups_of_one_request_are_answered_in_order_each_on_its_own(peer: Peer,
 
 
 @pytest.mark.parametrize("version", [1, 2, 8])
-def test_a_group_without_coordinator_is_told_where_the_version_can(
+def test_not_coordinator_is_reported_at_the_level_that_the_version_supports(
     peer: Peer, services: Services, version: int
 ) -> None:
-    """Nobody made the topic."""
+    """`__consumer_offsets` has not been created."""
     code = ErrorCode.NOT_COORDINATOR
     if version >= 8:
         group = m.OffsetFetchRequestOffsetFetchRequestGroup(group_id="g", topics=None)
@@ -256,7 +260,7 @@ def delete(peer: Peer, group: str, asked: dict[str, list[int]]) -> Any:
     return peer.send(m.OffsetDeleteRequest(group_id=group, topics=topics), 0)
 
 
-def test_offsets_are_deleted_and_what_does_not_exist_is_told(peer: Peer, services: Services) -> None:
+def test_offset_delete_deletes_offsets_and_reports_unknown_partitions(peer: Peer, services: Services) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5, 1: 6}})
     answer = delete(peer, "g", {T: [0, 8], "none": [1]})
@@ -268,13 +272,13 @@ def test_offsets_are_deleted_and_what_does_not_exist_is_told(peer: Peer, service
     assert fetch(peer, services, 9, None) == {(T, 1): (6, "m", 0)}
 
 
-def test_offsets_of_a_group_without_a_name_or_without_existence_are_not_deleted(peer: Peer) -> None:
+def test_offset_delete_rejects_an_empty_or_unknown_group_id(peer: Peer) -> None:
     find(peer)
     assert delete(peer, "", {T: [0]}).error_code == ErrorCode.INVALID_GROUP_ID
     assert delete(peer, "none", {T: [0]}).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
-def test_an_offset_of_the_topic_before_is_not_told_for_the_new_one(peer: Peer, services: Services) -> None:
+def test_a_recreated_topic_does_not_inherit_offsets(peer: Peer, services: Services) -> None:
     find(peer)
     commit(peer, services, 9, {T: {0: 5}})
     for shard in services.groups.active_shards():

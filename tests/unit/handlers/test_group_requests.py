@@ -1,4 +1,4 @@
-"""Who sent a group request, as groups remember it."""
+"""Formatting of the client host that groups store."""
 
 import pytest
 

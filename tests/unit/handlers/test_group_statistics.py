@@ -1,4 +1,4 @@
-"""What the statistics tell of groups: nothing before their first use, then counts and rows."""
+"""Group statistics: null before the first group is used, then counts and rows."""
 
 import json
 from types import SimpleNamespace
@@ -42,7 +42,7 @@ def commit(host, group_id, **offsets):
     assert connection.answers
 
 
-def test_nothing_is_told_before_a_group_is_used():
+def test_statistics_are_null_before_a_group_is_used():
     assert told(None) is None
 
 

@@ -1,4 +1,4 @@
-"""Questions of tools on this machine: answered, refused, and never at the cost of the loop."""
+"""Commands from local tools: results, errors, and streaming without blocking the event loop."""
 
 import json
 from types import SimpleNamespace
@@ -11,7 +11,7 @@ from barnabas.diagnostics.local_commands import LocalCommands
 
 
 class Loop:
-    """Runs calls when the test says so."""
+    """A fake event loop that the test steps by hand."""
 
     def __init__(self):
         self.calls = []
@@ -30,7 +30,7 @@ class Loop:
 
 
 class Peer:
-    """A connection that keeps its answer."""
+    """A connection that records its response."""
 
     def __init__(self):
         self.is_open = True
@@ -59,12 +59,12 @@ def with_command(commands, function):
     return asked(commands, b'{"command":"test","arguments":{"a":1}}')
 
 
-def test_a_command_gets_its_arguments_and_is_answered(commands):
+def test_a_command_gets_its_arguments_and_returns_its_result(commands):
     peer = with_command(commands, lambda local, arguments: {"got": arguments})
     assert peer.answer == {"result": {"got": {"a": 1}}}
 
 
-def test_an_unknown_command_is_told_which_there_are(commands):
+def test_an_unknown_command_lists_the_available_ones(commands):
     peer = asked(commands, b'{"command":"nope"}')
     assert "health" in peer.answer["error"]
     assert commands.failed == 1
@@ -85,7 +85,7 @@ def test_an_unknown_command_is_told_which_there_are(commands):
         b'{"command":' + b'{"a":' * 10_000,
     ],
 )
-def test_what_is_no_question_closes_the_connection(commands, frame):
+def test_a_malformed_request_closes_the_connection(commands, frame):
     with pytest.raises(ProtocolError):
         asked(commands, frame)
 
@@ -93,7 +93,7 @@ def test_what_is_no_question_closes_the_connection(commands, frame):
 @pytest.mark.parametrize(
     "error", [ValueError("offset -7 makes no sense"), ApiError(ErrorCode.UNKNOWN_TOPIC_ID)]
 )
-def test_arguments_that_do_not_fit_are_told(commands, error, caplog):
+def test_invalid_arguments_are_returned_as_an_error_without_logging(commands, error, caplog):
     def refuse(local, arguments):
         raise error
 
@@ -102,7 +102,7 @@ def test_arguments_that_do_not_fit_are_told(commands, error, caplog):
     assert caplog.records == []
 
 
-def test_a_fault_of_ours_is_logged_and_told(commands, caplog):
+def test_an_internal_error_is_logged_and_returned(commands, caplog):
     def fail(local, arguments):
         raise KeyError("x")
 
@@ -110,7 +110,7 @@ def test_a_fault_of_ours_is_logged_and_told(commands, caplog):
     assert [record.levelname for record in caplog.records] == ["ERROR"]
 
 
-def test_a_walk_gives_the_loop_back_between_its_pieces(commands):
+def test_a_streaming_command_yields_to_the_event_loop_between_chunks(commands):
     seen = []
 
     def walk(local, arguments):
@@ -132,7 +132,7 @@ def test_a_walk_gives_the_loop_back_between_its_pieces(commands):
     assert commands.local.reactor.calls == []
 
 
-def test_f44_a_walk_that_waits_does_not_keep_the_loop_busy(commands):
+def test_f44_a_waiting_streaming_command_does_not_spin(commands):
     peer = with_command(commands, lambda local, arguments: iter([b"", b"7"]))
     loop = commands.local.reactor
     assert loop.calls == []
@@ -143,7 +143,7 @@ def test_f44_a_walk_that_waits_does_not_keep_the_loop_busy(commands):
     assert peer.answer == {"result": 7}
 
 
-def test_a_walk_ends_with_its_connection(commands):
+def test_a_streaming_command_stops_when_its_connection_closes(commands):
     peer = with_command(commands, lambda local, arguments: iter([b"[", b"1,", b"2]"]))
     peer.is_open = False
     commands.local.reactor.turn()
@@ -151,7 +151,7 @@ def test_a_walk_ends_with_its_connection(commands):
     assert peer.answer is None
 
 
-def test_a_walk_that_fails_half_way_is_an_error(commands):
+def test_a_streaming_command_that_fails_midway_returns_an_error(commands):
     def walk(local, arguments):
         yield b"["
         raise ValueError("gone")

@@ -1,4 +1,4 @@
-"""The listing of live sessions: whole, and in pieces that do not hold the loop."""
+"""Listing fetch sessions: complete, and in chunks that do not block the event loop."""
 
 import json
 from types import SimpleNamespace
@@ -23,7 +23,7 @@ def info(number: int) -> FetchSessionInfo:
 
 
 @pytest.mark.parametrize("count", [0, 1, SESSIONS_PER_PIECE, 2 * SESSIONS_PER_PIECE + 1])
-def test_all_sessions_are_told_in_pieces(count: int) -> None:
+def test_all_sessions_are_listed_in_chunks(count: int) -> None:
     sessions = SimpleNamespace(sessions=lambda now_ms: map(info, range(count)))
     clock = SimpleNamespace(monotonic_ms=lambda: 7)
     local = SimpleNamespace(services=SimpleNamespace(fetch_sessions=sessions, clock=clock))

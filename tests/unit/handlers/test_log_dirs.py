@@ -29,7 +29,7 @@ def peer(services):
     return made
 
 
-def test_a_replica_is_asked_to_lie_elsewhere(peer, services):
+def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, services):
     log = services.replicas.partitions.get("alpha", 0).log
     other = next(path for path in DIRECTORIES if path != log.directory.path)
     target = services.logs.directories[DIRECTORIES.index(other)]
@@ -75,7 +75,7 @@ def test_a_replica_is_asked_to_lie_elsewhere(peer, services):
 
 
 def moves_in_hand(services):
-    """Let logs move when a test says so; returns what is to be called for it."""
+    """Defer the steps of log moves; return the queue of steps for the test to run."""
     begun = deque()
     logs = services.logs
     logs.make_future_logs = lambda deletions: FutureLogs(

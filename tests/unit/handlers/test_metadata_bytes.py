@@ -1,4 +1,4 @@
-"""Metadata responses joined from cached topics are what the generated encoder makes, and never stale."""
+"""Metadata responses assembled from cached topics match the generated encoder and are never stale."""
 
 import pytest
 
@@ -62,21 +62,21 @@ def test_a_topic_is_encoded_once_for_each_version(peer, monkeypatch):
     assert made == [("events", 1), ("events", 9), ("events", 12)]
 
 
-def test_asked_for_operations_are_not_mixed_up_with_others(peer):
+def test_topics_with_authorized_operations_are_cached_separately(peer):
     plain = m.MetadataRequest(topics=None)
     asked = m.MetadataRequest(topics=None, include_topic_authorized_operations=True)
     told = [peer.send(request, 12).topics[0].topic_authorized_operations for request in (plain, asked, plain)]
     assert told == [-(2**31), 3576, -(2**31)]
 
 
-def test_a_changed_partition_is_told(peer, services):
+def test_a_changed_partition_invalidates_the_cache(peer, services):
     request = m.MetadataRequest(topics=None)
     assert peer.send(request, 12).topics[0].partitions[1].leader_epoch == 3
     replay(services.image, m.PartitionChangeRecord(partition_id=1, topic_id=TOPIC_ID, leader=1))
     assert peer.send(request, 12).topics[0].partitions[1].leader_epoch == 4
 
 
-def test_a_new_partition_is_told(peer, services):
+def test_a_new_partition_invalidates_the_cache(peer, services):
     request = m.MetadataRequest(topics=None)
     assert len(peer.send(request, 12).topics[0].partitions) == 2
     record = m.PartitionRecord(partition_id=2, topic_id=TOPIC_ID, replicas=[1], isr=[1], leader=1)
@@ -84,7 +84,7 @@ def test_a_new_partition_is_told(peer, services):
     assert len(peer.send(request, 12).topics[0].partitions) == 3
 
 
-def test_a_changed_broker_is_told(peer, services, replicas, monkeypatch):
+def test_a_changed_broker_invalidates_the_cache(peer, services, replicas, monkeypatch):
     request = m.MetadataRequest(topics=None)
     assert peer.send(request, 12).topics[0].partitions[0].offline_replicas == []
     monkeypatch.setattr(replicas, "offline_replicas", lambda _: [1], raising=True)

@@ -1,4 +1,4 @@
-"""The request log: what a line says, where it goes, and that it never stands in the way (F46)."""
+"""The request log: line contents, rotation, and write failures that must not stall requests (F46)."""
 
 import errno
 import json
@@ -19,7 +19,7 @@ from barnabas.replica.fetch import FetchOutcome, FetchPartition, FetchPartitionR
 
 @pytest.fixture(autouse=True)
 def level():
-    """Leave the logger as it was."""
+    """Restore the logger's level after the test."""
     logger = logging.getLogger(LOGGER_NAME)
     before = logger.level
     yield logger
@@ -27,7 +27,7 @@ def level():
 
 
 class Turn:
-    """Keeps what is to run at the end of the loop's turn."""
+    """Collects the calls scheduled for the end of an event loop iteration."""
 
     def __init__(self):
         self.calls = []
@@ -123,7 +123,7 @@ def test_f46_a_line_of_a_fetch(log, turn, tmp_path):
     """)
 
 
-def test_it_is_off_unless_asked_for(level):
+def test_the_log_is_on_only_at_debug_level(level):
     log = RequestLog()
     assert not log.on
     level.setLevel(logging.DEBUG)
@@ -134,7 +134,7 @@ def test_it_is_off_unless_asked_for(level):
     assert not log.on
 
 
-def test_an_empty_path_is_none(turn, level):
+def test_an_empty_path_does_not_enable_the_log(turn, level):
     level.setLevel(logging.INFO)
     assert not RequestLog(turn, path="").on
 
@@ -146,7 +146,7 @@ def test_without_a_file_lines_go_to_the_logger(level, caplog):
     assert [record.getMessage() for record in caplog.records] == ['Completed request:{"a":1}']
 
 
-def test_lines_of_a_turn_are_written_at_once(log, turn, tmp_path):
+def test_lines_of_one_event_loop_iteration_are_written_together(log, turn, tmp_path):
     log.write({"n": 1})
     log.write({"n": 2})
     assert len(turn.calls) == 1
@@ -156,7 +156,7 @@ def test_lines_of_a_turn_are_written_at_once(log, turn, tmp_path):
     assert log.statistics() == {"lines": 2, "dropped": 0}
 
 
-def test_a_full_file_makes_room_for_a_new_one(log, turn, tmp_path):
+def test_a_full_file_is_rotated(log, turn, tmp_path):
     for number in range(9):
         log.write({"n": number, "text": "x" * 100})
         turn.end()
@@ -165,7 +165,7 @@ def test_a_full_file_makes_room_for_a_new_one(log, turn, tmp_path):
     assert all((tmp_path / name).stat().st_size <= 400 for name in ("requests.log.1", "requests.log"))
 
 
-def test_a_file_that_was_moved_away_is_begun_anew(log, turn, tmp_path):
+def test_a_moved_file_is_reopened(log, turn, tmp_path):
     log.write({"n": 0})
     turn.end()
     os.rename(tmp_path / "requests.log", tmp_path / "moved")
@@ -175,7 +175,7 @@ def test_a_file_that_was_moved_away_is_begun_anew(log, turn, tmp_path):
     assert json.loads((tmp_path / "requests.log").read_text())["n"] == request_log._RECHECK_WRITES
 
 
-def test_a_full_disk_is_told_once_and_loses_lines_only(log, turn, tmp_path, monkeypatch, caplog):
+def test_a_full_disk_is_logged_once_and_only_drops_lines(log, turn, tmp_path, monkeypatch, caplog):
     def full(fd, data):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
@@ -193,7 +193,7 @@ def test_a_full_disk_is_told_once_and_loses_lines_only(log, turn, tmp_path, monk
     assert (tmp_path / "requests.log").read_text() == '{"n":5}\n'
 
 
-def test_a_line_that_was_cut_by_a_full_disk_does_not_spoil_the_next(log, turn, tmp_path, monkeypatch):
+def test_a_partially_written_line_does_not_corrupt_the_next(log, turn, tmp_path, monkeypatch):
     def room_for_ten_bytes(fd, data, write=os.write):
         if fd == log._fd and log.dropped == 0 and len(data) == len('{"n":0,"x":"yyyyyyyyyy"}\n'):
             return write(fd, data[:10])
@@ -211,9 +211,7 @@ def test_a_line_that_was_cut_by_a_full_disk_does_not_spoil_the_next(log, turn, t
     assert lines == ['{"n":0,"x"', '{"n":1}', '{"n":2}']
 
 
-def test_a_file_that_cannot_be_renamed_stays_within_its_bound_and_is_told_of_once(
-    log, turn, tmp_path, caplog
-):
+def test_a_failed_rotation_keeps_the_size_limit_and_is_logged_once(log, turn, tmp_path, caplog):
     (tmp_path / "requests.log.1").mkdir()
     for number in range(20):
         log.write({"n": number, "text": "x" * 100})
@@ -227,7 +225,7 @@ def test_a_file_that_cannot_be_renamed_stays_within_its_bound_and_is_told_of_onc
     assert (tmp_path / "requests.log").read_text().startswith('{"n":20,')
 
 
-def test_a_pipe_that_nobody_reads_holds_up_nobody(turn, tmp_path):
+def test_a_pipe_without_a_reader_does_not_block(turn, tmp_path):
     os.mkfifo(tmp_path / "pipe")
     log = RequestLog(turn, path=str(tmp_path / "pipe"))
     log.write({"n": 1})
@@ -235,7 +233,7 @@ def test_a_pipe_that_nobody_reads_holds_up_nobody(turn, tmp_path):
     assert log.statistics()["dropped"] == 1
 
 
-def test_more_than_a_turn_may_hold_is_dropped(log, turn, monkeypatch):
+def test_lines_beyond_the_buffer_limit_are_dropped(log, turn, monkeypatch):
     monkeypatch.setattr(request_log, "PENDING_BYTES_MAX", 50)
     for _ in range(10):
         log.write({"text": "x" * 20})
@@ -266,7 +264,7 @@ def test_secret_and_unknown_config_values_are_hidden(log, turn, tmp_path, kind, 
     assert line["request"]["resources"][0]["configs"][0]["value"] == shown
 
 
-def test_a_long_list_is_cut_and_says_so():
+def test_a_long_list_is_truncated_with_a_count_of_the_rest():
     topics = [messages.MetadataRequestMetadataRequestTopic(name=f"t{number}") for number in range(1_000)]
     shown = message_json(messages.MetadataRequest(topics=topics), 1, values_max=10)
     assert len(shown["topics"]) == 11

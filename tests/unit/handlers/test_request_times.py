@@ -1,4 +1,4 @@
-"""The durations of requests: where they are counted, and what can be told from it."""
+"""Request duration histograms and the quantiles computed from them."""
 
 import math
 
@@ -23,14 +23,14 @@ def test_buckets_follow_each_other_without_gaps():
 
 
 @given(st.integers(4, 2**32 - 1))
-def test_a_bucket_is_at_most_a_quarter_as_wide_as_what_it_holds(duration_us):
+def test_a_buckets_width_is_at_most_a_quarter_of_its_lower_bound(duration_us):
     bucket = bucket_of(duration_us)
     start_us = bucket_end_us(bucket - 1)
     assert start_us <= duration_us < bucket_end_us(bucket)
     assert bucket_end_us(bucket) - start_us <= start_us / 4
 
 
-def test_what_is_longer_than_the_last_bucket_is_in_it():
+def test_out_of_range_durations_go_to_the_first_or_last_bucket():
     assert bucket_of(2**60) == BUCKETS - 1
     assert bucket_of(-5) == 0
 
@@ -49,11 +49,11 @@ def sums(statistics):
     }
 
 
-def test_an_answer_at_once_has_local_and_send_time():
+def test_an_immediate_response_has_only_local_and_send_time():
     assert sums(counted(1_000, -1, 1_300, 1_350)) == {"total": 350, "local": 300, "send": 50}
 
 
-def test_a_parked_one_waited_for_others_from_then_on():
+def test_a_parked_requests_wait_counts_as_remote_time():
     told = counted(1_000, 1_200, 501_200, 501_250)
     assert sums(told) == {"total": 500_250, "local": 200, "remote": 500_000, "send": 50}
     assert told.remote.buckets == ((bucket_of(500_000), 1),)
@@ -93,7 +93,7 @@ def test_a_quantile_is_right_within_its_bucket(durations_us, quantile):
     )
 
 
-def test_quantiles_count_what_was_zero():
+def test_quantiles_include_zero_durations():
     assert phase_times([1_000], zeros=99).quantile_us(0.5) == 0
     assert phase_times([1_000], zeros=1).quantile_us(0.99) > 800
     assert math.isnan(phase_times([]).quantile_us(0.5))
@@ -107,7 +107,7 @@ def told(requests, durations_us):
     return [{"api_key": 1, "api_version": 16, "requests": requests, **phases}]
 
 
-def test_quantiles_tell_of_the_window_only():
+def test_quantiles_cover_only_the_recent_window():
     recent = RecentTimes()
     slow, fast = [1_000_000] * 10, [100] * 5
     recent.update(0, told(10, slow))
@@ -121,7 +121,7 @@ def test_quantiles_tell_of_the_window_only():
     assert last[1, "total"].count == 0
 
 
-def test_a_broker_that_was_started_again_starts_the_window_anew():
+def test_a_broker_restart_resets_the_window():
     recent = RecentTimes()
     recent.update(10_000_000, told(10, [1_000] * 10))
     _, last = recent.update(5, told(2, [100] * 2))
@@ -135,11 +135,11 @@ def test_many_scrapes_keep_few_snapshots():
     assert len(recent._snapshots) <= 32
 
 
-# Where dispatch takes the moments from ------------------------------------------------------------
+# Timestamps taken by the dispatcher ---------------------------------------------------------------
 
 
 class Waiting:
-    """Replicas that answer a fetch when the test says so."""
+    """Fake replicas that complete a fetch when the test calls `respond`."""
 
     selects_replicas = False
 
@@ -165,7 +165,7 @@ def outcome():
     return FetchOutcome([], [], FetchReason.TIMEOUT, 0)
 
 
-def test_a_request_that_its_handler_left_unanswered_waits_from_then_on():
+def test_remote_time_starts_when_the_handler_returns_without_responding():
     waiting = Waiting()
     peer = Peer(services_with(waiting))
     clock = peer.services.clock
@@ -177,7 +177,7 @@ def test_a_request_that_its_handler_left_unanswered_waits_from_then_on():
     assert (told.remote.sum_us, told.local.sum_us, told.total.sum_us) == (500_000, 0, 500_000)
 
 
-def test_sending_goes_on_until_the_socket_has_the_answer():
+def test_send_time_lasts_until_the_socket_accepts_the_response():
     waiting = Waiting()
     peer = Peer(services_with(waiting))
     clock, connection = peer.services.clock, peer.connection

@@ -1,4 +1,4 @@
-"""What a client over its quota is told instead of what was read (F39)."""
+"""Fetch responses to a client that is over its quota (F39)."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def reader(request, services):
 
 
 def throttled(reader, session_id, epoch):
-    """Send a fetch of a client over its quota: read, then answered without what was read."""
+    """Continue a session; return the context and the pending fetch, for the test to throttle."""
     context = Held(reader)
     services = reader.services
     session, error = services.fetch_sessions.resume(session_id, epoch, uses_topic_ids=reader.with_ids)
@@ -27,7 +27,7 @@ def throttled(reader, session_id, epoch):
 
 
 class Held:
-    """A request's context that keeps its answer."""
+    """A request context that records its response."""
 
     def __init__(self, reader):
         self.services = reader.services
@@ -39,7 +39,7 @@ class Held:
         self.answer = response
 
 
-def test_f39_a_throttled_answer_has_the_session_and_no_topics(reader):
+def test_f39_a_throttled_response_has_the_session_id_and_no_topics(reader):
     session_id = reader.fetch(0, 0, reader.topic("a", 0)).session_id
     reader.append("a", 0, 2)
     context, fetch = throttled(reader, session_id, 1)
@@ -49,11 +49,11 @@ def test_f39_a_throttled_answer_has_the_session_and_no_topics(reader):
     assert (answer.error_code, answer.session_id, answer.throttle_time_ms) == (0, session_id, 250)
     assert answer.responses == []
     assert reader.logs.slices[-1].released
-    # What it would have told is still news, and the epoch has moved.
+    # The withheld records are returned by the next fetch, and the session epoch has advanced.
     assert reader.told(reader.fetch(session_id, 2)) == [("a", 0, 0, 2, 2)]
 
 
-def test_f39_a_throttled_answer_that_was_overtaken_is_an_error(reader):
+def test_f39_a_throttled_fetch_overtaken_by_a_newer_request_gets_an_error(reader):
     session_id = reader.fetch(0, 0, reader.topic("a", 0)).session_id
     context, fetch = throttled(reader, session_id, 1)
     reader.fetch(session_id, 2)

@@ -1,6 +1,6 @@
 """InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn, EndTxn and WriteTxnMarkers, version by version.
 
-Over real coordinators and logs in memory; what is told to clients of each age, as Apache Kafka tells it.
+Uses real coordinators and in-memory logs. Each version gets the error codes that Apache Kafka returns.
 """
 
 from typing import Any
@@ -49,7 +49,7 @@ def topics(*partitions: int, name: str = T) -> list[Any]:
 def add(
     peer: Peer, version: int, who: Producer, asked: list[Any], epoch: int | None = None
 ) -> dict[int, int]:
-    """Add by a version up to 3; partition -> code."""
+    """Add partitions with a version up to 3; return partition -> error code."""
     request = m.AddPartitionsToTxnRequest(
         v3_and_below_transactional_id=who.transactional_id,
         v3_and_below_producer_id=who.id,
@@ -61,7 +61,7 @@ def add(
 
 
 def batch(peer: Peer, version: int, *asked: tuple[Producer, list[Any], bool]) -> dict[str, dict[int, int]]:
-    """Add or verify by a version from 4 on; transactional id -> partition -> code."""
+    """Add or verify with version 4 or later; return transactional id -> partition -> error code."""
     request = m.AddPartitionsToTxnRequest(
         transactions=[
             m.AddPartitionsToTxnRequestAddPartitionsToTxnTransaction(
@@ -87,7 +87,7 @@ def batch(peer: Peer, version: int, *asked: tuple[Producer, list[Any], bool]) ->
 
 
 def mark(peer: Peer, who: Producer, *partitions: int, topic: str = T, **marker: Any) -> list[int]:
-    """Write markers; the codes."""
+    """Write markers and return each partition's error code."""
     fields = {
         "producer_id": who.id,
         "producer_epoch": who.epoch,
@@ -109,7 +109,7 @@ def mark(peer: Peer, who: Producer, *partitions: int, topic: str = T, **marker: 
 
 
 @pytest.mark.parametrize("version", range(4))
-def test_clients_know_a_fenced_producer_by_the_name_of_their_age(
+def test_producer_fenced_is_invalid_producer_epoch_before_version_2(
     peer: Peer, producer: Producer, version: int
 ) -> None:
     code = PRODUCER_FENCED if version >= 2 else INVALID_PRODUCER_EPOCH
@@ -123,7 +123,9 @@ def test_clients_know_a_fenced_producer_by_the_name_of_their_age(
 
 
 @pytest.mark.parametrize("version", range(3, 6))
-def test_init_producer_id_names_it_from_version_4_on(peer: Peer, producer: Producer, version: int) -> None:
+def test_init_producer_id_returns_producer_fenced_from_version_4(
+    peer: Peer, producer: Producer, version: int
+) -> None:
     request = m.InitProducerIdRequest(
         transactional_id=ID, transaction_timeout_ms=60_000, producer_id=producer.id, producer_epoch=7
     )
@@ -133,7 +135,7 @@ def test_init_producer_id_names_it_from_version_4_on(peer: Peer, producer: Produ
 
 
 @pytest.mark.parametrize("version", range(4))
-def test_all_that_a_request_names_is_added_or_nothing(peer: Peer, producer: Producer, version: int) -> None:
+def test_partitions_are_added_all_or_none(peer: Peer, producer: Producer, version: int) -> None:
     assert add(peer, version, producer, topics(0, 9)) == {0: 55, 9: 3}
     assert add(peer, version, producer, topics(0, name=OFFSETS)) == {0: 29}
     assert producer.end(commit=True, version=version) == INVALID_TXN_STATE, "nothing was begun"
@@ -170,7 +172,9 @@ def test_several_transactions_are_added_to_and_verified_by_one_request(
 
 
 @pytest.mark.parametrize("version", range(6))
-def test_the_end_tells_since_version_5_as_whom_to_go_on(peer: Peer, producer: Producer, version: int) -> None:
+def test_end_txn_returns_the_next_producer_id_and_epoch_from_version_5(
+    peer: Peer, producer: Producer, version: int
+) -> None:
     add(peer, 3, producer, topics(0))
     request = m.EndTxnRequest(
         transactional_id=ID, producer_id=producer.id, producer_epoch=producer.epoch, committed=True
@@ -190,7 +194,7 @@ def test_a_marker_ends_a_hanging_transaction(peer: Peer, services: Services, pro
     assert stable_offset(services) == end_offset(services) == 2
 
 
-def test_a_marker_of_kip_890_that_does_not_raise_the_epoch_comes_late(
+def test_a_kip_890_marker_without_an_epoch_bump_is_rejected(
     peer: Peer, services: Services, producer: Producer
 ) -> None:
     assert producer.produce(12, 0) == [0]
@@ -206,7 +210,7 @@ def test_markers_of_a_fenced_producer_or_coordinator_are_refused(peer: Peer, pro
     assert mark(peer, producer, 0, producer_epoch=5, coordinator_epoch=2) == [52]
 
 
-def test_who_sends_markers_knows_leaders_and_no_coordinators(
+def test_group_coordinator_errors_become_not_leader_or_follower(
     peer: Peer, services: Services, producer: Producer
 ) -> None:
     assert mark(peer, producer, 0, topic=OFFSETS) == [3], "there is no such partition yet"
@@ -216,5 +220,5 @@ def test_who_sends_markers_knows_leaders_and_no_coordinators(
     assert mark(peer, producer, 0, topic=OFFSETS) == [6]
 
 
-def test_no_markers_are_answered_as_none(peer: Peer) -> None:
+def test_an_empty_marker_list_gets_an_empty_response(peer: Peer) -> None:
     assert peer.send(m.WriteTxnMarkersRequest(markers=[]), 2).markers == []

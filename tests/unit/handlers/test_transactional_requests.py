@@ -1,6 +1,6 @@
 """Produce and TxnOffsetCommit within transactions, over real coordinators and logs in memory.
 
-What Apache Kafka answers is compared in tests/golden/test_scenarios.py.
+tests/golden/test_scenarios.py compares the responses with Apache Kafka's.
 """
 
 import json
@@ -61,14 +61,14 @@ def fetched(peer: Peer, *, require_stable: bool) -> tuple[int, int]:
 # Produce
 
 
-def test_kip_890_produce_makes_a_partition_a_part_of_the_transaction(producer, services):
+def test_kip_890_produce_adds_the_partition_to_the_transaction(producer, services):
     assert producer.produce(LATEST_PRODUCE, 0, 1) == [0, 0]
     assert stable_offset(services) == 0
     assert producer.end(commit=True) == 0
     assert stable_offset(services) == stable_offset(services, 1) == 2
 
 
-def test_kip_890_the_next_transaction_goes_on_with_the_next_epoch(producer, services):
+def test_kip_890_the_next_transaction_has_the_next_epoch_and_starts_at_sequence_0(producer, services):
     producer.produce(LATEST_PRODUCE, 0)
     producer.end(commit=False)
     assert producer.epoch == 1
@@ -84,12 +84,12 @@ def test_older_clients_add_partitions_themselves(producer, services):
     assert stable_offset(services) == 2
 
 
-def test_what_was_not_added_is_told_in_a_code_that_the_version_knows(producer):
+def test_the_error_for_a_partition_that_was_not_added_depends_on_the_version(producer):
     assert producer.produce(11, 0) == [ErrorCode.TRANSACTION_ABORTABLE]
     assert producer.produce(10, 0) == [ErrorCode.INVALID_TXN_STATE]
 
 
-def test_what_is_refused_does_not_hold_up_the_rest(producer, services):
+def test_a_rejected_partition_does_not_affect_the_others(producer, services):
     producer.add(0)
     plain = batch(producer_id=-1)
     answer = producer.send(OLD_PRODUCE, [(1, producer.batch()), (2, plain), (0, producer.batch())])
@@ -101,7 +101,7 @@ def test_what_is_refused_does_not_hold_up_the_rest(producer, services):
     ]
 
 
-def test_without_verification_older_clients_are_believed(producer, services):
+def test_without_verification_old_clients_can_produce_without_adding_partitions(producer, services):
     services.settings = replace(services.settings, transaction_partition_verification_enable=False)
     assert producer.produce(OLD_PRODUCE, 0) == [0]
 
@@ -114,7 +114,7 @@ def test_a_fenced_producer_writes_nothing(peer, producer, services):
     assert end_offset(services) == 0
 
 
-def test_a_fenced_producer_cannot_go_on_in_an_open_transaction(peer, producer, services):
+def test_a_fenced_producer_cannot_continue_its_open_transaction(peer, producer, services):
     producer.produce(LATEST_PRODUCE, 0)
     other = Producer(peer)
     answer = peer.send(m.InitProducerIdRequest(transactional_id=ID, transaction_timeout_ms=60_000), 5)
@@ -139,7 +139,7 @@ def test_an_unknown_transactional_id_writes_nothing(peer, producer, services):
     assert end_offset(services) == 0
 
 
-def test_a_coordinator_that_is_away_is_asked_again(producer, services):
+def test_an_unavailable_coordinator_gives_retriable_not_enough_replicas(producer, services):
     services.transactions.stop()
     for version in (OLD_PRODUCE, LATEST_PRODUCE):
         assert producer.produce(version, 0) == [ErrorCode.NOT_ENOUGH_REPLICAS]
@@ -160,7 +160,7 @@ def test_internal_topics_do_not_become_a_part_of_a_transaction(producer, service
     assert producer.end(commit=True) == ErrorCode.INVALID_TXN_STATE
 
 
-def test_p1_acks_0_hangs_up_when_records_are_no_part_of_the_transaction(peer, producer):
+def test_p1_acks_0_closes_the_connection_when_transaction_verification_fails(peer, producer):
     data = [m.ProduceRequestPartitionProduceData(index=0, records=producer.batch())]
     asked = m.ProduceRequestTopicProduceData(name=T, partition_data=data)
     request = m.ProduceRequest(transactional_id=ID, acks=0, timeout_ms=1000, topic_data=[asked])
@@ -171,7 +171,7 @@ def test_p1_acks_0_hangs_up_when_records_are_no_part_of_the_transaction(peer, pr
 # TxnOffsetCommit
 
 
-def test_offsets_count_when_the_transaction_is_committed(peer, producer):
+def test_txn_offset_commit_takes_effect_when_the_transaction_commits(peer, producer):
     assert producer.commit_offset(5, 7).partitions[0].error_code == 0
     assert fetched(peer, require_stable=False) == (-1, 0)
     assert fetched(peer, require_stable=True) == (-1, ErrorCode.UNSTABLE_OFFSET_COMMIT)
@@ -219,7 +219,7 @@ def test_a_topic_that_does_not_exist_begins_nothing(producer):
     assert producer.end(commit=True) == ErrorCode.INVALID_TXN_STATE
 
 
-def test_who_is_no_member_of_the_group_commits_nothing(peer, producer):
+def test_txn_offset_commit_from_a_member_of_a_missing_group_is_rejected(peer, producer):
     for version, code in ((5, ErrorCode.ILLEGAL_GENERATION), (6, ErrorCode.GROUP_ID_NOT_FOUND)):
         topic_id = peer.services.image.topics[T].topic_id
         options = {"generation_id_or_member_epoch": 3, "member_id": "m", "topic_id": topic_id}
@@ -238,7 +238,7 @@ def test_a_fenced_producer_commits_no_offsets(peer, producer):
         assert answer.partitions[0].error_code == ErrorCode.INVALID_PRODUCER_EPOCH
 
 
-def test_a_coordinator_that_loads_is_told_to_those_who_know_that(peer, producer, services):
+def test_a_stopped_group_coordinator_gives_coordinator_not_available(peer, producer, services):
     services.groups.stop()
     assert producer.commit_offset(5, 7).partitions[0].error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
 
@@ -271,7 +271,7 @@ def test_kip_664_a_transaction_is_described(peer, producer, services):
     assert described(peer) == []
 
 
-def test_kip_664_transactions_are_listed_by_what_is_asked_for(peer, producer, services):
+def test_kip_664_list_transactions_applies_its_filters(peer, producer, services):
     other = Producer(peer, "other")
     other.begin()
     other.produce(LATEST_PRODUCE, 0)
@@ -292,11 +292,11 @@ def test_kip_664_transactions_are_listed_by_what_is_asked_for(peer, producer, se
     assert answer.error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
 
 
-# What an explained fetch tells of transactions
+# Open transactions in fetch explanations
 
 
 def explained(services: Services, **holders: Any) -> Any:
-    """Return the step of an explained read_committed fetch that tells of a transaction, None without one."""
+    """Return the transaction step of an explained read_committed fetch, or None."""
     broker = ExplainedBroker(
         image=services.image,
         settings=services.settings,
@@ -311,7 +311,7 @@ def explained(services: Services, **holders: Any) -> Any:
     return next((step for step in steps if step["step"] == "transaction"), None)
 
 
-def test_f5_explain_tells_which_transaction_holds_back_readers_and_for_how_long(peer, producer, services):
+def test_f5_explain_reports_the_open_transaction_that_blocks_readers_and_its_age(peer, producer, services):
     assert explained(services) is None
     producer.produce(LATEST_PRODUCE, 0)
     services.clock.advance_ms(2_500)

@@ -18,7 +18,7 @@ WAITING = 4
 class RecordingConnection(FakeConnection):
     @property
     def answers(self) -> list[bytes]:
-        """All that was sent, whole; slices are released."""
+        """Return the bytes of each response sent, and release their slices."""
         whole = []
         for parts in self.sent:
             whole.append(b"".join(part if isinstance(part, bytes) else part.read() for part in parts))
@@ -53,7 +53,7 @@ def fetch(
 
 
 class Waiting:
-    """Clients that wait for the same, each on a connection of its own."""
+    """Clients with identical parked fetches, each on its own connection."""
 
     def __init__(self, connections: list[RecordingConnection]) -> None:
         self.broker = Broker(2)
@@ -71,7 +71,7 @@ class Waiting:
             assert peer.send(request, version) is None
 
     def answer_alone(self, version: int, isolation_level: int = 0) -> bytes:
-        """What a client gets that does not wait."""
+        """Return the response to the same fetch without waiting."""
         peer = Peer(self.services)
         peer.connection = RecordingConnection()
         peer.send(fetch(version, max_wait_ms=0, isolation_level=isolation_level), version)
@@ -134,7 +134,7 @@ def test_f37_sessions_differ_only_in_their_id(version: int) -> None:
     assert waiting.broker.partition().log.segments.active.leased.holders == holders
 
 
-def test_f17_an_answer_with_aborted_transactions_is_made_for_each() -> None:
+def test_f17_woken_responses_with_aborted_transactions_match_an_immediate_one() -> None:
     connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     waiting.ask(*[fetch(17, isolation_level=1) for _ in connections], version=17)
@@ -151,7 +151,7 @@ def test_f17_an_answer_with_aborted_transactions_is_made_for_each() -> None:
     assert [connection.answers for connection in connections] == [[alone]] * WAITING
 
 
-def test_f46_with_the_request_log_on_each_answer_is_made_as_a_message() -> None:
+def test_f46_woken_responses_are_unchanged_with_the_request_log_on() -> None:
     connections = [RecordingConnection() for _ in range(2)]
     waiting = Waiting(connections)
     assert isinstance(waiting.services.request_log, RequestLog)
