@@ -211,10 +211,6 @@ def command(
     """
     if sum((from_beginning, offset is not None, from_time is not None)) > 1:
         raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
-    if template is not None and output == "json":
-        raise click.UsageError("--template and --output json are mutually exclusive")
-    if map_entries is not None and schema_registry is None:
-        raise click.UsageError("--map-entries needs --schema-registry")
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
     render = _renderer(output, template, null, schema_registry, timeout, map_entries=map_entries)
@@ -266,6 +262,10 @@ def _renderer(
     *,
     map_entries: MapEntries,
 ) -> Callable[[ConsumedRecord], bytes]:
+    if template is not None and output == "json":
+        raise click.UsageError("--template and --output json are mutually exclusive")
+    if map_entries is not None and registry is None:
+        raise click.UsageError("--map-entries needs --schema-registry")
     if output == "json":
         return (
             record_to_json if registry is None else decoding_renderer(registry, timeout_s, None, map_entries)
