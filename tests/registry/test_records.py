@@ -99,6 +99,15 @@ def test_consume_piped_to_produce_copies_the_bytes(kafka, form, name, schema, pa
     assert [one.value for one in kafka.records(f"{topic}2")] == [header + one for one in payloads]
 
 
+@pytest.mark.parametrize(("name", "schema"), [("plain", '"int"'), ("nullable", '["null", "int"]')])
+def test_a_decoded_line_whose_value_is_set_to_null_is_a_tombstone(kafka, name, schema):
+    kafka.schemas.register(f"{name}-value", schema)
+    kafka.schemas.produce(name, 1, key="k")
+    line = json.loads(run(kafka, f"consume {name} -o json").stdout) | {"value": None}
+    assert run(kafka, f"produce {name} --input json", json.dumps(line)).output == ""
+    assert kafka.records(name)[-1].value is None
+
+
 def test_a_message_behind_a_map_needs_to_be_told_how_its_index_counts(kafka):
     nested = "map<string, string> labels = 1; message Paid { int32 a = 1; } message Refunded { int32 b = 1; }"
     kafka.schemas.register("nested-value", proto(nested))

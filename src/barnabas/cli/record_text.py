@@ -22,12 +22,9 @@ Headers = tuple[tuple[str, bytes | None], ...]
 
 _JSON_FIELDS = {"topic", "partition", "offset", "timestamp_ms", "timestamp_type", "key", "value", "headers"}
 _JSON_FIELDS |= {
-    "key_schema_id",
-    "value_schema_id",
-    "key_error",
-    "value_error",
-    "key_message",
-    "value_message",
+    f"{part}_{note}"
+    for part in ("key", "value")
+    for note in ("schema_id", "error", "message", "encoded_null")
 }
 _WHOLE_LINES = "use --input lines to store each whole line as the value"
 _ONE_PER_LINE = "each line must hold one object (convert with jq -c . or, for an array, jq -c '.[]')"
@@ -256,7 +253,7 @@ def record_from_json(
 def _content(document: dict[str, Any], name: str, text: str, as_json: Sequence[str]) -> bytes | None:
     content = document.get(name)
     is_bytes = isinstance(content, str) or (isinstance(content, dict) and list(content) == ["base64"])
-    if content is None and name in as_json and f"{name}_schema_id" in document:
+    if content is None and name in as_json and document.get(f"{name}_encoded_null") is True:
         return b"null"  # an encoded null, which is no tombstone
     if content is None or (is_bytes and name not in as_json):
         return bytes_from_json(content)

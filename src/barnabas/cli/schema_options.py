@@ -76,6 +76,8 @@ def decoding_renderer(
             try:
                 decoded[name] = decoder.decode(data).encode(errors="backslashreplace")
                 notes[f"{name}_schema_id"] = schema_id
+                if decoded[name] == b"null":
+                    notes[f"{name}_encoded_null"] = True
                 if template is None and (message := decoder.message_name(data)):
                     notes[f"{name}_message"] = message
             except DataError as error:
