@@ -61,6 +61,17 @@ def test_ids_can_be_imported_again_after_confluent_cleared_a_subject():
     ]
 
 
+@pytest.mark.parametrize("deletions", [1, 2])
+def test_a_version_that_confluent_cleared_without_a_tombstone_never_returns(deletions):
+    deleted = raw({"keytype": "DELETE_SUBJECT", "subject": "s", "magic": 0}, {"subject": "s", "version": 2})
+    cleared = raw({"keytype": "CLEAR_SUBJECT", "subject": "s", "magic": 0}, {"subject": "s"})
+    api = Memory([stored("s", 1, 1, A), stored("s", 2, 2, B), deleted, cleared, stored("t", 1, 2, C)])
+    assert api.add("s", A) == 3
+    for query in ("", "?permanent=true")[:deletions]:
+        assert api("DELETE", f"/subjects/s{query}") == [1]
+    assert content(Memory(compacted(api.log))) == content(api)
+
+
 def test_versions_with_one_id_may_differ_in_their_metadata():
     metadata = {"properties": {"owner": "a"}}
     api = Memory([stored("s", 1, 1, A), stored("t", 1, 1, A, metadata=metadata)])
@@ -94,6 +105,11 @@ def test_confluents_version_property_is_ignored_in_lookups_and_never_stale():
     assert [api.add("s", A, metadata={"properties": {"owner": "a"}}), api.add("s", B)] == [1, 2]
     assert api("GET", "/schemas/ids/2")["metadata"] == {
         "properties": {"confluent:version": "2", "owner": "a"}
+    }
+    for _ in range(2):
+        assert api("POST", "/subjects/s/versions", {"ruleSet": {"domainRules": [{"name": "r"}]}})["id"] == 3
+    assert api("GET", "/schemas/ids/3")["metadata"] == {
+        "properties": {"confluent:version": "3", "owner": "a"}
     }
 
 

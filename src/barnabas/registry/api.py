@@ -1,7 +1,7 @@
 """The REST API, without HTTP: routes, the checks of parameters and bodies, and the responses."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 from urllib.parse import parse_qs, unquote
 
@@ -100,7 +100,8 @@ class Request:
         try:
             extras = {name: self.body[name] for name in ("metadata", "ruleSet") if self.body.get(name)}
             is_partial = extras and not self.body.get("schema")
-            schema = Schema.from_json(latest.to_json() | extras if latest and is_partial else self.body)
+            base = latest and replace(latest, metadata="", rule_set="")  # registration inherits these
+            schema = Schema.from_json(base.to_json() | extras if base and is_partial else self.body)
             text_bytes = len(schema.text.encode())
         except ValueError as error:
             raise InvalidSchemaError(error) from None

@@ -39,7 +39,7 @@ def size_bytes(change: Change | None) -> int:
     match change:
         case Version():
             return _ENTRY_BYTES + text_bytes(change.subject) + change.schema.size_bytes
-        case SetConfig(_, dict()) | SetMode(_, str()) | Retire():
+        case SetConfig(_, dict()) | SetMode(_, str()) | Retire() | ClearSubject():
             return _ENTRY_BYTES + text_bytes(repr(change))
     return 0
 
@@ -68,6 +68,7 @@ class State:
         self.retired: dict[int, Retire] = {}
         self.retired_ids: dict[str, int] = {}
         self._other_keys: dict[bytes, dict[bytes, None]] = {}
+        self._cleared: dict[Place, ClearSubject] = {}
         self._sequence = -1
 
     def read(self, key: bytes | None, value: bytes | None, timestamp_ms: int = 0) -> Change | None:
@@ -98,11 +99,14 @@ class State:
         """Return the records that store changes, so that they also hold after compaction.
 
         A tombstone is repeated for each spelling of its key in the log, or the record would come back. The
-        highest id is reserved if another registry has deleted its schema.
+        highest id is reserved if another registry has deleted its schema. Confluent may have cleared
+        versions without tombstones, and those stay gone only while their subject's deletion is unchanged.
         """
+        subjects = {one.subject for one in changes if isinstance(one, DeleteSubject)}
+        purges = [Purge(*place) for place in list(self._cleared) if place[0] in subjects]
         is_unreserved = self.id_max and self.id_max not in self.schemas and self.id_max not in self.retired
         batch = [records.encode(Retire(self.id_max, ""))] if is_unreserved and changes else []
-        for key, value in map(records.encode, changes):
+        for key, value in map(records.encode, [*purges, *changes]):
             if value is None:
                 batch += [(other, None) for other in list(self._other_keys.get(key, ()))]
             batch.append((key, value))
@@ -125,6 +129,7 @@ class State:
                     for one in self.versions(name, deleted=True):
                         if one.deleted:
                             self._put((name, one.version), None)
+                            self._set(self._cleared, (name, one.version), ClearSubject(name))
             case Purge():
                 self._put((change.subject, change.version), None)
             case DeleteSubject(subject, last) if last is not None and subject in self.subjects:
@@ -164,6 +169,7 @@ class State:
         versions = dict(self.subjects.get(subject, {}))
         old = versions.get(number)
         self._set(versions, number, new)
+        self._set(self._cleared, place, None)
         if old is not None and (new is None or (new.id, new.schema) != (old.id, old.schema)):
             self._forget(place, old)
         if new is not None:
