@@ -112,6 +112,21 @@ def test_avro_names_a_branch_only_where_it_must(schema, data, printed):
     assert (parsed.decode(data), parsed.encode(printed)) == (printed, data)
 
 
+def test_avro_names_a_branch_if_trying_the_others_takes_too_long():
+    branches = ["null", "Add", "Not"]
+    tree = record("Add", left=["null", "Add", record("Not", left=branches, tag="string")], tag="int")
+    parsed, data = parse("AVRO", tree), b"\4" * 30 + b"\0" + b"\2x" * 30 + b"\2"
+    assert parsed.decode(data).count('"tag":"x"') == 30
+
+
+def test_avro_never_lets_a_decimal_that_exceeds_its_precision_become_a_string():
+    parsed = parse("AVRO", [{"type": "bytes", "logicalType": "decimal", "precision": 2}, "string"])
+    printed = parsed.decode(b"\0\4\x10\0")
+    assert printed == '{"@bytes":"4096"}'
+    with pytest.raises(DataError, match="does not fit precision"):
+        parsed.encode(printed)
+
+
 EVENTS = """syntax = "proto3"; package p; import "google/protobuf/timestamp.proto";
 message Order { int64 id = 1; map<string, string> labels = 2; float share = 3; optional bytes raw = 4;
   oneof pick { Kind kind = 5; Order next = 6; } repeated double rates = 7; google.protobuf.Timestamp at = 8;
@@ -185,6 +200,15 @@ def test_protobuf_without_indexes_or_behind_a_public_import_is_read():
         "PROTOBUF", 'syntax = "proto3"; import public "m.proto";', {"m.proto": proto("int32 a = 1;")}
     )
     assert wrapper.decode(b"\0\x08\x01") == '{"a":1}'
+
+
+def test_a_second_field_of_a_groups_type_moves_no_nested_message():
+    body = """optional group G = 1 {} optional G again = 2; map<int32, int32> m = 3;
+        message Z {} optional group H = 4 {}"""
+    parsed = parse("PROTOBUF", proto(body, "proto2"))
+    for stored in (parsed.canonical, parsed.normalized):
+        nested = parse("PROTOBUF", stored).file.message_type[0].nested_type
+        assert [one.name for one in nested] == ["G", "MEntry", "Z", "H"]
 
 
 def json_value(generator, depth):

@@ -250,14 +250,18 @@ class _Writer:
 
     def spelled(self, schema: Any, index: int, value: Any) -> Any:
         """Return the simplest JSON for a value that `encoded` writes to this branch of a union."""
-        name = _branch_name(schema.schemas[index])
-        for spelling in (value, {name: value}):
-            for at, content in self._tries(schema, spelling):
-                if at == index and content is value:
-                    return spelling
-                with suppress(DataError):
-                    self.encoded(schema.schemas[at], content, "$")
-                    break
+        branch = schema.schemas[index]
+        name = _branch_name(branch)
+        with suppress(RegistryError, ValueError):  # the budget is spent, or the decimal cannot be written
+            if decimal_scale(branch) is not None and any(one.type == "string" for one in schema.schemas):
+                _unscaled(branch, value)
+            for spelling in (value, {name: value}):
+                for at, content in self._tries(schema, spelling):
+                    if at == index and content is value:
+                        return spelling
+                    with suppress(DataError):
+                        self.encoded(schema.schemas[at], content, "$")
+                        break
         return {f"@{name}": value}
 
     def _union(self, schema: Any, value: Any, path: str, encoder: BinaryEncoder) -> bool:

@@ -139,7 +139,7 @@ class Printer:
             for field in run:
                 owner, _, name = field.type_name.rpartition(".")
                 own = implied.get(name) if owner.rpartition(".")[2] == message.name else None
-                if own is not None:
+                if own is not None and (own.options.map_entry or field.type == Field.TYPE_GROUP):
                     position = next(positions, written)
                     for nested in message.nested_type[written:position]:
                         yield from () if nested.name in implied else self._message(nested)
