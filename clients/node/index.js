@@ -142,9 +142,18 @@ function afterTest(test, broker, end) {
   }
   test.after(async () => {
     if (test.error) test.diagnostic(await reportOf(broker));
-    // node:test runs hooks in the order of their registration. The test's clients must close first.
-    test.after(end);
+    await end();
   });
+}
+
+/**
+ * node:test runs hooks in the order of their registration, and the test's clients must close first.
+ * @param {any} test @param {api.Broker} broker
+ */
+async function closeLast(test, broker) {
+  test.after(broker.close);
+  // That hook is skipped if an earlier one throws, and by Node.js 20.12. The signal follows all hooks.
+  test.signal.addEventListener("abort", () => broker.close().catch(() => {}));
 }
 
 /** @param {any} value */
@@ -233,7 +242,7 @@ async function run(broker, body, end) {
 const startBroker = async (/** @type {any} */ first = {}, /** @type {any} */ options = {}) => {
   if (!isTestContext(first)) return start(first);
   const broker = await start(options);
-  afterTest(first, broker, broker.close);
+  afterTest(first, broker, first.onTestFinished ? broker.close : () => closeLast(first, broker));
   return broker;
 };
 

@@ -66,7 +66,7 @@ def test_ci_go(clone, go):
 
 
 def test_ci_node(clone, node):
-    assert " pass 8\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
+    assert " pass 9\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
     assert " pass 2\n" in clone.shell("node --test node.test.mjs", node)
 
 

@@ -111,6 +111,21 @@ test("a failed test gets the report, its hooks still have the broker, and an ope
   for (const text of [/a-0: start 0/, /running: true/, /left: false/]) assert.match(output, text);
 });
 
+test("a hook that throws leaves no outage and no broker behind", () => {
+  const output = runScript(`let kafka;
+  test("fails", async (t) => {
+    kafka = await startBroker(t);
+    await kafka.use(t);
+    t.after(async () => {
+      console.log("running:", await kafka.call("is_running"));
+      throw new Error("failed");
+    });
+    await kafka.kill();
+  });
+  process.on("exit", () => console.log("left:", fs.existsSync(kafka.nodes[0].dataDir)));`);
+  for (const text of [/running: true/, /left: false/]) assert.match(output, text);
+});
+
 test("a missing or broken program is explained", () => {
   assert.match(runScript("startBroker()", { BARNABAS_BIN: "no-such" }), /cannot run no-such.*pipx install/);
   assert.match(runScript("startBroker()", { BARNABAS_BIN: "sh" }), /has exited \(\d+\): sh:/);
