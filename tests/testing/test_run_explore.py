@@ -26,12 +26,18 @@ def send(servers):
 
 USES_THE_VARIABLE = SEND + "send(os.environ['KAFKA_BOOTSTRAP_SERVERS'])"
 
-STARTS_ITS_OWN = f"""{SEND}
+OWN_SERVER = """
 import json, subprocess
 server = subprocess.Popen(["barnabas", "test-server"], stdin=-1, stdout=-1, text=True)
-print('{{"jsonrpc": "2.0", "id": 1, "method": "start"}}', file=server.stdin, flush=True)
-send(json.loads(server.stdout.readline())["result"]["bootstrap_servers"])
+
+def call(method, **params):
+    print(json.dumps(dict(jsonrpc="2.0", id=1, method=method, params=params)), file=server.stdin, flush=True)
+    return json.loads(server.stdout.readline())["result"]
+
+servers = call("start")["bootstrap_servers"]
 """
+
+STARTS_ITS_OWN = SEND + OWN_SERVER + "send(servers)"
 
 
 def shell(directory, command):
@@ -60,6 +66,20 @@ def test_a_finding_is_shown_with_a_command_that_replays_it(tmp_path, program):
     for line, code in ((replay, 1), (replay.replace("bug", "fixed"), 0)):
         replayed = shell(tmp_path, line)
         assert (replayed.returncode, "no request met" in replayed.stdout) == (code, False), replayed.stdout
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "call('recover', broker=1); call('reset', broker=1); send(servers)",
+        "import signal\ntry: send(servers)\nfinally: os.killpg(0, signal.SIGKILL)",
+    ],
+    ids=["an earlier test used the broker", "killed as by the time limit"],
+)
+def test_a_fault_hits_the_commands_own_broker(tmp_path, rest):
+    (tmp_path / "app.py").write_text(f"import os; os.setsid(){SEND}{OWN_SERVER}{rest}")
+    done = shell(tmp_path, "barnabas run --fault drop_response:Produce python app.py bug")
+    assert (done.returncode != 0, "no request met" in done.stdout) == (True, False), done.stdout
 
 
 def test_a_rerun_that_hangs_is_killed_with_its_children(tmp_path):

@@ -35,6 +35,11 @@ class Trial:
         if fault and fault.fixture in ("", fixture) and (fault.broker or 0) < len(nodes):
             self._rule = fault.install(kafka)
 
+    def keep_fault(self) -> None:
+        """Exempt the fault from `faults.clear`, because the trial spans all tests that share the broker."""
+        for _, state in self._rule._installed if self._rule else ():
+            state["is_kept"] = True
+
     def finish(self) -> bool:
         """Complete `seen`, and return whether the fault has hit."""
         for node in self._nodes:

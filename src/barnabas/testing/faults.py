@@ -113,4 +113,5 @@ class Faults:
 
     def clear(self) -> None:
         """Remove all rules."""
-        Rule([(node, state) for node in self._nodes() for state in list(node._rules.values())]).remove()
+        installed = [(node, state) for node in self._nodes() for state in list(node._rules.values())]
+        Rule([(node, state) for node, state in installed if "is_kept" not in state]).remove()

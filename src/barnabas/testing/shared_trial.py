@@ -42,9 +42,15 @@ class SharedTrial:
 
     @classmethod
     def join(cls) -> SharedTrial | None:
-        """Return the run that this process belongs to, if there is one and it has not ended."""
+        """Return the run that this process belongs to, if there is one and it has not ended.
+
+        This process then leaves the process group that the time limit kills, so that it can still record
+        that the fault hit a command which hangs.
+        """
         if not (directory := os.environ.get(VARIABLE)) or not os.path.isdir(directory):
             return None
+        with suppress(PermissionError):  # it leads a group of its own already
+            os.setsid()
         shared = cls(Path(directory))
         fcntl.flock(shared._results, fcntl.LOCK_SH)
         return shared
@@ -52,7 +58,8 @@ class SharedTrial:
     def add(self, kafka: _Kafka) -> None:
         """Count the requests to a started broker or cluster, and inject the run's fault."""
         text = self._fault_path.read_text()
-        self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None)
+        trial = self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None)
+        trial.keep_fault()
 
     def finish(self, kafka: _Kafka) -> None:
         """Record its result, before it is closed."""
