@@ -50,6 +50,8 @@ def test_pause_keeps_connections(broker):
         ({"security": "tls"}, ValueError, "SASL_SSL"),
         ({"sasl_mechanism": "PLAIN"}, ValueError, "needs security"),
         ({"config": {"listeners": "x"}}, ValueError, "cannot be set"),
+        ({"config": {" log.dirs": "/dev/null/x"}}, ValueError, "log.dirs cannot be set"),
+        ({"config": {"log.dirs=/dev/null/x": ""}}, ValueError, "log.dirs cannot be set"),
         ({"broker_config": {2: {}}}, ValueError, "unknown node id 2; use 1"),
         ({"broker_config": {1: {"node.id": 2}}}, ValueError, r"broker_config\[1\]: node.id cannot be set"),
         ({"broker_config": {1: {"num.io.threads": 1}}}, UserWarning, "no effect"),

@@ -88,7 +88,8 @@ class _OutageError(RuntimeError):
 
 def _broker_settings(name: str, given: object, reserved: Collection[str]) -> dict[str, Any]:
     config = arguments.configs(name, given)
-    if refused := config.keys() & reserved:
+    keys = {key.partition("=")[0].strip() for key in config}  # as the broker reads its overrides
+    if refused := keys.intersection(reserved):
         raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker")
     return config
 
