@@ -44,6 +44,11 @@ def shell(directory, command):
     return run("sh", "-c", command, cwd=directory, PATH=PATH)
 
 
+def wait_until_gone(pids):
+    for pid in pids.read_text().split():
+        wait_while(lambda pid=pid: run("ps", "-o", "stat=", "-p", pid).stdout.strip("ZNs \n"))
+
+
 @pytest.mark.parametrize(
     "program",
     [USES_THE_VARIABLE, pytest.param(STARTS_ITS_OWN, marks=pytest.mark.slow)],
@@ -90,8 +95,15 @@ def test_a_rerun_that_hangs_is_killed_with_its_children(tmp_path):
         1,
         True,
     )
-    for pid in (tmp_path / "pids").read_text().split():
-        wait_while(lambda pid=pid: run("ps", "-o", "stat=", "-p", pid).stdout.strip("Zs \n"))
+    wait_until_gone(tmp_path / "pids")
+
+
+def test_a_rerun_ends_when_the_exploration_is_killed(tmp_path):
+    (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
+    rerun = "sleep 100 & echo $! >pids; sleep 1; kill -9 $PPID; wait"
+    script = f"if test -e ran; then {rerun}; fi; touch ran; python app.py bug"
+    shell(tmp_path, f"barnabas run --explore sh -c '{script}'")
+    wait_until_gone(tmp_path / "pids")
 
 
 @pytest.mark.parametrize(

@@ -56,6 +56,17 @@ def _is_in_foreground() -> bool:
     return False
 
 
+@contextmanager
+def _guarding(group: int) -> Iterator[None]:
+    """Kill a process group if this process dies within the block, even by SIGKILL."""
+    command = ["/bin/sh", "-c", f"read -r _; kill -s KILL -- -{group}"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True) as guard:
+        try:
+            yield
+        finally:
+            guard.kill()
+
+
 def run_unattended(
     arguments: Sequence[str], variables: Mapping[str, str], timeout_s: float
 ) -> tuple[str | None, str]:
@@ -80,7 +91,8 @@ def run_unattended(
         except OSError as error:
             return f"cannot run {arguments[0]}: {error.strerror}", ""
         try:
-            code = _shell_code(child.wait(timeout_s))
+            with _guarding(child.pid):
+                code = _shell_code(child.wait(timeout_s))
             failure = f"exit code {code}" if code else None
         except subprocess.TimeoutExpired:
             failure = f"it did not finish within {timeout_s:.0f} s"
