@@ -33,7 +33,7 @@ _CASE_OF_ERROR: Final = {
 
 
 class FastFetch(Protocol):
-    """A parked fetch's way back to the fast path."""
+    """The fast path's hooks for a fetch that it parked."""
 
     def available_bytes(
         self,
@@ -42,10 +42,10 @@ class FastFetch(Protocol):
         watched: tuple[Partition, ...],
         positions: tuple[LogOffsetMetadata, ...],
     ) -> int:
-        """Return what it could read now (F26), or -1 if `reason_to_respond` must decide."""
+        """Return the bytes readable now (F26), or -1 if `reason_to_respond` must decide."""
 
     def complete(self, params: FetchParams, requests: Sequence[FetchPartition]) -> bool:
-        """Read again and respond. After False nothing has changed."""
+        """Read again and respond. Return False, with nothing changed, if the fast path declines."""
 
 
 class DelayedFetch(DelayedOperation):
@@ -139,7 +139,7 @@ class DelayedSessionFetch(DelayedFetch):
     __slots__ = ("_fetch_purgatory", "_followed", "_marks_seen", "_session")
 
     def follow(self, session: SessionPartitions, purgatory: Purgatory) -> None:
-        """Call once, before it waits in `purgatory` with the session among its keys."""
+        """Watch the session's quiet partitions too. Call once, before parking with the session as a key."""
         self._session = session
         self._fetch_purgatory = purgatory
         self._marks_seen = session.marks

@@ -163,7 +163,7 @@ class FastFetches:
         session: FetchSession | None,
         result: Read,
     ) -> None:
-        """Send a response of `read`, and note in the session what the client then knows (F37)."""
+        """Send the response of `read`, and record in the session which offsets were sent (F37)."""
         assert result.parts is not None
         self.paths[None] += 1
         if params.is_from_follower:
@@ -194,7 +194,7 @@ def _prepare(
 
 
 class ParkedFastFetch(PendingFetch):
-    """A fetch that the extension has read once. What it cannot complete, `PendingFetch.respond` does."""
+    """A fetch that the fast path parked. `PendingFetch.respond` completes it if the extension declines."""
 
     __slots__ = ("_fast",)
 

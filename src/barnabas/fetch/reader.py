@@ -149,7 +149,7 @@ class FetchReader:
         return results, records_bytes, urgent
 
     def wait_for_downloads(self, params: FetchParams, results: Sequence[FetchPartitionResult]) -> None:
-        """Give an empty fetch of remote offsets the broker's wait instead of its own, as Kafka does."""
+        """Make an empty fetch of remote offsets wait for `remote.fetch.max.wait.ms`, as Kafka does."""
         for result in results:
             if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
                 params.max_wait_ms = self.remote_wait_ms

@@ -64,7 +64,7 @@ def serve_fetch(
         with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
         session, error = sessions.resume(request.session_id, request.session_epoch, uses_topic_ids=with_ids)
         if session is None:
-            # This is how clients learn of an eviction, so it is no warning.
+            # Clients learn of an eviction this way, so it is not a warning.
             _log.debug(
                 "%s: session %d epoch %d: %s", context, request.session_id, request.session_epoch, error.name
             )
@@ -95,7 +95,7 @@ def serve_fetch(
         respond = context.log_entry.telling(respond)
     connection = context.connection
     fetches.fetch(params, fetch.readable, respond, connection)
-    if params.cold_tries:  # no long poll yet, and a client that has closed its sending half still reads
+    if params.cold_tries:  # not parked yet, and a half-closed client still reads
         connection.outlives_peer, params.when_parked = True, connection.end_with_peer
 
 

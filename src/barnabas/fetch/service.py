@@ -312,7 +312,7 @@ class FetchService:
         return self._purgatory.complete_owner(owner, FetchReason.NEXT_REQUEST)
 
     def settle(self, session: SessionPartitions, outcome: FetchOutcome) -> None:
-        """Note that the client receives `outcome`: skip its idle partitions until they change (F37)."""
+        """Make the idle partitions of a response quiet, so they are skipped until they change (F37)."""
         if len(outcome.results) > INLINE_FETCH_PARTITIONS_MAX:
             self._replicas.steps.run(self._settle_in_steps(session, outcome))
         else:

@@ -130,7 +130,7 @@ class FetchSessionCache:
     def make_partition_room(self, count: int, privileged: bool, now_ms: int) -> bool:
         """Return whether `count` more partitions fit in the cache, after evicting idle sessions."""
         excess = sum([shard.partition_count for shard in self._shards]) + count - SESSION_PARTITIONS_MAX
-        excess -= SESSION_PARTITIONS_MAX // 4 if privileged else 0  # consumers cannot crowd out followers
+        excess -= SESSION_PARTITIONS_MAX // 4 if privileged else 0  # extra room for followers
         for shard in self._shards:
             while excess > 0 and (size := shard.evict_unused(now_ms)) is not None:
                 excess -= size

@@ -28,7 +28,7 @@ from barnabas.timing.purgatory import DelayedOperation
 _log = logging.getLogger(__name__)
 
 _READS_MAX: Final = 128
-"""Partitions read for one response; the session rotates them, so none is starved."""
+"""Partitions read for one response. The session rotates them, so none is starved."""
 
 _CHECKED_BYTES_MAX: Final = 1024 * 1024
 """Limits a read whose cost grows with its length, since little of it may be acquired."""
@@ -106,7 +106,7 @@ class Delivery:
         self._respond(self._results + [Delivered(*one) for one in self._repeated.items()])
 
     def attempt(self, *, is_last: bool) -> bool:
-        """Acquire what can be acquired now and return whether to stop waiting."""
+        """Acquire the available records, and return whether the wait is over."""
         if not self._session.is_open:
             return True
         params = self._params

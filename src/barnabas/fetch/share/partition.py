@@ -35,7 +35,7 @@ _OUTDATED: Final = (ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.FENCED_STATE_EPOCH,
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareContext:
-    """What share partitions work with.
+    """The dependencies that all share partitions use.
 
     Attributes:
         persist: `Persister.call` of the share coordinator.

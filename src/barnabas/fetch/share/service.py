@@ -85,7 +85,7 @@ class ShareService:
         return session
 
     def has_room(self, count: int) -> bool:
-        """Return whether the sessions may have so many more partitions."""
+        """Return whether the sessions have room for `count` more partitions."""
         count += sum([len(one.partitions) for group in self._sessions.values() for one in group.values()])
         return count + sum(map(len, self.partitions.values())) <= SHARE_SESSION_PARTITIONS_MAX
 
@@ -159,6 +159,6 @@ class ShareService:
         return partition
 
     def partitions_changed(self) -> None:
-        """Unload what this broker no longer leads."""
+        """Unload the share partitions that this broker no longer leads."""
         for share in [one for group in self.partitions.values() for one in group.values() if one.check()]:
             self._unload(share)
