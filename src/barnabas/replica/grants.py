@@ -163,7 +163,7 @@ class Grant:
         return None
 
     def take_back(self) -> None:
-        """Remove what was written after the end of the segment. If that fails, recovery decides about it."""
+        """Truncate the bytes written after the segment's end. If that fails, recovery handles them."""
         with suppress(OSError):
             self.segment.leased.file.truncate(self.segment.size)
 

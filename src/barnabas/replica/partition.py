@@ -114,7 +114,6 @@ class Partition:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this broker leads it."""
         return self.leader_id == self.local_id
 
     # Leadership
@@ -278,7 +277,7 @@ class Partition:
         return has_cut
 
     def _set_high_watermark(self, offset: int) -> None:
-        """Its position is looked up when a consumer needs it."""
+        """Set the high watermark. Its position is looked up when a consumer needs it."""
         self.log.watch.advanced()
         self._high_watermark = LogOffsetMetadata(offset)
         self.log.high_watermark_advanced(offset)

@@ -283,7 +283,7 @@ class ReplicaManager:
             self._wake(partition, True)
 
     def appended(self, partition: Partition) -> None:
-        """Wake what waits for a partition that the fast path has appended to."""
+        """Wake the delayed operations of a partition that the fast path has appended to."""
         partition.log.watch.advanced()
         self._wake(partition, not partition.replica_set.followers)
 

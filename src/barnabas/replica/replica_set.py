@@ -96,7 +96,7 @@ class ReplicaSet:
         return min([own, *(follower.log_start_offset for follower in live)])
 
     def credit_idle(self, end: int, until_ms: int) -> None:
-        """Count ISR members at the log end as caught up until then: their sessions skip an idle partition."""
+        """Count ISR members at the log end as caught up until `until_ms`: sessions skip idle partitions."""
         for follower in self.followers.values():
             if follower.log_end_offset == end and follower.replica_id in self.isr:
                 follower.last_caught_up_ms = until_ms
