@@ -37,10 +37,10 @@ REQUESTS_PER_TURN_MAX = 32
 """Pipelined requests of one connection that a loop iteration serves, unless they take longer than STEP_US."""
 
 GATHERED_RESPONSES_MAX = 16
-"""Connections whose small responses wait before the first of them is sent."""
+"""The most connections whose small responses are held before all are sent."""
 
 FRAME_OVERHEAD_BYTES = 400
-"""The objects around a waiting frame; one read can hold thousands of frames."""
+"""Object overhead of a waiting frame; one read can hold thousands of frames."""
 
 LINGER_READS_MAX = 16
 """Reads that discard a peer's last bytes before an orderly close."""
@@ -74,7 +74,7 @@ class InputState(Enum):
     READY = auto()
     """The next loop iteration, in which a request is delivered or announced."""
     BLOCKED = auto()
-    """The response to a request in flight, behind which a whole request waits."""
+    """The response to the request in flight. A complete request is waiting after it."""
     PAUSED = auto()
     """`resume`."""
 
@@ -497,7 +497,7 @@ class Connection:
     # Scheduling
 
     def _process(self) -> None:
-        """Send queued output, then deliver waiting requests within this iteration's share."""
+        """Send queued output, then deliver waiting requests up to this iteration's limit."""
         if self._is_processing:
             return
         self._is_processing = True
@@ -536,7 +536,7 @@ class Connection:
             self.request_failed(error)
 
     def _settle(self) -> None:
-        """Close if nothing is left to do. Otherwise arrange to be called for whatever comes next."""
+        """Close if nothing is left to do. Otherwise update the poll interest and schedule pending work."""
         if self._is_processing or not self.is_open:
             return
         input_state, output_state = self.input_state, self._output.state
@@ -568,7 +568,7 @@ class Connection:
         return EPOLLRDHUP if self._is_abandoned_without_peer() else 0
 
     def _is_abandoned_without_peer(self) -> bool:
-        """Return whether the peer's disconnect makes the requests in flight, and those after, pointless."""
+        """Return whether a disconnect cancels the requests in flight and those after them."""
         return self.requests_in_flight > 0 and not self.outlives_peer and not self._is_paused
 
     def _watch(self, interest: int) -> None:
@@ -582,14 +582,14 @@ class Connection:
             self._loop.advance_soon(self)
 
     def _wake(self) -> None:
-        """Continue after a wait that was not the peer's, and so is not its idle time."""
+        """Resume after a wait on the broker's side, which does not count as idle time."""
         self.active_ms = self._loop.now_ms
         self._schedule()
 
     # Closing
 
     def _finish(self) -> None:
-        """Close in such a way that the last response arrives."""
+        """Close gracefully, so that the last response arrives."""
         if self._output.buffer:
             self._schedule()
             return

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from barnabas.net.connection import Connection
 
 TASK_BYTES_MIN = 64 * 1024
-"""The least that the unfinished work of a closed connection counts as."""
+"""The minimum size counted for the unfinished tasks of a closed connection."""
 
 
 class ConnectionMemory:
@@ -38,7 +38,7 @@ class ConnectionMemory:
             self.count()
 
     def request_done(self, requests_in_flight: int) -> None:
-        """Stop counting one request's share of what these requests hold."""
+        """Release one request's share of the memory held by all requests in flight."""
         self._request_bytes -= self._request_bytes // requests_in_flight
         self.count(is_new=self._login_from is None)
 

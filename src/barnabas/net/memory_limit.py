@@ -31,7 +31,7 @@ class MemoryLimit:
         self._name = name
         self._now_ms = now_ms
         self._throttle = throttle
-        self._held: dict[Holder, tuple[int, int]] = {}  # bytes, and since when
+        self._held: dict[Holder, tuple[int, int]] = {}  # bytes held, and since when
 
     def note(self, holder: Holder, size_bytes: int, *, is_new: bool = False) -> None:
         """Record what a holder has now. This may evict any holder, that one too.

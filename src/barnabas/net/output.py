@@ -215,7 +215,7 @@ class OutputQueue:
         self._reading = self._resume = None
 
     def doubt(self) -> None:
-        """Forget what was in the page cache, because it may have been evicted."""
+        """Forget which bytes were in the page cache, because they may have been evicted."""
         self._warm_end = 0
 
     def flush(self, share_bytes: int) -> tuple[Progress, int]:
