@@ -67,7 +67,7 @@ class Admission:
     # Controllers that were reset or restored
 
     def lost_metadata(self, *, has_position: bool, deleted_topic_ids: Collection[bytes]) -> str | None:
-        """Return why the controllers know less than this broker did, if its logs are at stake.
+        """Return evidence that the controllers have lost metadata, if this broker has logs at risk.
 
         Args:
             has_position: whether their metadata log has the record at `position`, as far as can be seen.
@@ -100,9 +100,9 @@ class Admission:
     # Directories that are empty, incomplete or restored
 
     def lost_replicas(self) -> dict[TopicPartition, str]:
-        """Return the replicas that the controller could elect although they may lack records, with why.
+        """Return the replicas that could be elected although they may lack records, with the reason.
 
-        Call while this broker is fenced: from then on it cannot become the last leader of any other.
+        Call while this broker is fenced, so that it cannot become the last leader of another partition.
         """
         lost = {}
         for topic, partition in all_partitions(self._image):
@@ -129,7 +129,7 @@ class Admission:
         }
         if not at_risk:
             return None
-        # First what other brokers could still lose, and users' topics before the many internal partitions.
+        # List replicated partitions first, and user topics before the many internal partitions.
         keys = sorted(at_risk, key=lambda key: (key.topic.startswith("__"), len(at_risk[key].replicas) == 1))
         for start in range(_NAMES_MAX, len(keys), _NAMES_MAX):
             _log.warning("also without a live in-sync replica: %s", _names(keys[start : start + _NAMES_MAX]))

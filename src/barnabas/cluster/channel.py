@@ -148,7 +148,7 @@ class Channel:
         self._is_expiring = True
 
     def _renew(self) -> None:
-        """Replace a connection whose SASL session is about to end, once its responses have arrived."""
+        """Replace a connection whose SASL session is about to expire, once its responses have arrived."""
         if self._requests and self._link and self._address and not self._conversation.in_flight:
             self._link.close()
             self._connect(self._address)

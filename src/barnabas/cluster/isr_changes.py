@@ -70,13 +70,13 @@ class IsrChanges:
     # When to propose
 
     def partition_changed(self, partition: Partition) -> None:
-        """End the recovery after an unclean election, since the ISR cannot grow before (R8)."""
+        """Report recovery after an unclean election. The ISR cannot expand until then (R8)."""
         known = self._image.partition(partition.topic, partition.partition)
         if known and known.leader_recovery_state and _leads(partition) and not partition.replica_set.proposed:
             self._propose(partition, partition.replica_set.isr)
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """A fenced broker or a lower min.insync.replicas can release a high watermark."""
+        """Recheck high watermarks: a fenced broker or a lower min.insync.replicas can advance them."""
         self._count(delta)
         if delta.brokers_changed or delta.configs_changed:
             for partition in filter(_leads, self._replicas.partitions):
@@ -94,7 +94,7 @@ class IsrChanges:
         replica_set = partition.replica_set
         if replica_set.proposed or not partition.may_join_isr(follower) or not self._is_eligible(follower):
             return
-        # Below min.insync.replicas the high watermark stands still, so reaching it proves nothing.
+        # Below min.insync.replicas the high watermark does not advance, so reaching it proves nothing.
         if not partition.is_under_min_isr or self._is_caught_up(follower, partition.log.log_end_offset):
             self._propose(partition, (*replica_set.isr, follower.replica_id))
 
@@ -183,7 +183,7 @@ class IsrChanges:
             code = ErrorCode.REQUEST_TIMED_OUT if result is None else result.error_code
             self.failures += bool(code)
             if not _leads(partition) or partition.partition_epoch != proposal.partition_epoch:
-                continue  # the metadata came first
+                continue  # newer metadata has superseded the proposal
             if code in _NOT_APPLIED or (
                 result and not code and result.partition_epoch == proposal.partition_epoch
             ):

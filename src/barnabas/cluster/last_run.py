@@ -22,7 +22,7 @@ FILE_NAME: Final = ".barnabas-last-run"
 
 
 class MetadataPosition(NamedTuple):
-    """A committed metadata record. Its timestamp, -1 if unknown, tells two histories apart."""
+    """A committed metadata record. Its timestamp, -1 if unknown, distinguishes two histories."""
 
     offset: int = -1
     timestamp: int = -1
@@ -43,7 +43,7 @@ class LastRun:
 
 
 def read_last_run(directory: LogDirectory) -> LastRun:
-    """Return the file's content. One that is missing or corrupt proves nothing."""
+    """Return the file's content, or an empty LastRun if it is missing or corrupt."""
     try:
         fields = json.loads(bytes(read_entries(directory.disk, f"{directory.path}/{FILE_NAME}")))
         return LastRun(
@@ -76,7 +76,7 @@ class LastRunWriter:
         *,
         now_in: Iterable[LogDirectory] | None = None,
     ) -> None:
-        """Write in the background, or before returning to the directories `now_in`."""
+        """Write to all directories in the background, or synchronously to those in `now_in`."""
         run = LastRun(
             incarnations=list(map(uuid_text, incarnations)), broker_epoch=broker_epoch, position=position
         )

@@ -29,11 +29,11 @@ _log = logging.getLogger(__name__)
 
 _UNCLEAN_ELECTIONS: Final = "unclean.leader.election.enable"
 _PAUSE_MS: Final = 500
-"""After each request to the controller: for the metadata to arrive, and to limit retries."""
+"""Backoff after each controller request, for the metadata to arrive and to limit retries."""
 
 
 class LossConsent:
-    """What operators have accepted for the partitions of one broker."""
+    """The data loss that operators have accepted for one broker's partitions."""
 
     def __init__(self, controller: RemoteController, partitions: HostedPartitions, node_id: int) -> None:
         self._image = controller.image
@@ -48,7 +48,7 @@ class LossConsent:
     # What a follower may discard
 
     def accepts_any_loss(self, partition: Partition) -> bool:
-        """Return whether the topic allows unclean elections, or this or the leader has --accept-data-loss."""
+        """Return whether unclean elections are allowed, or this broker or the leader accepts data loss."""
         return partition.log.config.unclean_leader_election_enable or any(
             self._has_feature(one, ACCEPTS_DATA_LOSS) for one in (partition.leader_id, self._node_id)
         )
@@ -68,7 +68,7 @@ class LossConsent:
         return max(covering, key=lambda one: (one.leader_epoch, one.end_offset), default=None)
 
     def _ask(self) -> None:
-        """Only the controller knows whether its own file allows unclean elections."""
+        """Ask the controller which topics allow unclean elections; only it knows its static config."""
         asked = {one: _all_replicas(one) for one in self._unasked}
         self._unasked, self._is_asking = {}, bool(asked)
 
@@ -97,14 +97,14 @@ class LossConsent:
     # What is stored
 
     def partition_changed(self, partition: Partition) -> None:
-        """Keep what --accept-data-loss allowed, for replicas that return after a restart without it."""
+        """Record the loss that --accept-data-loss allowed, for replicas that return after it is unset."""
         replica_set = partition.replica_set
         is_alone = partition.is_leader and len(replica_set.isr) == 1 < len(replica_set.replicas)
         if is_alone and self._has_feature(self._node_id, ACCEPTS_DATA_LOSS):
             self._elections.accept((partition.topic_id, partition.partition), _all_replicas(partition))
 
     def store(self) -> None:
-        """Store new consent and delete spent decisions, as far as that is this broker's job."""
+        """Store new consent and delete obsolete decisions, where this broker is responsible."""
         if self._is_storing:
             return
         configs = [
@@ -159,7 +159,7 @@ class LossConsent:
         return replace(loss, end_offset=max(0, end_offset))
 
     def _is_responsible(self, state: PartitionImage | None) -> bool:
-        """The leader is, if it can. Otherwise the first active broker that can."""
+        """The leader stores the consent if it has the feature; otherwise the first active broker that has."""
         if state is not None and self._has_feature(state.leader, STORES_CONSENT):
             return state.leader == self._node_id
         brokers = self._image.brokers.values()

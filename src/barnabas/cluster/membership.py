@@ -78,11 +78,11 @@ class Membership:
 
     @property
     def is_fenced(self) -> bool:
-        """Whether the controller keeps leaderships away from this broker."""
+        """Whether this broker is fenced, or its registration is not in the image yet."""
         return not self.is_in_image or self._observer.image.brokers[self._node_id].fenced
 
     def previous_session_has_ended(self) -> bool:
-        """Return whether no process is active under this node id; if one is, that is the obstacle."""
+        """Return whether no process is active under this node id. If one is, set `obstacle`."""
         before = self._observer.image.brokers.get(self._node_id)
         if before is not None and not before.fenced:
             self._note_obstacle(ErrorCode.DUPLICATE_BROKER_REGISTRATION)
@@ -181,7 +181,7 @@ class Membership:
         self._heartbeat_now()
 
     def directories_offline(self, log_dirs: Sequence[bytes]) -> None:
-        """Report failed log directories (KIP-858). If that is impossible, stopping frees their partitions."""
+        """Report failed log directories (KIP-858). If that times out, shut down to free their partitions."""
         self._offline_dirs = list(log_dirs)
         self._unreported_failure = self._unreported_failure or self._call_later(
             self._settings.integer("log.dir.failure.timeout.ms"),

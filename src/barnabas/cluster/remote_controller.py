@@ -92,7 +92,7 @@ class RemoteController:
         return self._settings.integer("num.partitions")
 
     def create_topics(self, creations: Sequence[TopicCreation]) -> list[TopicCreationResult]:
-        """Request the topics. A valid one is UNKNOWN_TOPIC_OR_PARTITION for now, on which clients retry."""
+        """Request the topics. Valid ones get UNKNOWN_TOPIC_OR_PARTITION meanwhile, so clients retry."""
         results, topics = [], []
         for creation in creations:
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -135,7 +135,7 @@ class RemoteController:
             ],
         )
 
-    # Configs: only checked here. `handlers/forwarding.py` sends on what passes.
+    # Configs are only validated here. `handlers/forwarding.py` forwards the valid ones.
 
     def alter_configs(self, resources: Sequence[ResourceAlteration], **_: bool) -> list[ResourceResult]:
         return plan_resources(resources, self._config_context(), replace_all=True)[1]

@@ -41,7 +41,7 @@ _METADATA_IN_TRANSIT: Final = (
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.INCONSISTENT_TOPIC_ID,
 )
-"""Normal while the two brokers have applied different amounts of metadata."""
+"""Expected while the two brokers are at different metadata offsets."""
 
 Key = tuple[bytes, int]
 
@@ -183,7 +183,7 @@ class ReplicaFetcher:
                 continue
             log = one.partition.log
             if log.durability.held is not None:
-                self._call_later(1, self._fetch)  # a fetch would acknowledge what flush.messages still syncs
+                self._call_later(1, self._fetch)  # a fetch would acknowledge unsynced records
                 return
             one.requested = log.log_end_offset
             named[key[0]].append(
@@ -270,7 +270,7 @@ class ReplicaFetcher:
         self._fetch()
 
     def _prepare_write(self, one: Following) -> Steps[None]:
-        """Do on worker threads the syncs that the log would otherwise do before it takes an offset."""
+        """Run the syncs that precede an append on worker threads, so that the append does not block."""
         log, logs = one.partition.log, self._replicas.logs
 
         def is_wanted() -> bool:
@@ -302,7 +302,7 @@ class ReplicaFetcher:
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
 
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
-        """Cut the log, unless the leader lacks committed records and nobody has accepted that (R21)."""
+        """Truncate the log, unless that would discard committed records without consent (R21)."""
         partition, leader = one.partition, self._leader_id
         # Compaction can remove a whole epoch from the leader, which moves the cut but loses nothing.
         lost_from = leader_end_offset if partition.log.config.compact else offset
@@ -399,7 +399,7 @@ class ReplicaFetcher:
         return found
 
     def _keeps_failing(self, one: Following) -> bool:
-        """Note a failure; return whether they have lasted long enough to cost a place in the ISR."""
+        """Record a failure; return whether failures have lasted longer than `replica.lag.time.max.ms`."""
         now_ms = self._replicas.clock.monotonic_ms()
         if one.failing_since_ms is None:
             one.failing_since_ms = now_ms

@@ -80,7 +80,7 @@ class ReplicaFetchers:
         self._throttle.count(partition.topic, partition.partition, size_bytes)
 
     def close(self) -> None:
-        """Stop all fetching for good."""
+        """Stop all fetchers permanently."""
         self._is_closed = True
         for fetcher in self._fetchers.values():
             fetcher.close()

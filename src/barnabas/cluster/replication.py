@@ -58,7 +58,7 @@ class Replication:
         self._consent.partition_changed(partition)
 
     def metadata_changed(self, delta: MetadataDelta) -> set[PartitionId]:
-        """Return the replicas that step aside or return, whose directory must be reported again."""
+        """Return the replicas that `cluster recover` took offline or released, which must be reported."""
         self.isr_changes.metadata_changed(delta)
         self._consent.store()
         before, self._stepped_aside = self._stepped_aside, self._find_stepped_aside()

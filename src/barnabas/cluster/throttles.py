@@ -52,7 +52,7 @@ class ReplicationThrottle:
         return "*" in listed or f"{partition}:{self._node_id}" in listed
 
     def wait_ms(self, partition: Partition, follower_id: int) -> int:
-        """Return how long to copy nothing of a partition to a follower."""
+        """Return how long replication of a partition to a follower is throttled."""
         replicas = partition.replica_set
         if self._bucket is None or follower_id in replicas.isr or follower_id in replicas.proposed:
             return 0

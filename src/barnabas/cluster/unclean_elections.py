@@ -33,11 +33,11 @@ class UncleanElections:
             self.latest[partition] = loss
 
     def prepare(self, entries: Sequence[LogRecord]) -> None:
-        """Look at whole batches before the replay: a registration can follow the election it caused."""
+        """Scan the batches before replay, because a registration can follow the election that it caused."""
         self._distrusted = set(_registrations(entries))
 
     def note(self, entry: LogRecord, image: MetadataImage) -> None:
-        """Look at a record before it is applied to the image."""
+        """Inspect a record before it is applied to the image."""
         assert entry.record is not None
         if entry.record.type_name == "PartitionChangeRecord":
             self._note_change(entry.record.message, entry.timestamp, image)
@@ -62,7 +62,7 @@ class UncleanElections:
         if not is_outsider and key not in self.latest:
             return
         after = merge_partition(before, change)
-        # A reassignment can also make an outsider the leader, in the record that adds it to the ISR.
+        # A reassignment can also elect a replica outside the ISR, in the record that adds it.
         if not is_outsider or after.leader_recovery_state != RECOVERING:
             if has_full_isr(after):
                 self.latest.pop(key, None)
