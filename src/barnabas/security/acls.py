@@ -69,7 +69,7 @@ class AclFilter(NamedTuple):
         """Return the filter of a request.
 
         Raises:
-            ApiError: INVALID_REQUEST for a number that stands for nothing.
+            ApiError: INVALID_REQUEST for an unknown enum value.
         """
         found = cls(*[getattr(message, name) for name in cls._fields])
         check_known("resource type", found.resource_type_filter, (ANY, *Resource))
@@ -114,6 +114,6 @@ class AclFilter(NamedTuple):
 
 
 def check_known(what: str, number: int, known: Iterable[int]) -> None:
-    """Raise INVALID_REQUEST unless the number is one of those known."""
+    """Raise INVALID_REQUEST unless `number` is in `known`."""
     if number not in tuple(known):
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Invalid {what} {number}")

@@ -72,7 +72,7 @@ class Authorizer:
         self._cached += 1
 
     def reserve(self, count: int) -> None:
-        """Empty the cache unless so many more entries fit."""
+        """Clear the cache unless `count` more entries fit."""
         if self._cached + count > _CACHED_MAX:
             self._clear()
 

@@ -1,4 +1,4 @@
-"""Reads what an identity provider publishes. It blocks, so the broker calls it on a worker thread."""
+"""Downloads from an identity provider. Calls block, so the broker makes them on a worker thread."""
 
 import ssl
 from collections.abc import Mapping

@@ -42,7 +42,7 @@ class LoginModule:
     name: str
     options: dict[str, str] = field(repr=False)
     needs_quotes: list[str] = field(default_factory=list, compare=False)
-    """The places of option names and values that Java reads only in double quotes."""
+    """The positions of option names and values that Java accepts only in double quotes."""
 
 
 def parse_jaas(text: str) -> LoginModule:

@@ -117,7 +117,7 @@ class KeySet:
         self._is_busy = False
 
     def refresh_every(self, interval_ms: int) -> None:
-        """Download now and then periodically, which is how withdrawn keys stop being accepted."""
+        """Download now and then periodically, so that revoked keys stop being accepted."""
 
         def again() -> None:
             self._backoff_ms = self._backoff_min_ms
@@ -129,7 +129,7 @@ class KeySet:
         start()
 
     def refresh(self, done: Callable[[], None]) -> Cancel:
-        """Call `done` after a download that has not started yet, unless the result is called first."""
+        """Call `done` after a download that has not started yet. Return a function that cancels this."""
         waiting, ticket = self._waiting, object()
         waiting[ticket] = done
         if not self._is_busy:
@@ -207,7 +207,7 @@ class TokenValidator:
             )
         except jwt.MissingRequiredClaimError as error:
             raise AuthenticationError(f"the token has no {error.claim} claim") from None
-        except _MALFORMED as error:  # the library's texts can quote parts of the token
+        except _MALFORMED as error:  # PyJWT's messages can quote parts of the token
             raise AuthenticationError(f"the token is not valid ({type(error).__name__})") from None
         if name := self._malformed_claim(claims):
             raise AuthenticationError(f"the token's {name} claim is not valid")

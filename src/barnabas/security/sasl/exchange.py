@@ -32,7 +32,7 @@ class ServerExchange(ABC):
     failure: str | None = None
 
     def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:  # noqa: ARG002
-        """Call `done` when `evaluate` has what it needs for this message. A wait returns how to cancel it."""
+        """Call `done` once `evaluate` can run without waiting. If that is later, return a cancel function."""
         done()
         return None
 
@@ -49,7 +49,7 @@ def check_mechanism(key: str, mechanism: str) -> None:
 
 
 def check_authorization_id(requested: str | None, user: str) -> None:
-    """Raise AuthenticationError if a client wants to act as somebody else."""
+    """Raise AuthenticationError if the authorization id differs from the user name."""
     if requested and requested != user:
         raise AuthenticationError("Authentication failed: the authorization id must equal the user name")
 

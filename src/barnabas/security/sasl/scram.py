@@ -47,7 +47,7 @@ class Scram(NamedTuple):
     def record(
         self, user: str, salted: bytes, salt: bytes, iterations: int
     ) -> "messages.UserScramCredentialRecord":
-        """Return what the server stores."""
+        """Return the credential record that the server stores."""
         return messages.UserScramCredentialRecord(
             name=user,
             mechanism=self.number,
