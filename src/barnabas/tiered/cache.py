@@ -38,7 +38,7 @@ class Entry:
 
 @dataclass(kw_only=True, eq=False)
 class DownloadCache:
-    """For the event loop's thread.
+    """A download cache, used only from the event loop.
 
     Attributes:
         capacity: for the sizes of all entries. One larger entry is admitted when it is alone.
@@ -68,7 +68,7 @@ class DownloadCache:
     def get(
         self, key: Hashable, size: int, load: Callable[[], Any], wake: Callable[[], None]
     ) -> Entry | None:
-        """Return a finished entry. Otherwise request it if the queue has room, and call `wake` at its end."""
+        """Return a finished entry, or queue its download if there is room and call `wake` when it ends."""
         entry = self.entries.pop(key, None)
         if entry is not None:
             self.entries[key] = entry
@@ -94,7 +94,7 @@ class DownloadCache:
         return self.entries.get(key)
 
     def finish(self, entry: Entry) -> None:
-        """Allow an entry's eviction. A failed one goes as soon as all current waiters have seen it."""
+        """Allow an entry's eviction. A failed one is evicted once its current waiters have seen it."""
         entry.protected_until_ms = 0
         if entry.error is not None:
             self.call_later(1, lambda: self._evict(entry))

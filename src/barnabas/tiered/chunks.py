@@ -1,4 +1,4 @@
-"""Cutting a local segment into chunks, and turning a downloaded chunk into a file. For worker threads."""
+"""Splits local segments into chunks, and stores downloaded chunks as files. Runs on worker threads."""
 
 import os
 import tempfile
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 def _releasing_gil(batches: Iterable[T]) -> Iterator[T]:
-    """Without this, the event loop would wait 5 ms for the GIL during a walk over small batches."""
+    """Release the GIL regularly, or the event loop would wait 5 ms for it during a scan of small batches."""
     for number, batch in enumerate(batches, 1):
         yield batch
         if not number % _BATCHES_PER_GIL_RELEASE:
@@ -59,7 +59,7 @@ def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> 
 
 
 class CachedChunk:
-    """A chunk in a file without a name, which no crash can leave behind, and a sparse index of it."""
+    """A chunk and its sparse index. The file is unlinked, so a crash cannot leave it behind."""
 
     def __init__(self, content: Buffer, directory: str, page_cache: PageCache) -> None:
         self.size = len(content)

@@ -67,7 +67,7 @@ class PartitionObjects:
                 raise CorruptObjectError(f"{self._manifest_key(known.sequence)} is missing")
             return known
         if not sequence:
-            # Starting a new chain would make garbage of them.
+            # A new chain would cause the existing segments to be deleted.
             if self._store.children(f"{self.prefix}segments/"):
                 raise CorruptObjectError(f"{self.prefix} has segments, but its manifests are missing")
             return Manifest()
@@ -85,7 +85,7 @@ class PartitionObjects:
         """
         self._store.put(self._manifest_key(manifest.sequence), manifest.encode(), exclusive=True)
         names = self._store.children(f"{self.prefix}manifests/")
-        # The name is also free if the chain has moved on so far that it was deleted again.
+        # The write also succeeds if a manifest with this number was already superseded and deleted.
         if _newest(names) != manifest.sequence:
             raise ObjectExistsError(f"{self._manifest_key(manifest.sequence)} is superseded")
         for name in names:
@@ -94,7 +94,7 @@ class PartitionObjects:
                 self._store.delete(f"{self.prefix}manifests/{name}")
 
     def sweep(self, manifest: Manifest) -> int:
-        """Delete what a committed manifest proves to be expired or unfinished; return how many segments."""
+        """Delete the segments that a committed manifest proves expired or unfinished; return their count."""
         listed, deleted = {f"{segment.name}/" for segment in manifest.segments}, 0
         for name in self._store.children(f"{self.prefix}segments/"):
             found = SEGMENT_NAME.fullmatch(name)

@@ -37,7 +37,7 @@ def _api_error(error: Exception) -> ApiError:
 
 
 class RemoteLog:
-    """Serves what a partition's task has found in the store."""
+    """Serves reads from the remote segments that a partition's task has loaded."""
 
     def __init__(self, task: PartitionTask) -> None:
         self.task = task
@@ -83,7 +83,7 @@ class RemoteLog:
     # Fetches
 
     def _locate(self, offset: int) -> tuple[SegmentIndex, Chunk, Entry] | None:
-        """Return the first chunk that reaches an offset; None if compaction once removed all the rest."""
+        """Return the first chunk that reaches an offset; None if compaction removed all later records."""
         chunks, lookups = self._context.chunks, self._context.lookups
         while offset < self._log.local_log_start_offset:
             segment = self._segment_at(offset)

@@ -93,7 +93,7 @@ class PartitionTask:
         }
 
     def expire_before(self, offset: int) -> None:
-        """Have the next round commit a log start, unless the partition changes first."""
+        """Make the next round commit this log start offset, unless the partition changes first."""
         self._expired = self._state(), offset
 
     def _state(self) -> object:
@@ -271,7 +271,7 @@ class PartitionTask:
             self.replica.last_stable_offset_metadata().message_offset, log.recovery_point
         ):
             return False
-        # If this fails, the next commit takes the sequence number, which makes garbage of the upload.
+        # If this fails, the next commit takes the sequence number, and the upload is deleted.
         self._must_claim = self._must_sweep = True
         offsets, manifest = range(start, following.base_offset), history.manifest
         segment = yield from upload(

@@ -1,4 +1,4 @@
-"""Copying one closed segment to the store. The copy counts only once a manifest lists it."""
+"""Uploads one closed segment. The copy is valid only once a manifest lists it."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
