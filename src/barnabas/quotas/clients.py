@@ -29,7 +29,7 @@ _log = logging.getLogger(__name__)
 _CLIENTS_MAX: Final = 10_000
 """Clients choose their ids, so both the cache and the buckets are bounded."""
 _BUCKETS_MAX: Final = len(CLIENT_KEYS) * _CLIENTS_MAX
-"""So many that the bucket of a cached client is never dropped."""
+"""Large enough that the bucket of a cached client is never dropped."""
 
 _Buckets = OrderedDict[tuple[object, ...], Bucket]
 
@@ -65,7 +65,7 @@ class ClientQuotas:
 
     def __init__(self, image: MetadataImage, clock: Clock, window: Window, mutation_window: Window) -> None:
         self.window = window
-        # Kafka's mutation quota is a bucket too, and holds the current sample as well (KIP-599).
+        # Kafka's mutation quota is a token bucket that includes the current sample (KIP-599).
         self._mutation_window = mutation_window._replace(samples=mutation_window.samples + 1)
         self._image = image
         self.clock = clock
@@ -92,7 +92,7 @@ class ClientQuotas:
         return buckets
 
     def fetch_bytes_max(self, bucket: Bucket) -> int:
-        """Return the credit, but at least an equal share of one sample among those who wait (F4)."""
+        """Return the credit, but at least an equal share of one sample among the waiting fetches (F4)."""
         share = bucket.rate * self.window.sample_s / (bucket.reservations + 1)
         return int(max(bucket.credit(self.clock.monotonic_ms()), share, 1))
 
