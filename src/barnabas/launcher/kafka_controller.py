@@ -1,4 +1,4 @@
-"""What Apache Kafka's controller needs to run: Java, and the jars pinned in `controller_jars.txt`."""
+"""Locates Java and the jars pinned in `controller_jars.txt`, to run Apache Kafka's controller."""
 
 import hashlib
 import os
@@ -27,16 +27,16 @@ class Jar(NamedTuple):
 
     @property
     def path(self) -> Path:
-        """Where it is cached."""
+        """The jar's path in the cache."""
         home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         return home.absolute() / "barnabas" / "controller-jars" / Path(self.name).name
 
     def is_cached(self) -> bool:
-        """Whether the cache has it intact."""
+        """Whether the cached jar exists and has the pinned checksum."""
         return self.path.is_file() and hashlib.sha256(self.path.read_bytes()).hexdigest() == self.sha256
 
     def download(self, repository: Repository, advance: Callable[[int], None]) -> None:
-        """Put it in the cache, reporting the bytes as they arrive, or raise LaunchError."""
+        """Download the jar into the cache, reporting progress in bytes, or raise LaunchError."""
         request, content = repository.request(self.name), bytearray()
         try:
             with urlopen(request, timeout=60) as response:

@@ -52,7 +52,7 @@ class Node:
             )
 
     def wait_ready(self) -> None:
-        """Return when it serves, or raise LaunchError when it exits."""
+        """Wait until the node is ready. Raise LaunchError if it exits."""
         while True:
             has_exited = self.process.poll() is not None
             log = self.log_path.read_text(errors="replace")
@@ -68,7 +68,7 @@ class Node:
             time.sleep(0.02)
 
     def stop(self) -> None:
-        """Shut it down, by force if that takes too long or is interrupted."""
+        """Shut the node down. Kill it if that times out or is interrupted."""
         self.process.terminate()
         with suppress(subprocess.TimeoutExpired, KeyboardInterrupt):
             self.process.wait(_STOP_TIMEOUT_S)
@@ -97,7 +97,7 @@ class LocalCluster(ExitStack):
         port: int,
         overrides: Mapping[str, str],
     ) -> None:
-        """Return when every broker serves.
+        """Start the controller and the brokers, and wait until all are ready.
 
         Args:
             controller: its command without the properties file.

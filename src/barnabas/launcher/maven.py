@@ -1,4 +1,4 @@
-"""Where Maven Central is reached: directly, or through the mirror in Maven's settings.xml."""
+"""Finds the URL of Maven Central, or of its mirror in Maven's settings.xml."""
 
 import os
 import re
