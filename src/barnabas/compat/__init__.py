@@ -1,1 +1,1 @@
-"""Keeps programs working that import names from where an earlier release had them."""
+"""Keeps the import paths and names of earlier releases working."""

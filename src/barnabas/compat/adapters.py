@@ -1,4 +1,4 @@
-"""Released names without a direct successor, expressed with today's code. Only the alias table leads here."""
+"""Adapters for released names that have no direct successor. Imported only through the alias table."""
 
 import logging
 from collections.abc import Callable

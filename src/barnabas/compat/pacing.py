@@ -14,7 +14,7 @@ SLEEP_MS_MAX = 1000
 
 
 class Bucket(token_bucket.Bucket):
-    """Lends the buckets of released objects the members through which they were configured."""
+    """Provides the released configuration members of rate limiters on `Bucket`."""
 
     @property
     def bytes_per_second(self) -> int | None:
