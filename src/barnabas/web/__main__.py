@@ -1,6 +1,6 @@
 """The web process: `python -m barnabas.web BROKER_SOCKET BROKER_PID [FD...]`, started by `metrics_process`.
 
-Standard input is a pipe that ends when the broker does; the FDs it inherits say what to serve.
+Standard input is a pipe that closes when the broker exits. The inherited FDs select what is served.
 """
 
 import asyncio
@@ -16,16 +16,16 @@ from barnabas.system.child_process import be_humble
 from barnabas.web.metrics_process import CONSOLE_FD, LISTEN_FD, REGISTRY_FD, REGISTRY_TARGET_FD, TARGET_FD
 
 _NICENESS = 5
-"""Clients come first when both want the same processor."""
+"""Gives the broker priority when both compete for a CPU."""
 
 
 def main() -> None:
-    """Serve until the broker is gone."""
+    """Serve until the broker exits."""
     broker_socket, broker_pid = sys.argv[1], int(sys.argv[2])
     threading.Thread(target=_end_with_the_broker, daemon=True).start()
     be_humble(_NICENESS)
 
-    import uvicorn  # after the watch has begun: this takes a while
+    import uvicorn  # slow, so imported after the exit watcher has started
 
     from barnabas.web.bounded_protocol import BoundedProtocol
 
@@ -38,7 +38,7 @@ def main() -> None:
         loop="asyncio",
         access_log=False,
         server_header=False,
-        log_level="error",  # its warnings tell of what peers send, a line each
+        log_level="error",  # at warning level it logs a line per malformed request
     )
 
     async def serve() -> None:

@@ -1,7 +1,7 @@
 """The HTTP application: /metrics, /health, /health/live, /health/ready.
 
-Answers are made on starlette's threads, since asking the broker blocks; metrics one at a time, so that a
-crowd of scrapers costs the broker no more than one.
+Handlers run on starlette's threads, because querying the broker blocks. Scrapes run one at a time, so
+concurrent scrapers add no concurrent load.
 """
 
 from typing import TYPE_CHECKING
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
     from barnabas.web.scrape import Scraper
 
 CONCURRENT_REQUESTS_MAX = 32
-"""Connections at once; further ones hear 503."""
+"""Concurrent connections; further ones get 503."""
 
 _UNAVAILABLE = 503
 
 
 def make_app(scraper: "Scraper") -> Starlette:
-    """Return the application that tells what `scraper` finds."""
+    """Return the application that serves `scraper`'s metrics and health."""
 
     def metrics(request: Request) -> Response:
         try:
@@ -33,7 +33,7 @@ def make_app(scraper: "Scraper") -> Starlette:
         return Response(body, media_type=content_type)
 
     def live(request: Request) -> Response:
-        """Whether the broker's loop answers in time."""
+        """Whether the broker's event loop responds in time."""
         del request
         health, error = _ask(scraper)
         if health is None:
@@ -41,7 +41,7 @@ def make_app(scraper: "Scraper") -> Starlette:
         return JSONResponse({"status": "up"})
 
     def ready(request: Request) -> Response:
-        """Whether it answers and can do its work."""
+        """Whether the broker responds and is ready for clients."""
         del request
         health, error = _ask(scraper)
         if health is None:

@@ -1,8 +1,8 @@
-"""HTTP/1.1 as uvicorn speaks it, with an end for connections on which nothing comes to pass.
+"""uvicorn's HTTP/1.1 protocol with a timeout for stalled connections.
 
-uvicorn waits for ever for the rest of a request and for a peer that does not read its answer. With a bound on
-connections, a few dozen of those that died halfway would keep Prometheus and health probes out for good. A
-proxy in front was rejected: a listener on the loopback should not need one.
+uvicorn waits forever for the rest of a request, or for a peer to read its response. Connections are limited,
+so a few dozen stalled ones would lock out Prometheus and health probes. A loopback listener should not need a
+proxy for this.
 """
 
 import asyncio
@@ -10,12 +10,10 @@ import asyncio
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 REQUEST_TIMEOUT_S = 30.0
-"""From a connection's begin, or its last answer, to the end of the next answer."""
+"""From the connect or the previous response to the end of the next response."""
 
 
 class BoundedProtocol(H11Protocol):
-    """One connection."""
-
     _due: asyncio.TimerHandle
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]

@@ -1,7 +1,7 @@
-"""Request times of the last minutes, from counters that only grow.
+"""Recent request times, computed from cumulative counters.
 
-A snapshot is kept now and then; the difference between now and the oldest one within the window is the recent
-past. Kafka's own histograms weigh the last five minutes most, so that is the window.
+Snapshots are kept periodically, and the oldest one in the window is subtracted from the current counters. The
+window is five minutes, which Kafka's histograms weight most.
 """
 
 import math
@@ -19,22 +19,22 @@ SNAPSHOT_INTERVAL_US = 10_000_000
 PHASES = ("total", "local", "remote", "send")
 
 FLUSHES = (-1, "total")
-"""Where Times holds those of `flushes_as_requests`."""
+"""The key in Times for the result of `flushes_as_requests`."""
 
 FETCH_FOLLOWER = -2
-"""In place of an API key: the part of the fetches that came from followers."""
+"""A pseudo API key for fetches from followers."""
 
 
 @dataclass(slots=True)
 class PhaseTimes:
-    """Durations of one phase of one API: bucket -> count, those of zero apart."""
+    """A histogram of one phase of one API. Zero durations are counted separately."""
 
     buckets: dict[int, int] = field(default_factory=dict)
     zeros: int = 0
     sum_us: int = 0
 
     def add(self, buckets: Mapping[int, int], zeros: int, sum_us: int) -> None:
-        """Add further durations, or take them away by negative counts."""
+        """Add durations. Negative counts subtract them."""
         for bucket, count in buckets.items():
             self.buckets[bucket] = self.buckets.get(bucket, 0) + count
         self.zeros += zeros
@@ -45,7 +45,7 @@ class PhaseTimes:
         return sum(self.buckets.values()) + self.zeros
 
     def quantile_us(self, quantile: float) -> float:
-        """Return the duration that this share of all does not exceed, to an eighth; NaN without any."""
+        """Return a quantile, accurate to an eighth of its value; NaN if the histogram is empty."""
         count = self.count
         if count <= 0:
             return math.nan
@@ -71,15 +71,15 @@ class RecentTimes:
         self._snapshots: deque[tuple[int, Times]] = deque()
 
     def update(self, now_us: int, requests: list[dict[str, Any]]) -> tuple[Times, Times]:
-        """Return the times since the broker's start, and those of the window.
+        """Return the times since the broker's startup, and those within the window.
 
         Args:
             now_us: the broker's monotonic clock.
-            requests: as the broker tells them.
+            requests: from the broker's statistics.
         """
         snapshots = self._snapshots
         if snapshots and snapshots[-1][0] > now_us:
-            snapshots.clear()  # another broker
+            snapshots.clear()  # the broker has restarted
         now = times_of(requests)
         while len(snapshots) > 1 and snapshots[1][0] <= now_us - WINDOW_US:
             snapshots.popleft()
@@ -90,7 +90,7 @@ class RecentTimes:
 
 
 def times_of(requests: list[dict[str, Any]]) -> Times:
-    """Return the times by API and phase of what the broker tells by API and version."""
+    """Sum the broker's per-version times by API and phase."""
     found: Times = {}
     for entry in requests:
         for phase in PHASES:
@@ -105,7 +105,7 @@ def times_of(requests: list[dict[str, Any]]) -> Times:
 
 
 def by_request_name(times: Times, phase: str) -> dict[str, PhaseTimes]:
-    """Return the times of one phase under Kafka's names, which divide Fetch by who sent it."""
+    """Return one phase's times by Kafka's request names, including FetchConsumer and FetchFollower."""
     named = {
         "FetchFollower" if key == FETCH_FOLLOWER else BY_KEY[key].name: found
         for (key, its_phase), found in times.items()
@@ -117,10 +117,7 @@ def by_request_name(times: Times, phase: str) -> dict[str, PhaseTimes]:
 
 
 def flushes_as_requests(times: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the times of syncs of logs as those of requests are told, so that they are kept alike.
-
-    They are found under FLUSHES afterwards.
-    """
+    """Return log flush times in the format of request times, to be stored under the key FLUSHES."""
     nothing = {"sum_us": 0, "buckets": []}
     count = sum(count for _, count in times["buckets"])
     api_key, phase = FLUSHES

@@ -1,7 +1,7 @@
-"""One scrape: ask the broker for its statistics, make the text that Prometheus reads.
+"""Queries the broker's statistics and renders them for Prometheus.
 
-The broker counts from its start on. Quantiles are to tell of the recent past, so what earlier scrapes saw is
-kept for five minutes, and the difference is what counts.
+The broker's counters are cumulative. Quantiles cover the last five minutes, so they are computed from the
+difference to earlier scrapes.
 """
 
 import threading
@@ -19,11 +19,11 @@ from barnabas.web.metrics.broker import families
 from barnabas.web.recent import RecentTimes, flushes_as_requests
 
 ANSWER_TIMEOUT_S = 5.0
-"""A loop that has not answered by then is counted as down."""
+"""A broker that has not responded by then is reported as down."""
 
 
 class Scraper:
-    """Asks one broker. Calls may come from many threads; they wait for each other."""
+    """Scrapes one broker. Thread-safe: scrapes run one at a time."""
 
     def __init__(self, broker_socket: str, broker_pid: int) -> None:
         self._broker_socket = broker_socket
@@ -33,12 +33,12 @@ class Scraper:
         self._process = ProcessCollector(pid=lambda: broker_pid, registry=None)
 
     def metrics(self, accept: str) -> tuple[str, bytes]:
-        """Return content type and text of all metrics.
+        """Return the content type and the text of all metrics.
 
         Args:
-            accept: the header of that name: Prometheus' own text, or OpenMetrics.
+            accept: the Accept header, which selects Prometheus text or OpenMetrics.
         Raises:
-            NoBrokerError, CommandError: there are no figures to be had.
+            NoBrokerError, CommandError: the broker returned no statistics.
         """
         encoder, content_type = choose_encoder(accept)
         with self._lock:
@@ -53,17 +53,17 @@ class Scraper:
             return content_type, encoder(registry)
 
     def health(self) -> dict[str, Any]:
-        """Return what the broker says of itself; it does not wait for scrapes.
+        """Return the broker's health report, without waiting for scrapes.
 
         Raises:
-            NoBrokerError, CommandError: it does not answer.
+            NoBrokerError, CommandError: the broker did not respond.
         """
         health: dict[str, Any] = ask(self._broker_socket, "health", timeout_s=ANSWER_TIMEOUT_S)
         return health
 
 
 class _Given(Collector):
-    """A collector of what is there already."""
+    """A collector that yields precomputed metrics."""
 
     def __init__(self, metrics: Iterable[Metric]) -> None:
         self._metrics = list(metrics)

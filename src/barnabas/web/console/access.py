@@ -48,7 +48,7 @@ class Target:
 
     @cached_property
     def local_tls(self) -> ssl.SSLContext:
-        """Our parent process holds the port, and its certificate need not name the bound address."""
+        """No verification: the parent process holds the port, and its certificate may name another host."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         return context
@@ -59,7 +59,7 @@ class Target:
 
 
 class UserCluster(Cluster):
-    """Reaches the local broker at its bound address: in a container the advertised one may lead nowhere."""
+    """Connects to the local broker's bound address; in a container the advertised one may be unreachable."""
 
     def __init__(
         self, target: Target, credentials: Credentials | None, client_id: str = "barnabas-console"

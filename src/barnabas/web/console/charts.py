@@ -66,7 +66,7 @@ def log_strip(
             index = bisect_right(bases, offset) - 1
             share = (offset - bases[index]) / max(1, [*bases, end_offset][index + 1] - bases[index])
             placed[label] = (offset, (starts[index] + share * segments[index][1]) * scale)
-    # Of segments too narrow to tell apart, the last stands for all.
+    # Of segments too narrow to distinguish, only the last is drawn.
     edges = {
         int(start * scale * 2): {"base": base, "size": size, "x": start * scale, "width": size * scale}
         for (base, size), start in zip(segments, starts, strict=False)

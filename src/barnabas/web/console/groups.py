@@ -52,7 +52,7 @@ def _total(rows: Sequence[Row]) -> int | None:
 
 
 def _remember(visit: Visit, name: str, lag: int | None) -> Points:
-    """Users may see different topics of a group, so each login has its own history."""
+    """Record a group's lag per login, because users may see different topics of the group."""
     return visit.console.lags.add((visit.token if visit.credentials else "", name), lag)
 
 

@@ -31,7 +31,7 @@ class Activity:
         self.times: Times = {}
 
     def follow(self) -> None:
-        """Sample for ever, so that plots have a past when a page opens."""
+        """Sample forever, so that plots have history when a page opens."""
         while True:
             with suppress(NoBrokerError, CommandError):
                 self.sample(_IDLE_INTERVAL_S)
@@ -62,7 +62,7 @@ class Activity:
 
 
 class LagHistory:
-    """Lag as pages have seen it. The console has no credentials of its own to sample it with."""
+    """The lag observed by page requests. The console has no credentials to sample it in the background."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

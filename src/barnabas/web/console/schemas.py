@@ -25,7 +25,7 @@ _CONTEXT_LINES = 3
 
 
 def _state(visit: Visit) -> State:
-    """Use connections of its own, since a fetch of the page may be in flight."""
+    """Read the registry on separate connections, because the page may have a fetch in flight."""
     with UserCluster(visit.console.target, visit.credentials) as cluster:
         if visit.credentials is not None and not visit.console.store.authorize(cluster):
             return State()
@@ -155,6 +155,6 @@ class RecordDecoder:
         }
 
     def record(self, row: Row, bytes_max: int) -> Row:
-        """Return a record with its key and value decoded, and then cut off."""
+        """Return a record with its key and value decoded, and then truncated."""
         parts = {name: self.part(row[name]) for name in ("key", "value")}
         return row | {name: one and one | {"data": one["data"][:bytes_max]} for name, one in parts.items()}

@@ -48,7 +48,7 @@ def integer(text: str, what: str, low: int = 0, bits: int = 32) -> int:
 
 @dataclass
 class Console:
-    """What outlives a request."""
+    """State shared by all requests."""
 
     target: Target
     broker_socket: str
