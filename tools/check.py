@@ -1,6 +1,6 @@
-"""What `./dev check` runs: format, lint, types, layers and documentation, side by side.
+"""`./dev check`: runs the format, lint, type, layer and documentation checks in parallel.
 
-Each check prints one line, and its whole output only when it fails.
+Each check prints one line, and its full output only if it fails.
 """
 
 import functools
@@ -27,8 +27,8 @@ _PLACES = ("src/barnabas", "", "tests", "src", "docs")
 
 
 def foreign_words() -> re.Pattern[str]:
-    """What must not be in a published file: paths of one machine, addresses of private registries."""
-    # Put together here, so that this file does not accuse itself.
+    """Return the pattern of text that must not be published: local paths and private registry addresses."""
+    # Concatenated so that this file does not match the pattern.
     paths = [
         "/" + r"root/[.]\w",
         "/" + "work/(?:main|shared)",
@@ -48,14 +48,14 @@ def tracked(*patterns: str) -> list[Path]:
 
 
 def run(*command: str) -> list[str]:
-    """Run a tool of this environment and return its output's lines when it fails."""
+    """Run a tool from this environment. Return its output lines if it fails."""
     program = BIN / command[0]
     done = subprocess.run([str(program), *command[1:]], cwd=ROOT, capture_output=True, text=True, check=False)
     return [] if done.returncode == 0 else (done.stdout + done.stderr).strip().splitlines() or ["failed"]
 
 
 def check_code_names() -> list[str]:
-    """Files that pages under docs/ and the README name in backticks exist, functions in them too."""
+    """Check that the files and functions that the manual names in backticks exist."""
     return [
         fault for page in tracked("docs/*.md", "README.md", "CONTRIBUTING.md") for fault in _wrong_names(page)
     ]
@@ -74,7 +74,7 @@ def _wrong_names(page: Path) -> Iterator[str]:
 
 
 def find_named(name: str) -> Path | None:
-    """Return the file that a document means by a path, or by a bare name that only one file has."""
+    """Resolve a path or a bare file name from a document."""
     for place in _PLACES:
         if (ROOT / place / name).is_file():
             return ROOT / place / name
@@ -93,7 +93,7 @@ def defines(file: Path, dotted: str) -> bool:
 
 
 def check_commands() -> list[str]:
-    """Every `./dev COMMAND` that a page names is one."""
+    """Check that every `./dev COMMAND` in the manual exists."""
     dev = (ROOT / "dev").read_text()
     known = set(re.findall(r"^  ([a-z][\w-]*)\)$", dev, re.MULTILINE))
     return [
@@ -105,7 +105,7 @@ def check_commands() -> list[str]:
 
 
 def check_words() -> list[str]:
-    """No published file names a path of one machine or a private registry."""
+    """Check that no published file names a local path or a private registry."""
     forbidden = foreign_words()
     faults = []
     for path in tracked():
@@ -138,7 +138,7 @@ def timed(check: Callable[[], list[str]]) -> tuple[list[str], float]:
 
 
 def main() -> int:
-    """Run all checks; return 1 when one found something."""
+    """Run all checks; return 1 if any failed."""
     failed = 0
     with ThreadPoolExecutor(max_workers=3) as pool:
         running = {name: pool.submit(timed, check) for name, check in CHECKS.items()}

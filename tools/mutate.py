@@ -1,12 +1,11 @@
-"""Break each rule on purpose and see that its tests notice: `./dev mutate [RULE...]`.
+"""Mutation tests of the rules: `./dev mutate [RULE...]`.
 
-Every rule has a file in tests/rules with small breaks: one file of src, the text to find there, what to put
-in its place. A break is put into a copy of src, and the rule's tests run against the copy; they must fail, or
-they prove nothing. They must pass on an unchanged copy.
+Each rule's file in tests/rules lists mutations: a source file, a text to find and its replacement. A mutation
+is applied to a copy of src, and the rule's tests must then fail. They must pass on an unchanged copy.
 
-Breaks name text instead of line numbers, as a patch file would, so that they survive changes near by; a
-test in tests/unit checks with every run that each still fits. Mutating every operator by a library was
-rejected: thousands of mutants say little about a rule, and most of an hour is too long to be run.
+Mutations match text instead of line numbers, so they survive nearby edits; a unit test checks that each still
+applies. A library that mutates every operator was rejected: thousands of mutants say little about a rule, and
+take most of an hour.
 """
 
 import argparse
@@ -29,13 +28,13 @@ sys.path.insert(0, str(ROOT))
 from harness.rules import Break, Rule, load_rules  # noqa: E402
 
 TEST_TIMEOUT_S = 60
-"""A break may make a test wait for ever: that is noticed too, but told apart."""
+"""A mutation may hang a test. That counts as detected."""
 
 BREAK_TIMEOUT_S = 240
-"""The same for all tests of a rule: longer than any of them, on a machine that does much else."""
+"""The timeout for all tests of a rule, with a margin for a busy machine."""
 
 TAKES_LONGEST_LAST = ("tests/unit", "tests/server", "tests/net", "tests/fuzz")
-"""The first failure ends a break's run, so the quick tests begin."""
+"""The first failure ends a mutation's run, so quick tests go first."""
 
 _TESTS_FAILED = 1  # pytest's exit status; others mean that the tests did not run
 
@@ -80,7 +79,7 @@ def copy_of_source() -> Iterator[Path]:
 
 
 def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
-    """Return a line for people, and whether a test of the rule failed."""
+    """Return a report line, and whether a test of the rule failed."""
     started = time.monotonic()
     with copy_of_source() as source:
         path = source.parent / broken.file
@@ -101,7 +100,7 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
 
 
 def compile_extension(folder: Path) -> None:
-    """Replace the extension in a copy of the source."""
+    """Rebuild the extension in a copy of the source."""
     command = [
         "cc",
         "-shared",

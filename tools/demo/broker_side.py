@@ -1,4 +1,4 @@
-"""What a running broker tells of itself: its request log and its statistics."""
+"""Reads a running broker's request log and statistics."""
 
 import json
 import time
@@ -22,19 +22,18 @@ class BrokerTimes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SentBytes:
-    """How the broker says it sent what its listeners were asked for."""
+    """The record bytes that the broker sent with sendfile and by copying."""
 
     zero_copy: int
     staged: int
 
 
 class BrokerSide:
-    """The broker's own view of experiments on it.
+    """The broker's own measurements of an experiment.
 
     Args:
-        data_dir: the first of its log.dirs, where it can be asked.
+        data_dir: the first of its log.dirs, which has the admin socket.
         request_log: its request.log.file.
-        pid: its process.
     """
 
     def __init__(self, data_dir: Path, request_log: Path, pid: int) -> None:
@@ -43,16 +42,15 @@ class BrokerSide:
         self._request_log = request_log
 
     def statistics(self) -> dict[str, Any]:
-        """Ask for its figures."""
         found: dict[str, Any] = ask(socket_path(str(self.data_dir)), "statistics", {"partitions": False})
         return found
 
     def delayed_fetches(self) -> int:
-        """Ask how many fetches are parked."""
+        """Return the number of parked fetches."""
         return int(self.statistics()["waiting"]["fetch_purgatory"]["num_delayed_operations"])
 
     def sent_bytes(self) -> SentBytes:
-        """Ask how the slices of all answers went out."""
+        """Return the totals over all listeners."""
         listeners = self.statistics()["reactor"]["listeners"]
         return SentBytes(
             zero_copy=sum(listener["zero_copy_bytes"] for listener in listeners),
@@ -60,7 +58,7 @@ class BrokerSide:
         )
 
     def times_of(self, answer: Answer) -> BrokerTimes | None:
-        """Return an answer's times from the request log, which is written once the answer is out."""
+        """Return a response's times from the request log, which is written after the response is sent."""
         deadline = time.monotonic() + LOG_TIMEOUT_S
         while time.monotonic() < deadline:
             text = self._request_log.read_text() if self._request_log.exists() else ""
@@ -73,6 +71,6 @@ class BrokerSide:
         return None
 
     def log_file(self, topic: str) -> Path:
-        """Return the one segment of a topic's one partition."""
+        """Return the only segment of a single-partition topic."""
         (found,) = (self.data_dir / f"{topic}-0").glob("*.log")
         return found

@@ -26,8 +26,7 @@ MIB = 1 << 20
 SLICE_BATCHES = 48
 SLICE_VALUE_BYTES = 1_000_000
 OWN_READS_BYTES_MAX = 128 * 1024
-"""What the broker may read of its files for a Fetch besides the records: an index entry's stretch of batch
-headers and, after a start, the index; and what else a broker reads and writes in that moment."""
+"""Bytes that a Fetch may read besides the records: batch headers, the index after startup, and noise."""
 
 
 THREADS_QUIET_S = 1.5
@@ -41,20 +40,20 @@ class _Target(NamedTuple):
 
 
 class ExperimentError(AssertionError):
-    """Something is not as it must be."""
+    """An experiment's expectation did not hold."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pace:
-    """How long things wait and how late an answer may be.
+    """The waits and tolerances of the experiments.
 
     Attributes:
-        wait_ms: max.wait.ms of E1 (b), which is waited for.
-        woken_wait_ms: of E1 (c), which a record ends.
-        record_after_ms: when that record comes.
-        behind_wait_ms: of a fetch that another request may end.
-        parked_ms: E2's max.wait.ms.
-        late_ms: how much later than it could come an answer still counts as prompt.
+        wait_ms: max.wait.ms of E1 (b), which expires.
+        woken_wait_ms: max.wait.ms of E1 (c), which an append ends.
+        record_after_ms: the delay of that append.
+        behind_wait_ms: max.wait.ms of a fetch that the next request may end.
+        parked_ms: max.wait.ms of E2.
+        late_ms: how late a response may be and still count as prompt.
     """
 
     wait_ms: int = 3000
@@ -70,7 +69,7 @@ TimesOf = Callable[[Answer], BrokerTimes | None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One row of the table.; `observed` is what was observed."""
+    """One row of the result table."""
 
     experiment: str
     what: str
@@ -80,11 +79,7 @@ class Step:
 
 
 def expect(condition: bool, what: str) -> None:
-    """Refuse the run unless a condition holds.
-
-    Raises:
-        ExperimentError: it does not.
-    """
+    """Raise ExperimentError unless the condition holds."""
     if not condition:
         raise ExperimentError(what)
 
@@ -121,7 +116,7 @@ def _expect_waited(answer: Answer, wait_ms: int, pace: Pace, what: str) -> None:
 
 
 def long_poll(port: int, topic: str, pace: Pace, times_of: TimesOf) -> list[Step]:
-    """E1: defaults, a min.bytes that is out of reach, and a record that comes while waiting."""
+    """E1: default settings, an unreachable min.bytes, and an append during the wait."""
     with FetchClient(port, f"{topic}-setup") as setup:
         topic_id = setup.create_topic(topic)
         setup.append(topic, current_batch(RECORDS, VALUE_BYTES))
@@ -198,7 +193,7 @@ def _woken(producer: FetchClient, target: _Target, pace: Pace, times_of: TimesOf
 
 
 def request_behind(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
-    """What a request behind a parked fetch of its connection gets: where the two settings differ (F33)."""
+    """Send a request after a parked fetch on one connection, where the two settings differ (F33)."""
     with FetchClient(port, f"{topic}-behind") as client:
         topic_id = client.create_topic(topic)
         fetch = fetch_request(topic_id, max_wait_ms=pace.behind_wait_ms)
@@ -221,7 +216,7 @@ def request_behind(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
 
 
 def _let_threads_start(pid: int) -> None:
-    """Wait until no thread came for a while: the first flush of a new topic starts a helper, for example."""
+    """Wait for a stable thread count. A new topic's first flush starts a worker thread, for example."""
     quiet_since, known = time.monotonic(), 0
     deadline = quiet_since + THREADS_TIMEOUT_S
     while time.monotonic() < min(quiet_since + THREADS_QUIET_S, deadline):
@@ -261,12 +256,12 @@ def parked(port: int, topic: str, pace: Pace, side: BrokerSide) -> Step:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LargeRead:
-    """E3's facts.
+    """The measurements of E3.
 
     Attributes:
-        slice_bytes: of the records in the answer.
-        counted: what the kernel counted of the process meanwhile.
-        sent: what the broker counted itself.
+        slice_bytes: the records in the response.
+        counted: the kernel's counters for the broker process.
+        sent: the broker's own counters.
         traced: bytes by system call in a second run; empty without strace.
     """
 
@@ -302,11 +297,11 @@ def large_read(
     strace_output: Path,
     tls: ssl.SSLContext | None = None,
 ) -> LargeRead:
-    """E3: read all of a topic by one Fetch, over plaintext (sendfile) or TLS (read, encrypt, send).
+    """E3: read a whole topic with one Fetch, over plaintext (sendfile) or TLS (read, encrypt, send).
 
     Args:
-        port: of a listener with fetch.mode=zero_copy, which TLS makes no use of.
-        log_file: the partition's one segment, to compare with.
+        port: of a listener with fetch.mode=zero_copy, which has no effect with TLS.
+        log_file: the partition's only segment, for comparison.
     """
     protocol = "plaintext" if tls is None else "TLS"
     pid, sent_bytes = side.pid, side.sent_bytes
@@ -323,7 +318,7 @@ def large_read(
     expect(traced.records == written, "E3: other bytes than the log's, traced")
     own = SentBytes(zero_copy=now.zero_copy - sent.zero_copy, staged=now.staged - sent.staged)
     slice_bytes = len(written)
-    # What went by sendfile counts as read as well as written; OpenSSL writes what it has encrypted.
+    # sendfile counts as both a read and a write. With TLS, OpenSSL writes the encrypted bytes.
     copied = counted.read_bytes - (counted.written_bytes if tls is None else 0)
     if tls is None:
         expect(own == SentBytes(zero_copy=slice_bytes, staged=0), f"E3: the broker counted {own}")

@@ -24,7 +24,6 @@ QUICK = Pace(wait_ms=600, woken_wait_ms=600, record_after_ms=300, behind_wait_ms
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """Declare what this demo can be told."""
     parser.add_argument("--quick", action="store_true", help="shorten the waits")
     parser.add_argument("--no-kafka", action="store_true", help="run Barnabas only")
     parser.add_argument("--keep", metavar="DIR", help="run in this directory and keep it")
@@ -57,7 +56,7 @@ def run(directory: Path, pace: Pace, tell: Callable[[str], None]) -> list[tuple[
 
 
 def _large_reads(directory: Path, tell: Callable[[str], None]) -> list[Step]:
-    """Write once, and read with a broker that has just started: it looks in index and headers."""
+    """Write once, then read after a restart, so that the fetch uses the index and batch headers."""
     tell("E3 over plaintext")
     overrides = {"fetch.mode": "zero_copy"}
     with _broker(directory, "e3", overrides) as (broker, _):
@@ -111,7 +110,7 @@ def _on_kafka(directory: Path, pace: Pace) -> list[Step]:
 
 
 def main(options: argparse.Namespace) -> int:
-    """Run it and return the exit code."""
+    """Run the demo and return the exit code."""
     pace = QUICK if options.quick else Pace()
     with tempfile.TemporaryDirectory(prefix="barnabas-demo-") as scratch:
         directory = Path(options.keep or scratch)

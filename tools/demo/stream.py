@@ -27,7 +27,7 @@ IDLE_TIMEOUT_S = 60.0
 
 
 class Digests:
-    """One SHA-256 a partition over all keys and values in order, with their lengths in between."""
+    """One SHA-256 per partition, over all keys and values in order and their lengths."""
 
     def __init__(self, partitions: int) -> None:
         self._hashes = [hashlib.sha256() for _ in range(partitions)]
@@ -169,7 +169,7 @@ def create_topic(address: str, partitions: int) -> None:
 
 
 def run(broker: BarnabasBroker, partitions: int, bytes_max: int) -> list[Step]:
-    """Do all steps; each is announced, since some take seconds."""
+    """Run all steps. Each is printed first, because some take seconds."""
     steps: list[Step] = []
 
     def step(what: str, act: Callable[[], object]) -> Digests | None:
@@ -227,7 +227,6 @@ def show(steps: list[Step]) -> None:
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """Declare what this demo can be told."""
     parser.add_argument("--partitions", type=int, default=4)
     parser.add_argument(
         "--megabytes", type=int, default=1000, help="stop reading source after so much; default: all of it"
@@ -235,7 +234,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: argparse.Namespace) -> int:
-    """Run it and return the exit code."""
+    """Run the demo and return the exit code."""
     with tempfile.TemporaryDirectory(prefix="barnabas-demo-") as directory:
         broker = BarnabasBroker(Path(directory))
         try:

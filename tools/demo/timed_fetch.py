@@ -14,12 +14,11 @@ FETCH_VERSION = 17
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What came back to one Fetch of at most one partition.
+    """The response to a Fetch of at most one partition.
 
     Attributes:
-        took_ms: from sending the request to having decoded the response.
-        partitions: how many the answer has; an incremental session leaves out what has not changed.
-        records: their bytes, as they came.
+        took_ms: from sending the request until the response is decoded.
+        partitions: the number in the response; an incremental fetch omits unchanged ones.
     """
 
     client_id: str
@@ -40,24 +39,23 @@ class Answer:
 
 
 class FetchClient(Wire):
-    """A connection with a stopwatch."""
+    """A connection that times its fetches."""
 
     def __init__(self, port: int, client_id: str, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(port, 60, client_id=client_id, tls=tls)
         self._fetch_sent = (0, 0.0)
 
     def timed_fetch(self, request: messages.FetchRequest) -> Answer:
-        """Fetch and time it."""
         self.send_fetch(request)
         return self.receive_fetch()
 
     def send_fetch(self, request: messages.FetchRequest) -> None:
-        """Send a Fetch, for `receive_fetch`, and start the stopwatch."""
+        """Send a Fetch and start timing it; see `receive_fetch`."""
         since_s = time.perf_counter()
         self._fetch_sent = (self.send(request, FETCH_VERSION), since_s)
 
     def receive_fetch(self) -> Answer:
-        """Return the answer to the Fetch that was sent last."""
+        """Return the response to the last Fetch."""
         correlation_id, since_s = self._fetch_sent
         response = self.receive()
         took_ms = (time.perf_counter() - since_s) * 1000
@@ -95,10 +93,10 @@ def fetch_request(
     partition_max_bytes: int = 1 << 20,
     session: tuple[int, int] = (0, -1),
 ) -> messages.FetchRequest:
-    """Return a consumer's Fetch of partition 0; of no partition when there is no topic id.
+    """Return a consumer's Fetch for partition 0, or for no partition without a topic id.
 
     Args:
-        session: id and epoch; (0, -1) wants none (KIP-227).
+        session: id and epoch; (0, -1) means no session (KIP-227).
     """
     partition = messages.FetchRequestFetchPartition(
         partition=0, fetch_offset=offset, partition_max_bytes=partition_max_bytes

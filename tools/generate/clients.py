@@ -1,10 +1,10 @@
-"""Write docs/reference/clients.md from a run of the interop suite.
+"""Generate docs/reference/clients.md from a run of the interop suite.
 
     python -m tools.generate.clients [RESULTS...]
 
-RESULTS are JUnit files of such a run (`pytest tests/interop tests/security --junitxml=RESULTS`; what concerns
-groups with --slow); without any the suite is run first. Only what passed is written down; a test that failed
-or was skipped stops the writing, because a table with holes would look like one of what is not supported.
+RESULTS are JUnit files from `pytest tests/interop tests/security --junitxml=RESULTS`, with --slow for the
+group tests. Without them, the suite is run first. A failed or skipped test aborts the generation, because a
+gap in the table would look like an unsupported feature.
 """
 
 import importlib
@@ -181,11 +181,11 @@ metadata, groups and offsets. See [Testing](../internals/testing.md).
 """
 
 _WITHOUT_IDEMPOTENCE = "kafka-go"
-"""Has no idempotent producer; the suite has it send with acks=all instead."""
+"""Has no idempotent producer, so the suite uses acks=all instead."""
 
 
 class Row:
-    """What one client did."""
+    """The features that one client was tested with."""
 
     def __init__(self) -> None:
         self.written: set[str] = set()
@@ -196,7 +196,7 @@ class Row:
 
 
 def versions() -> dict[str, str]:
-    """Return each client's name in the suite -> what to call it, with its version."""
+    """Return each client's display name and version, by its name in the suite."""
     go = (INTEROP / "go" / "go.mod").read_text()
     node = {
         name: version
@@ -236,7 +236,7 @@ def _kcat_version() -> str:
 
 
 def cases_of(results: Sequence[Path]) -> list[tuple[str, ElementTree.Element]]:
-    """Return (file, test) of the suite; raise SystemExit when one did not pass, or a file is missing."""
+    """Return the suite's (file, test) pairs. Raise SystemExit if one did not pass or a file is missing."""
     cases = [
         (case.get("classname", "").rpartition(".")[2], case)
         for file in results
@@ -280,7 +280,7 @@ def features_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, s
 
 
 def rows_of(cases: list[tuple[str, ElementTree.Element]]) -> dict[str, Row]:
-    """Return client -> what it did."""
+    """Return each client's row."""
     rows: dict[str, Row] = {}
     for file, case in cases:
         found = {one.get("name"): one.get("value", "") for one in case.iter("property")}
@@ -319,7 +319,7 @@ def _note(rows: dict[str, Row], file: str, name: str) -> None:
 
 
 def tools_of(cases: list[tuple[str, ElementTree.Element]]) -> str:
-    """Return the table of Apache Kafka's tools; raise SystemExit for a test that nobody described."""
+    """Return the table of Apache Kafka's tools. Raise SystemExit for a test that is missing from TOOLS."""
     did: dict[str, list[str]] = {}
     for file, case in cases:
         name = case.get("name", "").partition("[")[0]
@@ -353,14 +353,14 @@ def groups_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, str
 
 
 def consoles_of(cases: list[tuple[str, ElementTree.Element]]) -> str:
-    """Return what is said of web consoles."""
+    """Return the section on web consoles."""
     names = [case.get("name", "") for file, case in cases if file == "test_web_consoles"]
     sections = [match[2] for match in map(_PARAMETERS.match, names) if match]
     return CONSOLES_HEAD + textwrap.fill(f"{', '.join(sections)}.", width=112) + "\n"
 
 
 def page(rows: dict[str, Row], named: dict[str, str]) -> str:
-    """Return the clients' table and what comes before it."""
+    """Return the page header and the table of clients."""
     lines = [
         "| Client | Codecs produced | Codecs consumed | Read by | acks | Also |",
         "|---|---|---|---|---|---|",

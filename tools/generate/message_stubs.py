@@ -1,4 +1,4 @@
-"""Writes src/barnabas/protocol/messages.pyi, what type checkers and editors know of the message classes.
+"""Generate src/barnabas/protocol/messages.pyi, the type stubs of the message classes.
 
 python -m tools.generate.message_stubs [--check]
 """

@@ -1,4 +1,4 @@
-"""Writes src/barnabas/protocol/start_codecs.py: the classes and codecs that every start needs, as source.
+"""Generate src/barnabas/protocol/start_codecs.py: the classes and codecs that every startup needs.
 
 python -m tools.generate.start_codecs [--check]
 """
@@ -9,11 +9,11 @@ from tools.generate.output import ROOT, write_or_check
 
 TARGET = ROOT / "src" / "barnabas" / "protocol" / "start_codecs.py"
 
-# Every client asks for Metadata first: those of today in versions 12 and 13, and what only looks whether a
-# broker is up in an early one, which needs no header of today.
+# Every client requests Metadata first: current clients in version 12 or 13, and liveness probes in an early
+# version with the old header.
 FIRST_QUESTION = (1, 12, 13)
 
-# What formatting a directory and registering write, and what the next start reads back.
+# Records that formatting and registration write, and that the next startup reads.
 WRITTEN_AND_READ = {
     "SnapshotHeaderRecord": (0,),
     "SnapshotFooterRecord": (0,),
