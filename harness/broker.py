@@ -1,7 +1,7 @@
-"""Run Barnabas as its users do: as a process of its own, over its command line.
+"""Runs Barnabas as a subprocess through its command line, as users do.
 
-It can be stopped, killed and started again on the same port and directory, which is what tests of
-durability and of clients that reconnect need.
+The broker can be stopped, killed and restarted on the same port and directory, for tests of durability and of
+client reconnects.
 """
 
 import contextlib
@@ -26,18 +26,18 @@ _LISTENING = re.compile(rb"listening on (\S+):(\d+)")
 
 
 RECORDS_STAY = {"log.initial.task.delay.ms": "86400000"}
-"""Records that tests write are often years old, and would expire half a minute after the start."""
+"""Delays retention. Test records are often years old, and would expire 30 seconds after startup."""
 LONG_RUNNING = {"log.retention.check.interval.ms": "86400000"}
 """Overrides that also keep those records on a broker that runs for more than five minutes."""
 
 
 class BarnabasBroker:
-    """A broker process over one directory.
+    """A Barnabas process with one directory.
 
     Args:
-        directory: holds broker.log, and `data` unless told otherwise; made when missing.
+        directory: holds broker.log and, by default, `data`; created if missing.
         data_dir: the log directory, for example one that Apache Kafka wrote.
-        overrides: configuration, by Kafka's names.
+        overrides: broker configs.
         program: the `barnabas` command of another installation.
     """
 
@@ -68,7 +68,6 @@ class BarnabasBroker:
 
     @property
     def pid(self) -> int:
-        """The process id."""
         assert self._process is not None, "not running"
         return self._process.pid
 
@@ -87,10 +86,10 @@ class BarnabasBroker:
         return self._confinement.prepare({"log.dirs": str(self.data_dir)} | self._overrides) + self.command()
 
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Start and return once it has said where it listens.
+        """Start the broker and wait until it prints its address.
 
         Raises:
-            AssertionError: it ended, or said nothing in time; the message holds its log.
+            AssertionError: it exited or timed out; the message includes its log.
         """
         assert self._process is None, "already running"
         began = time.monotonic()
@@ -116,7 +115,7 @@ class BarnabasBroker:
         assert self._process is not None
         assert self._process.stdout is not None
         fd = self._process.stdout.fileno()
-        # Not select(), which takes no descriptor above 1023: a worker of a long run has more.
+        # select() rejects descriptors above 1023, which a long-running test worker reaches.
         readable = select.poll()
         readable.register(fd, select.POLLIN)
         said = b""
@@ -132,10 +131,10 @@ class BarnabasBroker:
         return said
 
     def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> float:
-        """Shut down cleanly and return how many seconds that took.
+        """Shut down cleanly and return the duration in seconds.
 
         Raises:
-            AssertionError: it did not end in time, or with another status than 0.
+            AssertionError: it timed out or exited with a nonzero status.
         """
         if self._process is None:
             return 0.0
@@ -152,14 +151,14 @@ class BarnabasBroker:
         return time.monotonic() - began
 
     def kill(self) -> None:
-        """End it as kill -9 does: nothing is flushed, nothing is said."""
+        """Send SIGKILL, so that nothing is flushed."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
             self._forget()
 
     def start_and_kill(self, after_s: float) -> None:
-        """Start and kill -9 after `after_s` seconds, however far it came."""
+        """Start the broker and send SIGKILL after `after_s` seconds, even during startup."""
         with self.log_path.open("ab") as log:
             process = subprocess.Popen(
                 self._confined_command(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log
@@ -181,7 +180,7 @@ class BarnabasBroker:
         self._confinement.check()
 
     def log_tail(self) -> str:
-        """The end of what it wrote to standard error."""
+        """Return the end of its standard error."""
         return self.log_path.read_text(errors="replace")[-LOG_TAIL_CHARS:]
 
     def rss_bytes(self) -> int:

@@ -1,4 +1,4 @@
-"""Certificates of a throw-away authority, as files and texts that brokers and clients take."""
+"""Certificates from a temporary CA, in the formats that brokers and clients accept."""
 
 import ssl
 from pathlib import Path
@@ -39,7 +39,7 @@ class Certificates:
         self.client_pkcs8.write_bytes(key + b"".join(pem.bytes() for pem in self.client.cert_chain_pems))
 
     def config(self, client_auth: ClientAuth = ClientAuth.NONE, **more: object) -> TlsConfig:
-        """Return a listener's TLS."""
+        """Return a listener's TLS configuration."""
         return TlsConfig(
             keystore=StoreConfig(prefix="ssl.keystore", type="PEM", location=str(self.keystore)),
             truststore=StoreConfig(prefix="ssl.truststore", type="PEM", location=str(self.truststore)),
@@ -48,7 +48,7 @@ class Certificates:
         )
 
     def client_context(self, *, with_certificate: bool = False) -> ssl.SSLContext:
-        """Return what a client that trusts the authority connects with."""
+        """Return a client context that trusts the CA."""
         context = ssl.create_default_context()
         self.authority.configure_trust(context)
         if with_certificate:
@@ -56,7 +56,7 @@ class Certificates:
         return context
 
     def broker_overrides(self) -> dict[str, str]:
-        """Return a broker's settings, for files in PEM."""
+        """Return the broker configs for the PEM files."""
         return {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": str(self.keystore),

@@ -46,7 +46,7 @@ _READY = {BARNABAS: b"ready in ", KAFKA: b"Kafka Server started"}
 
 
 def eventually(find: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
-    """Return the first true result of `find`; a node that cannot be reached counts as none."""
+    """Return the first true result of `find`, retrying while a node is unreachable."""
     return poll(find, bool, what, timeout_s, retry_on=ClientError, pause_s=0.05)
 
 

@@ -22,7 +22,7 @@ _OFFLINE = (
 
 @contextmanager
 def reserved_port() -> Iterator[int]:
-    """A port that stays bound without listening, so that only a server told to use it gets it."""
+    """Reserve a port by binding it without listening, so that only a server configured for it gets it."""
     with socket.socket() as holder:
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         holder.bind(("127.0.0.1", 0))

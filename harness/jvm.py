@@ -1,4 +1,4 @@
-"""How a Java program on Apache Kafka's class path is started."""
+"""Builds command lines for Java programs on Apache Kafka's class path."""
 
 from pathlib import Path
 
@@ -15,7 +15,7 @@ def java(main_class: str, *arguments: str, classes: Path | None = None, archive:
         archive: name of the shared class archive.
     """
     classpath = toolchain.kafka_classpath() + (f":{classes}" if classes else "")
-    # An archive refuses a class path with folders in it.
+    # A shared class archive does not support directories on the class path.
     archive_flags = [] if classes else toolchain.shared_archive_flags(archive)
     return [
         toolchain.java_command(),

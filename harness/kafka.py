@@ -1,8 +1,7 @@
-"""Start, stop and question a real Apache Kafka broker.
+"""Starts, stops and probes a real Apache Kafka broker.
 
-One process in KRaft's combined mode on free ports of 127.0.0.1 with its files in one directory, which
-may also be one that Barnabas wrote. A JVM takes seconds to start, so tests share one broker through the
-session fixture `kafka` and only make their own when they must restart it.
+It is one process in KRaft combined mode on free loopback ports, and can use a directory that Barnabas wrote.
+A JVM takes seconds to start, so tests share the session fixture `kafka` unless they must restart the broker.
 """
 
 import contextlib
@@ -36,12 +35,12 @@ def free_ports(count: int) -> list[int]:
 
 
 class KafkaBroker:
-    """A broker process of Apache Kafka over one directory.
+    """An Apache Kafka process with one directory.
 
     Args:
-        directory: holds `data` (log.dirs), server.properties and broker.log; made when missing.
-        data_dir: log.dirs when it lies elsewhere, for example one that Barnabas wrote.
-        overrides: further lines for server.properties.
+        directory: holds `data` (log.dirs), server.properties and broker.log; created if missing.
+        data_dir: another path for log.dirs, for example one that Barnabas wrote.
+        overrides: additional lines for server.properties.
     """
 
     def __init__(
@@ -108,10 +107,10 @@ class KafkaBroker:
         self.properties_path.write_text(text)
 
     def format(self, *arguments: str) -> None:
-        """Run kafka-storage format with a new cluster id.
+        """Run kafka-storage format.
 
         Args:
-            arguments: further ones, for example ("--feature", "kraft.version=1").
+            arguments: additional arguments, for example ("--feature", "kraft.version=1").
         """
         self.write_properties()
         done = shared_tools().run(
@@ -135,10 +134,10 @@ class KafkaBroker:
         return command
 
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Format when nobody did, start, and return once it answers clients.
+        """Format the directory if necessary, start the broker and wait until it responds.
 
         Raises:
-            AssertionError: it exited or did not answer in time; the message ends with its log.
+            AssertionError: it exited or timed out; the message ends with its log.
         """
         assert self._process is None, "already running"
         if not self.formatted:
@@ -175,7 +174,7 @@ class KafkaBroker:
         toolchain.publish_archives()
 
     def kill(self) -> None:
-        """End it as kill -9 does."""
+        """Send SIGKILL."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -204,7 +203,7 @@ class KafkaBroker:
 
 
 def answers(port: int) -> bool:
-    """Whether a broker on 127.0.0.1 answers Metadata with at least one broker in it."""
+    """Whether a broker on 127.0.0.1 returns a Metadata response that lists a broker."""
     # Metadata v1, no topics: api key 3, version 1, correlation id 7, no client id, empty array.
     request = struct.pack(">hhih i", 3, 1, 7, -1, 0)
     try:

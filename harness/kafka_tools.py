@@ -1,7 +1,7 @@
-"""Apache Kafka's command line tools: in one JVM for all of a process's tests, or each in a JVM of its own.
+"""Runs Apache Kafka's command-line tools, in a JVM shared by a test process or in one of their own.
 
-tools/ToolRunner.java runs main methods one after the other, which spares each tool a second of a core: the
-start of its JVM. Few tools work on when their main method has returned; run_tool() is for them.
+tools/ToolRunner.java calls main methods in sequence, which saves a second of JVM startup per tool. Use
+run_tool() for the few tools that keep working after main returns.
 """
 
 import atexit
@@ -36,14 +36,14 @@ COMPLAINTS = (
     "Error at",
     "Ignoring unknown file",
 )
-"""What kafka-dump-log prints when a file is wrong; it exits with 0 all the same."""
+"""What kafka-dump-log prints for a corrupt file. It still exits with 0."""
 
 _FALSE_GAP = re.compile(r"^Non-consecutive offsets in .*\n  -1 is followed by \d+\n(?!  )", re.MULTILINE)
-"""What it says of any sound uncompressed segment that does not begin at offset 0."""
+"""A false warning for any valid uncompressed segment that does not start at offset 0."""
 
 
 class Said(NamedTuple):
-    """What a tool said and how it ended."""
+    """A tool's exit status and output."""
 
     status: int
     out: str
@@ -51,7 +51,7 @@ class Said(NamedTuple):
 
 
 class KafkaTools:
-    """The JVM starts with the first tool, and again after a tool that did not end.
+    """A shared JVM, started by the first tool and restarted after a tool times out.
 
     Raises:
         ToolchainMissingError: no Java, or no jars.
@@ -64,7 +64,7 @@ class KafkaTools:
         self._turn = threading.Lock()
 
     def run(self, name: str, *arguments: str, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S) -> Said:
-        """Run a main class; one without dots is ours, one with a leading dot is of org.apache.kafka.tools."""
+        """Run a main class. A name without dots is ours; a leading dot stands for org.apache.kafka.tools."""
         main_class = f"org.apache.kafka.tools{name}" if name.startswith(".") else name
         words = [base64.b64encode(word.encode()).decode() for word in (stdin, main_class, *arguments)]
         with self._turn:
@@ -98,7 +98,7 @@ class KafkaTools:
         return self._process
 
     def close(self) -> None:
-        """End the JVM."""
+        """Stop the JVM."""
         if self._process is None:
             return
         try:
@@ -111,7 +111,7 @@ class KafkaTools:
 
 @functools.cache
 def shared_tools() -> KafkaTools:
-    """The tools of this process, which end with it.
+    """Return the KafkaTools shared by this process, which are closed at exit.
 
     Raises:
         ToolchainMissingError: no Java, or no jars.
@@ -138,7 +138,7 @@ def run_tool(
 
 
 def dump_log(*files: Path, deep: bool = True, index_sanity: bool = False, extra: tuple[str, ...] = ()) -> str:
-    """Let kafka-dump-log judge segments, indexes, snapshots; return its output.
+    """Check segments, indexes or snapshots with kafka-dump-log, and return its output.
 
     Raises:
         AssertionError: it exited with an error, or found a mismatch, a wrong CRC or trailing bytes.

@@ -1,9 +1,9 @@
-"""What the kernel counted of another process: bytes through system calls, threads, CPU, strace.
+"""Reads the kernel's counters for another process: I/O bytes, threads, CPU time and strace output.
 
-`/proc/PID/io` counts read(2) and its like in `rchar`, write(2) and its like in `wchar`, and sendfile in both
-alike; recv(2) and send(2) are in neither. So what a broker that sends by sendfile read of its files for
-itself is the difference of the two, and what one that copies sent is missing from `wchar`. Neither tells
-alone what was sent: cold pages are brought into the page cache by sendfile to /dev/null.
+In `/proc/PID/io`, `rchar` counts read(2) and similar calls, `wchar` counts write(2) and similar calls, and
+both count sendfile. Neither counts recv(2) or send(2). A broker's own file reads are therefore `rchar` minus
+`wchar`, and bytes sent by copying are missing from `wchar`. Neither alone gives the bytes sent, because cold
+pages are loaded by sendfile to /dev/null.
 """
 
 import os
@@ -42,7 +42,7 @@ class ProcessCounters:
     threads: int
 
     def since(self, before: "ProcessCounters") -> "ProcessCounters":
-        """Return what was counted since another reading; threads are those of now."""
+        """Return the difference to an earlier reading, with the current thread count."""
         return ProcessCounters(
             read_bytes=self.read_bytes - before.read_bytes,
             written_bytes=self.written_bytes - before.written_bytes,
@@ -54,7 +54,7 @@ class ProcessCounters:
 def read_counters(pid: int) -> ProcessCounters:
     """Read the counters of a process of the same user."""
     io = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
-    # The name in brackets may hold blanks; what follows it does not.
+    # Only the process name, in parentheses, can contain spaces.
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     ticks = int(fields[11]) + int(fields[12])
     return ProcessCounters(
@@ -66,13 +66,13 @@ def read_counters(pid: int) -> ProcessCounters:
 
 
 class Strace:
-    """Counts the bytes that a running process moves with each system call, while the block runs.
+    """A context manager that counts a running process's bytes by system call.
 
-    What goes to /dev/null does not count: so pages are brought into memory.
+    sendfile to /dev/null, which only loads pages, is not counted.
 
     Attributes:
-        bytes_by_call: after the block; empty when strace is not there or may not attach.
-        available: whether it attached.
+        bytes_by_call: set on exit; empty if strace is missing or cannot attach.
+        available: whether strace attached.
     """
 
     def __init__(self, pid: int, output: Path) -> None:
@@ -96,7 +96,7 @@ class Strace:
         return self
 
     def _is_attached(self) -> bool:
-        """Wait until the process says that it is traced."""
+        """Wait until /proc shows that the process is traced."""
         deadline = time.monotonic() + STRACE_TIMEOUT_S
         assert self._process is not None
         while time.monotonic() < deadline and self._process.poll() is None:

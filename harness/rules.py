@@ -20,12 +20,12 @@ _CLASS_OR_TEST = re.compile(r"^class (\w+)|^( *)def (test_(?:[fper]\d+b?_)+\w*)\
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Break:
-    """A small change that breaks a rule.
+    """A mutation that violates a rule.
 
     Attributes:
-        what: what the broken code does.
-        file: from the project's root.
-        find: occurs once in the file.
+        what: what the mutated code does.
+        file: relative to the project root.
+        find: must occur once in the file.
     """
 
     what: str
@@ -34,11 +34,7 @@ class Break:
     replace: str
 
     def applied_to(self, text: str) -> str:
-        """Return the broken text.
-
-        Raises:
-            ValueError: the break does not fit any more.
-        """
+        """Return the mutated text. Raise ValueError if the mutation no longer applies."""
         count = text.count(self.find)
         if count != 1:
             raise ValueError(f"{self.file}: found {count} times instead of once:\n{self.find}")
@@ -47,7 +43,7 @@ class Break:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """A rule, in a sentence, with its breaks and its tests (pytest node ids)."""
+    """A rule's statement, mutations and tests (pytest node ids)."""
 
     name: str
     says: str

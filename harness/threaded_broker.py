@@ -41,7 +41,7 @@ class ThreadedBroker:
         return self.clean
 
     def ask(self, request: messages.Message, version: int) -> messages.Message:
-        """Send one request on a connection of its own and return the answer."""
+        """Send one request on a new connection and return the response."""
         with Wire(self.port) as wire:
             return wire.ask(request, version)
 

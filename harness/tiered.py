@@ -1,4 +1,4 @@
-"""Brokers with tiered storage, and a client that knows both tiers."""
+"""Brokers with tiered storage, and a client that can query both tiers."""
 
 import time
 from collections.abc import Iterator

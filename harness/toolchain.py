@@ -1,9 +1,8 @@
-"""What tests need beyond Python: a JVM, Apache Kafka's jars, compiled Java helpers.
+"""Installs what tests need besides Python: a JVM, Apache Kafka's jars and compiled test programs.
 
-Everything is fetched once into a cache outside the checkout and reused; several test processes may ask
-at once (a lock file). What is missing is a skip with its reason, or a failure when BARNABAS_INTEROP is
-`required`, so that a green run on CI cannot hide that nothing was compared. A Docker image of Kafka
-was rejected: it needs a daemon, and the jars are what the tools and the Java client come from anyway.
+Everything is fetched once into a cache outside the checkout, under a lock file. A missing toolchain skips the
+test, or fails it with BARNABAS_INTEROP=required, so that CI cannot pass without comparing anything. A Docker
+image of Kafka was rejected: it needs a daemon, and the tools and the Java client need the jars anyway.
 """
 
 import contextlib
@@ -35,14 +34,14 @@ JVM_FLAGS = (
     "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto",
     "-Xlog:disable", "-Xlog:all=warning,cds*=off:stderr",
 )  # fmt: skip
-"""For programs that live for seconds: no second compiler tier, the collector that starts fastest.
+"""For short-lived programs: only the first compiler tier, and the collector that starts fastest.
 
 By default the JVM logs its own warnings to standard output, which tests parse.
 """
 
 
 class ToolchainMissingError(Exception):
-    """Something outside Python is not there; the message says what and how to get it."""
+    """A toolchain is missing. The message says how to install it."""
 
 
 def required() -> bool:
@@ -58,7 +57,7 @@ def unavailable(reason: str) -> NoReturn:
 
 
 def cache_dir() -> Path:
-    """The folder that outlives checkouts: BARNABAS_CACHE, else below the user's cache home."""
+    """Return BARNABAS_CACHE, or else a folder in the user's cache directory."""
     chosen = os.environ.get("BARNABAS_CACHE")
     if chosen:
         path = Path(chosen)
@@ -151,7 +150,7 @@ def kafka_classpath() -> str:
 
 
 def streams_classpath() -> str:
-    """Return Kafka Streams' class path; it is apart from the broker's."""
+    """Return Kafka Streams' class path, which is separate from the broker's."""
     return ":".join(str(jar) for jar in sorted(_jars("streams-jars", STREAMS_POM).glob("*.jar")))
 
 
@@ -196,25 +195,25 @@ def compiled_java(folder: Path, classpath: Callable[[], str] = kafka_classpath) 
 
 
 def shared_archive_flags(name: str) -> list[str]:
-    """Return the flags that let a program's classes come from an archive: it halves a JVM's start.
+    """Return the flags for a shared class archive, which halves JVM startup time.
 
-    The first run under a name writes the archive when it exits; later ones map it. The name stands for
-    one class path, and the archive is specific to the JVM that wrote it.
+    The first run with a name writes the archive on exit, and later runs map it. An archive is specific to one
+    class path and JVM.
     """
     java = java_command()
     identity = hashlib.sha256((java_version(java) + kafka_classpath()).encode()).hexdigest()[:12]
     archive = cache_dir() / f"{name}-{identity}.jsa"
     if archive.exists():
         return [f"-XX:SharedArchiveFile={archive}"]
-    # Two first runs at once each write a file of their own name; publish_archives() keeps one.
+    # Concurrent first runs write separate files; publish_archives() keeps one.
     return [f"-XX:ArchiveClassesAtExit={archive}.{os.getpid()}"]
 
 
 def publish_archives(*, whole: bool = True) -> None:
-    """Rename what ended JVMs of this process have archived to where later ones look for it.
+    """Rename the archives that this process's JVMs wrote, so that later JVMs find them.
 
     Args:
-        whole: False after a JVM had to be killed, perhaps in the middle of writing: drop it.
+        whole: False deletes them instead, because a killed JVM may have left a partial one.
     """
     for path in cache_dir().glob(f"*.jsa.{os.getpid()}"):
         if whole:
@@ -310,7 +309,7 @@ def has_header(name: str) -> bool:
 
 
 def installed_node(folder: Path, name: str) -> Path:
-    """Install the packages of NAME.package.json, copy the folder's programs beside them, return NAME.js.
+    """Install the packages of NAME.package.json, copy the folder's scripts there, and return NAME.js.
 
     Native modules are built against the Node.js of the system when no binary is to be had; that takes
     minutes, once.
@@ -348,7 +347,7 @@ def _npm_install(package: Path, target: Path) -> None:
     partial.mkdir()
     shutil.copy(package, partial / "package.json")
     headers = Path(node).resolve().parent.parent
-    # The first for node-gyp, which would fetch headers; the second for librdkafka, which would fetch zlib.
+    # These stop node-gyp from downloading headers, and librdkafka from downloading zlib.
     environment = {**os.environ, "npm_config_nodedir": str(headers), "CKJS_LINKING": "dynamic"}
     command = [npm, "install", "--no-package-lock", "--no-audit", "--no-fund"]
     try:

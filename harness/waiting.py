@@ -1,4 +1,4 @@
-"""Polling for what another process, thread or disk does in its own time."""
+"""Polls for conditions that depend on another process, thread or disk."""
 
 import time
 from collections.abc import Callable

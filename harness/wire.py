@@ -17,7 +17,7 @@ CLIENT_ID = "wire"
 
 
 def frame_of(request: m.Message, version: int, correlation_id: int = 1, client_id: str = CLIENT_ID) -> bytes:
-    """A request as it goes over the wire, length and all."""
+    """Return a request's frame, including its length prefix."""
     key = request.api_key
     assert key is not None
     body = encode_request_header(key, version, correlation_id, client_id) + request.encode(version)
@@ -95,11 +95,7 @@ class Wire:
         return bool(readable.poll(within_s * 1000))
 
     def receive_frame(self) -> bytes:
-        """Return the next answer without its length.
-
-        Raises:
-            ClosedError: the broker hung up.
-        """
+        """Return the next response without its length prefix, or raise ClosedError."""
         return self._receive(int.from_bytes(self._receive(LENGTH_BYTES), "big"))
 
     def _receive(self, length: int) -> bytes:
@@ -112,7 +108,7 @@ class Wire:
         return bytes(data)
 
     def hung_up(self) -> bool:
-        """Whether the broker closes the connection; waits for it, and passes over what it still says."""
+        """Return whether the broker closes the connection before the timeout. Discards any responses."""
         try:
             while self.sock.recv(65536):
                 pass
@@ -151,11 +147,11 @@ class Wire:
         assert produced.error_code == 0, produced
 
     def produce(self, topic: str, records: bytes, partition: int = 0) -> Any:
-        """Produce with acks=-1; return the partition's answer."""
+        """Produce with acks=-1 and return the partition's response."""
         return self.ask(produce_request(topic, records, partition), 9).responses[0].partition_responses[0]
 
     def fetch(self, topic: str, offset: int, *, partition: int = 0, max_bytes: int = 1 << 20) -> Any:
-        """Fetch without waiting long; return the partition's answer."""
+        """Fetch with a short wait and return the partition's response."""
         answer = self.ask(fetch_request(topic, offset, partition, max_bytes), 12)
         return answer.responses[0].partitions[0]
 
