@@ -1,1 +1,1 @@
-"""Measurements: `./dev bench` compares brokers side by side, single scripts look into one part of ours."""
+"""Benchmarks. `./dev bench` compares brokers, and each script measures one part of Barnabas."""

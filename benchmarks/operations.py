@@ -1,4 +1,4 @@
-"""Exchanges of several requests, as real clients make them.
+"""Multi-request exchanges, as real clients make them.
 
 Each function prepares one and returns a `Step`. Every response is checked.
 """
@@ -34,7 +34,7 @@ _NOT_READY = {
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_COORDINATOR,
-    ErrorCode.NOT_ENOUGH_REPLICAS,  # what Produce makes of the others
+    ErrorCode.NOT_ENOUGH_REPLICAS,  # how Produce reports the others
 }
 _SETTLE_ROUNDS_MAX = 100
 
@@ -238,7 +238,7 @@ def classic_rebalance(topic: Topic, wires: Sequence[Wire]) -> Step:
 
 
 def compaction(topic: Topic, partitions: int, data_dir: Path) -> Step:
-    """Fill a `COMPACTABLE` topic. The step, which works once, has it compacted. A unit is a partition."""
+    """Fill a `COMPACTABLE` topic. The step compacts it and can run only once. A unit is a partition."""
     records = batch(COMPACTED_RECORDS // 2)
     request = Produce(partitions, 1).request(topic.id)
     later = build_batch([b"rolls the segment"], key=b"key", timestamp=time.time_ns() // 1_000_000 + 120_000)

@@ -236,7 +236,7 @@ DIMENSIONS: dict[str, tuple[Callable[[Subject, int], Iterator[Load]], int]] = {
     "groups": (groups, 50),
     "members": (members, 5),
 }
-"""With the usual size."""
+"""Each dimension with its usual size."""
 
 
 def probe(port: int, longest_s: Any) -> None:

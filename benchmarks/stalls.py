@@ -2,15 +2,14 @@
 
     python benchmarks/stalls.py [--seconds N]
 
-One process per core, of a real-time class, sleeps half a millisecond again and again and notes when it was
-woken more than half a millisecond late. Nothing an ordinary process does delays it, save a stretch in the
-kernel that cannot be interrupted; but when the hypervisor takes a core away, or does not wake it, it is late.
-That all cores are late at once only the hypervisor can bring about: it holds a virtual machine to its share
-of processor time, and the threads that serve the machine's disk are on that account, too.
+One real-time process per core repeatedly sleeps 0.5 ms and records wakeups that are more than 0.5 ms late.
+Ordinary processes cannot delay it, except in uninterruptible kernel code, but the hypervisor can. Only the
+hypervisor makes all cores late at once: it enforces the virtual machine's CPU quota, which includes the
+threads that serve its disk.
 
-Rejected: the steal column of /proc/stat, which counts in hundredths of a second and not at all while a core
-is idle; it is told beside as a check. Two wakes per millisecond take about 2 % of a core each. Without the
-right to use a real-time class (root) nothing is watched.
+The steal column of /proc/stat is printed only as a cross-check: it has a resolution of 10 ms and does not
+count on idle cores. Each watcher uses about 2% of a core. Real-time scheduling needs root; without it,
+nothing is measured.
 """
 
 from __future__ import annotations
@@ -29,17 +28,17 @@ SLEEP_NS = 500_000
 LATE_NS = 500_000
 
 Interval = tuple[int, int]
-"""From and to, time.monotonic_ns."""
+"""Start and end, from time.monotonic_ns."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stalls:
-    """What was seen.
+    """The observed stalls.
 
     Attributes:
-        any_core: when at least one core was late, in order and disjoint.
-        all_cores: when all were, at once.
-        stolen: the share of all cores' time that the hypervisor says it took.
+        any_core: sorted, disjoint intervals in which at least one core was late.
+        all_cores: those in which all cores were late.
+        stolen: the share of all CPU time that the hypervisor reports as stolen.
     """
 
     any_core: list[Interval]
@@ -82,7 +81,7 @@ def processor_times() -> list[int]:
 
 
 def overlapping(cores: list[list[Interval]], least: int) -> list[Interval]:
-    """Return when at least so many of the lists have an interval, in order and disjoint."""
+    """Return the sorted, disjoint intervals in which at least `least` of the lists overlap."""
     edges = sorted((at, step) for core in cores for one in core for at, step in ((one[0], 1), (one[1], -1)))
     found: list[Interval] = []
     depth = begun = 0
@@ -99,13 +98,13 @@ def overlapping(cores: list[list[Interval]], least: int) -> list[Interval]:
 
 
 def touches(stalls: list[Interval], begin: int, end: int) -> bool:
-    """Tell whether an interval meets one of disjoint ones in order."""
+    """Return whether an interval overlaps one of the sorted, disjoint `stalls`."""
     at = bisect_left(stalls, (end, end))
     return at > 0 and stalls[at - 1][1] > begin
 
 
 def watch(core: int) -> None:
-    """Note when this process was late, until standard input ends; print that."""
+    """Record late wakeups until standard input closes, then print them."""
     os.sched_setaffinity(0, {core})
     os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(50))
     os.set_blocking(0, False)

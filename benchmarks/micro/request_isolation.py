@@ -82,7 +82,7 @@ def name(number: int) -> str:
 def frame(
     key: int, *counts: int, text: Callable[[int], str] = name, version: int | None = None, **values: Any
 ) -> bytes:
-    """Return a request with so many entries on each level of its arrays."""
+    """Return a request with `counts[n]` entries at level n of its arrays."""
     version = VERSIONS[key] if version is None else version
     paths = [one for one in array_paths(key, version) if len(one) == len(counts)] or [()]
     return frame_of(filled(key, version, paths[0], list(counts), text, PLAUSIBLE | values), version)
@@ -266,7 +266,7 @@ def join(title: str, group_id: str, member_id: str, **subscription: Any) -> list
 
 
 def scale_cases(partitions: int) -> Iterator[Case]:
-    """The whole of a large broker in one request."""
+    """Requests that cover all partitions of a large broker."""
     count = -(-partitions // WIDE)
     for number in range(1, count):
         size = min(WIDE, partitions - number * WIDE)
