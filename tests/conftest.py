@@ -1,4 +1,4 @@
-"""Fixtures that every test may use: the oracle, a Barnabas, and the marks' meaning."""
+"""Shared fixtures (Apache Kafka and Barnabas brokers), the handling of marks, and test scheduling."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +11,7 @@ from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.kafka import KafkaBroker, running
 from tests.interop import matrix
 
-# How long a machine takes that does other things besides is no property of the code.
+# No deadlines: timing on a busy machine says nothing about the code.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("patient")
 
@@ -27,16 +27,16 @@ FILE_GROUPS = {
     ),
     "groups": ("test_groups", "test_group_tools", "test_stream_processing"),
 }  # fmt: skip
-"""Files of tests/interop that share other things than its rest: processes of clients, and members."""
+"""Files in tests/interop that get their own groups, because they share client processes or group members."""
 
 ORACLE_FILES = ("_oracle", "_takeover")
-"""Files of tests/interop that end so mostly wait for Apache Kafka: a group of their own."""
+"""Suffixes of files in tests/interop that mostly wait for Apache Kafka; they form their own group."""
 
 LONGEST_FIRST = (
     "clients", "interop", "cluster-faults", "oracle", "transactions", "groups", "crash", "net", "golden",
     "compaction", "power_loss",
 )  # fmt: skip
-"""Groups of half a minute and more begin first, files of unit tests last: so workers end together."""
+"""Groups that take 30 s or more start first and unit tests last, so that the workers finish together."""
 
 CONFINED_FOLDERS = ("cluster", "console", "server", "tiered")
 """Their broker processes run as an unprivileged user; see harness/confinement.py."""
@@ -47,7 +47,7 @@ ONLY_SLOW = "full-size run, only with --slow"
 
 
 def worker_group(path: Path) -> str:
-    """Return the name of the tests that must run on the same worker as those of a file."""
+    """Return the xdist group of a test file: tests of one group run on the same worker."""
     folders = path.relative_to(TESTS).parts if path.is_relative_to(TESTS) else ("",)
     if folders[0] == "interop":
         for name, files in FILE_GROUPS.items():
@@ -57,7 +57,7 @@ def worker_group(path: Path) -> str:
             return "oracle"
     if folders[0] in GROUPED_FOLDERS:
         return folders[0]
-    # A scheduler is busy with each group for some milliseconds, as long as a unit test takes.
+    # One group per file: scheduling a group takes a few milliseconds, as long as a unit test.
     return "-".join((*folders[:-1], path.stem.removeprefix("test_")))
 
 
@@ -67,7 +67,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
-    """Keep long values out of tests' names, which workers send to and fro: one has 67 million bytes."""
+    """Keep long values out of test ids, which are sent between workers: one value has 67 million bytes."""
     if isinstance(val, bytes | str) and len(val) > ID_CHARS_MAX:
         return f"{argname} of {len(val)}"
     return None
@@ -111,19 +111,19 @@ pytest_runtest_setup = pytest_runtest_call
 
 
 def has_workers(config: pytest.Config) -> bool:
-    """Whether this process is one of several workers, which are given tests by their groups."""
+    """Whether this process is an xdist worker."""
     return hasattr(config, "workerinput")
 
 
 def turn(item: pytest.Item, group: str) -> tuple[int, bool, str]:
-    """Return what tests are sorted by: when their group begins, and their file."""
+    """Return a test's sort key: its group's start order, then its file."""
     place = LONGEST_FIRST.index(group) if group in LONGEST_FIRST else len(LONGEST_FIRST)
     file = item.nodeid.partition("::")[0]
     return place, file.startswith("tests/unit/"), file
 
 
 def leave_out_slow(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Skip full-size runs and say so; workers do not even report them, there are thousands."""
+    """Skip full-size runs. Workers deselect them instead, because there are thousands to report."""
     slow = [item for item in items if item.get_closest_marker("slow")]
     if not has_workers(config):
         for item in slow:
@@ -170,8 +170,8 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
 
 @pytest.fixture(scope="session")
 def barnabas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker]:
-    """A Barnabas in its own process, one for all tests of this process: make topics of your own."""
-    before = confinement.ENABLED.set(True)  # whichever test asks first
+    """A Barnabas process shared by all tests of this process, so each test must create its own topics."""
+    before = confinement.ENABLED.set(True)  # regardless of which test requests it first
     broker = BarnabasBroker(tmp_path_factory.mktemp("barnabas"), overrides=LONG_RUNNING)
     confinement.ENABLED.reset(before)
     with broker:

@@ -21,7 +21,7 @@ from pathlib import Path
 from harness import console, toolchain
 
 WORKERS = 3
-"""For the two cores that CI has: tests wait a third of their time for clients, JVMs and deadlines."""
+"""For CI's two cores: tests spend a third of their time waiting for clients, JVMs and timeouts."""
 
 RETIRED_FLAGS = ("--compiled", "--trained")
 
@@ -166,12 +166,12 @@ def _get_ready(what: str, prepare_it: Callable[[], object]) -> None:
 
 
 def may_install() -> bool:
-    """Whether this is a Debian whose packages we may add to: only CI's throw-away machines run as root."""
+    """Whether Debian packages may be installed: only CI's disposable machines run as root."""
     return os.geteuid() == 0 and shutil.which("apt-get") is not None
 
 
 def install(packages: list[str]) -> None:
-    """Install Debian packages where they are required and may be; a failure is told and left to the tests."""
+    """Install required Debian packages if allowed. A failure is only printed; the tests then report it."""
     if not packages or not toolchain.required() or not may_install():
         return
     print(f"tests: installing {' '.join(packages)}", flush=True)

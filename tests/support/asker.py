@@ -1,8 +1,8 @@
-"""Ask a broker with our own codecs and keep what it answered in a form that two brokers can share.
+"""Send requests with our own codecs and record the responses in a form that compares across brokers.
 
-An answer becomes plain data (dicts, lists, numbers, text). What must differ between any two brokers
-(topic ids, the port, the cluster id, session ids) is replaced by a name, so that it still has to be the
-right one; clocks are told apart from -1 only. A closed connection and a missing answer are answers too.
+A response becomes plain data (dicts, lists, numbers, text). Values that differ between any two brokers (topic
+ids, the port, the cluster id, session ids) are replaced by names, so that a wrong value still shows;
+timestamps are only distinguished from -1. A closed connection and a missing response are recorded too.
 """
 
 from collections.abc import Callable
@@ -15,26 +15,26 @@ from tests.oracle.compare import to_plain
 
 CLIENT_ID = "side-by-side"
 UNKNOWN_ID = bytes(4) + bytes(range(1, 13))
-"""Below any id that is made at random, so that answers sorted by id come in one order."""
+"""Sorts before any random id, so that responses sorted by id have a stable order."""
 LEADER_TIMEOUT_S = 30
 CLOSED = "closed the connection"
 
 Plain = Any
 
 _ELSEWHERE_WORDED = frozenset(("Produce", "FindCoordinator"))
-"""APIs whose error messages we word ourselves: whether there is one is compared."""
+"""APIs whose error messages differ from Kafka's: only their presence is compared."""
 
 _CLOCKS = frozenset(("log_append_time_ms", "session_id", "finalized_features_epoch"))
-"""Fields of which only `is it set` is compared."""
+"""Fields that are compared only as set or unset."""
 
 
 class Asker:
-    """One broker under question.
+    """A client that records the responses of one broker.
 
     Attributes:
-        answers: (situation, answer) in the order they were asked.
-        topic_ids: by name, as the broker told.
-        sent, received: the frames of the last exchange; None when the broker hung up.
+        answers: (scenario, response) in request order.
+        topic_ids: by name, as the broker returned them.
+        sent, received: the frames of the last exchange; None if the broker closed the connection.
     """
 
     def __init__(self, port: int) -> None:
@@ -47,14 +47,14 @@ class Asker:
         self._wire: Wire | None = None
 
     def ask(self, situation: str, version: int, request: m.Message) -> m.Message | None:
-        """Ask, keep the answer under `<api> v<version> <situation>`, return it; None when it hung up."""
+        """Send a request, record its response as `<api> v<version> <situation>` and return it (or None)."""
         api = type(request).__name__.removesuffix("Request")
         answer = self.exchange(version, request)
         self.keep(f"{api} v{version} {situation}", answer)
         return answer
 
     def keep(self, situation: str, answer: m.Message | None) -> None:
-        """Keep an answer that was asked for with `exchange` and perhaps put in order since."""
+        """Record a response that was obtained with `exchange` and possibly sorted since."""
         if answer is not None:
             _put_in_order(answer)
         plain = CLOSED if answer is None else to_plain(answer, self._plain)
@@ -63,14 +63,14 @@ class Asker:
         self.answers.append((situation, plain))
 
     def tell(self, situation: str, version: int, request: m.Message) -> None:
-        """Send what must not be answered, then keep whether the connection still works."""
+        """Send a request that expects no response, then record whether the connection still works."""
         api = type(request).__name__.removesuffix("Request")
         self.wire.send(request, version, expect_response=False)
         after = self.exchange(0, m.ApiVersionsRequest())
         self.answers.append((f"{api} v{version} {situation}", CLOSED if after is None else "no answer"))
 
     def exchange(self, version: int, request: m.Message) -> m.Message | None:
-        """Ask without keeping the answer; None when the broker closed the connection."""
+        """Send a request without recording the response; None if the broker closed the connection."""
         wire = self.wire
         wire.send(request, version)
         response = wire.receive_or_none()
@@ -99,12 +99,12 @@ class Asker:
         return self.topic_ids[name]
 
     def learn_topic(self, name: str, topic_id: bytes) -> None:
-        """Call that id by the topic's name from here on."""
+        """Record this id under the topic's name from now on."""
         self.topic_ids[name] = topic_id
         self.names[topic_id] = f"id of {name}"
 
     def wait_for_leaders(self, name: str, partitions: int) -> None:
-        """Return when all partitions can be used: Apache Kafka makes them after it has answered."""
+        """Wait until all partitions are usable: Apache Kafka creates them after it has responded."""
         asked = [
             m.ListOffsetsRequestListOffsetsPartition(partition_index=p, timestamp=-1)
             for p in range(partitions)
@@ -120,18 +120,18 @@ class Asker:
         )
 
     def wait_for_coordinator(self, key_type: int) -> None:
-        """Have a coordinator's topic created: 0 for groups, 1 for transactions."""
+        """Trigger the creation of a coordinator's topic: 0 for groups, 1 for transactions."""
         request = m.FindCoordinatorRequest(key_type=key_type, coordinator_keys=["anybody"])
         self.until(lambda: self.wire.ask(request, 4).coordinators[0].error_code == 0)
 
     def wait_until_gone(self, name: str) -> None:
-        """Return when the broker has forgotten a deleted topic."""
+        """Wait until a deleted topic is gone from the metadata."""
         asked = [m.MetadataRequestMetadataRequestTopic(name=name)]
         request = m.MetadataRequest(topics=asked, allow_auto_topic_creation=False)
         self.until(lambda: self.wire.ask(request, 9).topics[0].error_code == 3)
 
     def until(self, holds: Callable[[], bool]) -> None:
-        """Return when it holds."""
+        """Wait until the condition holds."""
         wait_until(holds, "the broker does not get there", LEADER_TIMEOUT_S)
 
     # Plain data ----------------------------------------------------------------------------------
@@ -161,7 +161,7 @@ def _unworded(value: Plain, field: str = "") -> Plain:
 
 
 def _put_in_order(answer: m.Message) -> None:
-    """Sort what Apache Kafka answers in the order of a hash table, and drop topics without partitions."""
+    """Sort what Apache Kafka returns in hash table order, and drop topics without partitions."""
     match answer:
         case m.MetadataResponse() | m.CreateTopicsResponse():
             answer.topics.sort(key=lambda topic: (topic.name or "", bytes(topic.topic_id)))

@@ -1,4 +1,4 @@
-"""A controller over a disk in memory, and the same one again after a stop or a crash."""
+"""A controller on an in-memory disk that can be restarted after a shutdown or a crash."""
 
 from __future__ import annotations
 

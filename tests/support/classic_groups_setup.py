@@ -1,7 +1,7 @@
-"""A shard of classic groups that a test drives by hand: requests, time, a log that may refuse, restarts.
+"""A classic group shard under test control: requests, time, append failures and restarts.
 
-It runs operations as the runtime does: append, replay, `appended`, answer. Timers are the broker's own over a
-clock that only the test moves.
+It runs operations as the runtime does: append, replay, `appended`, respond. It uses the broker's real timers
+on a manual clock.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -29,7 +29,7 @@ REBALANCE_MS = 60_000
 
 @dataclass
 class Answer:
-    """What came back for one request; nothing while it waits."""
+    """The response to one request; empty while the request is pending."""
 
     responses: list[Any] = field(default_factory=list)
 
@@ -58,7 +58,7 @@ class ClassicDriver:
 
     Attributes:
         log: every record that was appended.
-        refuses: what appends fail with; None lets them pass.
+        refuses: the error that appends fail with, or None.
     """
 
     def __init__(self, config: GroupConfig | None = None) -> None:
@@ -85,7 +85,7 @@ class ClassicDriver:
         self.classic = ClassicGroups(context, self.groups)
 
     def restart(self) -> None:
-        """Lose everything but the log, and load that."""
+        """Discard all in-memory state and reload from the log."""
         self.timers.close()
         self.classic.unloaded()
         self._make()
@@ -94,7 +94,7 @@ class ClassicDriver:
         self.classic.loaded(self.clock.wall_ms())
 
     def load(self) -> None:
-        """Begin without a log."""
+        """Start with an empty log."""
         self.classic.loaded(self.clock.wall_ms())
 
     @property
@@ -117,7 +117,7 @@ class ClassicDriver:
     # Time
 
     def advance(self, milliseconds: int) -> None:
-        """Let time pass; every deadline on the way fires when it is due."""
+        """Advance the clock, firing each timer at its deadline."""
         until_ms = self.clock.monotonic_ms() + milliseconds
         while True:
             next_ms = self.wheel.next_deadline_ms()
@@ -166,7 +166,7 @@ class ClassicDriver:
         )
 
     def join_new(self, **how: Any) -> tuple[str, Answer]:
-        """Join as KIP-394 wants it: once for the id, once with it."""
+        """Join as KIP-394 requires: once to get a member id, then again with it."""
         member_id = self.join(**how).response.member_id
         return member_id, self.join(member_id, **how)
 
@@ -255,7 +255,7 @@ class ClassicDriver:
         assert all(answer.error is ErrorCode.NONE for answer in [leader, *followers])
         return names
 
-    # As the runtime does it
+    # Running operations as the runtime does
 
     def run(
         self,

@@ -1,4 +1,4 @@
-"""Logs on a disk in memory and their cleaner, with the loop and the helpers in the test's hand."""
+"""Logs on an in-memory disk and their cleaner; the test drives the event loop and the worker threads."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -39,7 +39,7 @@ class Zeros:
 
 
 class FailingCleaning:
-    """One that ends with a failure."""
+    """A cleaning that returns a failure."""
 
     progress = CleaningProgress(1, 4)
 
@@ -56,17 +56,17 @@ class FailingCleaning:
         )
 
     def abort(self) -> None:
-        """Too late."""
+        """Do nothing: the result is already fixed."""
 
 
 class Machine:
-    """Logs and their cleaner, with the loop and the helpers in hand.
+    """Logs and their cleaner, with a manually driven event loop and worker threads.
 
     Attributes:
-        works: cleanings that wait for their helper.
-        syncs: blocking work that waits for the other helper.
-        tasks: what cleanings were told.
-        failures: what cleanings of a topic end with.
+        works: cleanings queued for a worker thread.
+        syncs: blocking calls queued for another worker thread.
+        tasks: the task of each cleaning.
+        failures: topic -> the failure that its cleanings return.
     """
 
     def __init__(self, *, directories: tuple[str, ...] = ("/a",), threads: int = 1) -> None:
@@ -139,12 +139,12 @@ class Machine:
     # The loop
 
     def turn(self) -> None:
-        """Run what is due, until nothing is."""
+        """Run ready callbacks until none are left."""
         while self._soon:
             self._soon.pop(0)()
 
     def sleep(self, duration_ms: int) -> None:
-        """Let time pass, timer by timer."""
+        """Advance the clock, firing timers in order."""
         end_ms = self.clock.monotonic_ms() + duration_ms
         while due := sorted(timer for timer in self._timers if timer[0] <= end_ms):
             self._timers.remove(due[0])
@@ -154,7 +154,7 @@ class Machine:
         self.clock.advance_ms(end_ms - self.clock.monotonic_ms())
 
     def work(self) -> None:
-        """Let the helpers do what waits, cleanings and syncs, and the loop go on with it."""
+        """Run the queued cleanings and syncs, and their completion callbacks."""
         while self.works or self.syncs:
             work, done = (self.works or self.syncs).pop(0)
             error: OSError | None = None

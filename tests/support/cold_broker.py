@@ -14,7 +14,7 @@ Helper = tuple[Callable[[], None], Callable[[OSError | None], None]]
 
 
 class ColdBroker(Broker):
-    """Logs in four segments, out of memory; `help_out` is the helper threads."""
+    """Logs of four segments, not in the page cache; `help_out` runs the worker threads' jobs."""
 
     def __init__(self, partitions: int = 1, *, cold: bool = True) -> None:
         self.helpers: list[Helper] = []
@@ -38,7 +38,7 @@ class ColdBroker(Broker):
         self.evict()
 
     def evict(self) -> None:
-        """Let everything be on the disk only, and drop the indexes of sealed segments."""
+        """Evict all files from the page cache, and drop the indexes of sealed segments."""
         for log in self.logs.logs.values():
             for segment in log.segments:
                 if segment.sealed:
@@ -47,7 +47,7 @@ class ColdBroker(Broker):
                 self.logs.disk.evict(f"{log.path}/{name}")
 
     def help_out(self) -> int:
-        """Let helpers work until none is asked for any more; return how many were."""
+        """Run worker jobs until none are queued; return how many ran."""
         count = 0
         while self.helpers:
             count += 1
@@ -59,5 +59,5 @@ class ColdBroker(Broker):
 
     @property
     def stalls(self) -> list[str]:
-        """Reads for which the loop waited."""
+        """Reads that blocked the event loop."""
         return [operation for operation in self.operations if operation.startswith("stall")]

@@ -1,4 +1,4 @@
-"""Logs to compact: on a disk in memory, made by hand or by a seed, cleaned and read back."""
+"""Logs for compaction tests, on an in-memory disk: built explicitly or from a seed, cleaned and read back."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -46,7 +46,7 @@ def key_batch(base_offset: int, *pairs: tuple[str | None, str | None], **options
 
 
 def end_marker(base_offset: int, producer_id: int, *, commit: bool, epoch: int = 0) -> bytes:
-    """A transaction's end."""
+    """A commit or abort marker."""
     return build_end_txn_batch(
         control_type=ControlType.COMMIT if commit else ControlType.ABORT,
         coordinator_epoch=0,
@@ -129,7 +129,7 @@ class CompactedLog:
             index.write(self.disk, file_stem(PATH, base_offset) + ".txnindex")
             self._aborted[base_offset] = index.entries
 
-    # What there is -------------------------------------------------------------------------------
+    # Contents ------------------------------------------------------------------------------------
 
     def batches(self, bases: Sequence[int] | None = None) -> Batches:
         """All batches of all segments, or of some."""
@@ -141,11 +141,11 @@ class CompactedLog:
         return found
 
     def records(self) -> list[Record]:
-        """All records that are none of a control batch."""
+        """All records except control records."""
         return [record for header, records in self.batches() for record in records if not header.is_control]
 
     def active_producers(self) -> tuple[ActiveProducer, ...]:
-        """What a log's producer state would know of all of them."""
+        """The producer state that these batches would produce."""
         found: dict[int, ActiveProducer] = {}
         for header, _ in self.batches():
             if header.producer_id < 0:
@@ -169,7 +169,7 @@ class CompactedLog:
     # Cleaning --------------------------------------------------------------------------------------
 
     def task(self, **changes: Any) -> CleaningTask:
-        """A cleaning of all but the last segment."""
+        """A cleaning task for all segments but the last."""
         cleaned, active = self.bases[:-1], self.bases[-1]
         task = CleaningTask(
             path=PATH,
@@ -201,14 +201,14 @@ class CompactedLog:
         return InProcessCleaning(self.task(**changes), self.disk, self.clock, self.clock.advance_ms)
 
     def clean(self, **changes: Any) -> CleaningResult:
-        """Clean and swap in what came out, which has to be a success."""
+        """Clean, assert success, and swap in the cleaned segments."""
         result = self.cleaning(**changes).run()
         assert result.failure is None, result.failure
         self.swap(result)
         return result
 
     def swap(self, result: CleaningResult) -> None:
-        """Put the new segments into the places of the old ones."""
+        """Replace the old segments with the cleaned ones."""
         for group in result.groups:
             for base_offset in group.replaced:
                 self.bases.remove(base_offset)
@@ -242,7 +242,7 @@ class _Producer:
 
 @dataclass
 class LogMaker:
-    """Makes a log by a seed: keys, tombstones, nulls, headers, codecs, producers, transactions.
+    """Generates a log from a seed: keys, tombstones, nulls, headers, codecs, producers, transactions.
 
     Attributes:
         codecs: to choose from for each batch.

@@ -1,4 +1,4 @@
-"""Streams of about a megabyte or less that unpack to hundreds."""
+"""Streams of about a megabyte or less that decompress to hundreds of megabytes."""
 
 import struct
 import zlib
@@ -12,13 +12,13 @@ MIB = 1024 * 1024
 
 def gzip_bomb(members: int) -> bytes:
     compressor = zlib.compressobj(9, zlib.DEFLATED, 31)
-    # Piece by piece: what makes the bomb must not use the memory that the test measures.
+    # In pieces, so that building the bomb does not use the memory that the test measures.
     member = b"".join(compressor.compress(bytes(MIB)) for _ in range(64)) + compressor.flush()
     return member * members
 
 
 def snappy_bomb() -> bytes:
-    # Announces 4 GiB; behind it one block that claims the rest.
+    # Declares 4 GiB, followed by one block that claims the rest.
     return b"\xff\xff\xff\xff\x0f" + b"\xfe\xff\xff" * 300000
 
 

@@ -1,4 +1,4 @@
-"""Members of consumer groups for tests: one line a heartbeat, against one shard without a broker."""
+"""Consumer group members for tests: one call per heartbeat, against one shard without a broker."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ class Members:
 
     @property
     def group(self) -> ConsumerGroup:
-        """The group as the shard has it."""
+        """The shard's state of the group."""
         group = self.host.shard.groups[GROUP]
         assert isinstance(group, ConsumerGroup)
         return group
 
     def ask(self, request: Message, version: int, client_id: str = "client") -> Any:
-        """Return the answer to any request; it must come at once, or when what waits for nothing fires."""
+        """Send a request and return its response, which must come at once or from a zero-delay timer."""
         self.host.send(self._connection, request, version, client_id)
         if not self._connection.answers:
             self.host.advance_ms(0)
@@ -65,7 +65,7 @@ class Members:
     def beat(
         self, member_id: str, epoch: int, owned: Owned | None = None, version: int = 1, **fields: Any
     ) -> messages.ConsumerGroupHeartbeatResponse:
-        """Send a heartbeat; what is not named has not changed."""
+        """Send a heartbeat; omitted fields mean unchanged."""
         if owned is not None:
             fields["topic_partitions"] = [
                 messages.ConsumerGroupHeartbeatRequestTopicPartitions(
@@ -81,7 +81,7 @@ class Members:
         return response
 
     def given(self, response: messages.ConsumerGroupHeartbeatResponse) -> dict[str, list[int]] | None:
-        """Return what an answer assigns, by topic name; None when it says nothing of it."""
+        """Return a response's assignment by topic name, or None if it has none."""
         if response.assignment is None:
             return None
         by_id = self.host.image.topics_by_id
@@ -91,7 +91,7 @@ class Members:
         }
 
     def settle(self, *member_ids: str) -> dict[str, dict[str, list[int]]]:
-        """Let members heartbeat, owning what they are assigned, until nobody moves; return who has what."""
+        """Heartbeat, acknowledging each assignment, until the group is stable; return the assignments."""
         for _ in range(20):
             before = dict(self.group.members)
             for member_id in member_ids:
@@ -102,7 +102,7 @@ class Members:
         raise AssertionError("the group does not settle")
 
     def assigned(self, member_id: str) -> dict[str, list[int]]:
-        """Return what a member has and may keep, by topic name."""
+        """Return a member's assigned partitions, by topic name."""
         by_id = self.host.image.topics_by_id
         return {
             by_id[topic_id].name: sorted(numbers)

@@ -1,4 +1,4 @@
-"""The group coordinator over real logs on a disk in memory; time and metadata are in the test's hand."""
+"""The group coordinator over real logs on an in-memory disk; the test controls time and metadata."""
 
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace

@@ -1,4 +1,4 @@
-"""Explanations beside the answers that the same Fetch gets over the wire: questions, asking, comparing."""
+"""Compare the explanation of a fetch with the response that the same Fetch request gets over the wire."""
 
 import random
 from pathlib import Path
@@ -39,7 +39,7 @@ def end_of(client: Wire, topic_id: bytes) -> int:
 
 
 def fetch(client: Wire, topic_id: bytes, question: FetchQuestion) -> messages.FetchResponse:
-    """Ask over the wire what the question describes."""
+    """Send the Fetch request that `question` describes."""
     version = question.version
     partition = messages.FetchRequestFetchPartition(
         partition=question.partition,
@@ -93,7 +93,7 @@ def arguments(question: FetchQuestion) -> dict[str, Any]:
 
 
 def check(explained: dict[str, Any], answer: messages.FetchResponse, question: FetchQuestion) -> None:
-    """Compare an explanation with what came over the wire, record bytes and all."""
+    """Compare an explanation with the actual response, including the record bytes."""
     (partition,) = answer.responses[0].partitions
     told = explained["answer"]
     assert told["error_code"] == partition.error_code

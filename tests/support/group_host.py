@@ -1,10 +1,9 @@
-"""Groups without a broker: one shard behind the real handlers, its log in memory, its time moved by hand.
+"""Groups without a broker: one shard behind the real handlers, with an in-memory log and a manual clock.
 
-Requests go through dispatch, decoding and the handlers as they do in a broker, so what a scenario or a
-simulation sees is what a client would see. Below the handlers stands this file in place of the runtime: it
-appends to a list, replays, keeps deadlines in a heap, and can do on demand what a disk and a power cut do at
-the worst moment: refuse an append, delay a commit, lose what was not committed, start anew from the log or
-from a compacted one.
+Requests go through dispatch, decoding and the handlers as in a broker, so a scenario or a simulation sees
+what a client would. This module replaces the coordinator runtime: it appends to a list, replays, keeps timers
+in a heap, and injects disk and power failures on demand: fail an append, delay a commit, lose uncommitted
+records, or reload from the full or the compacted log.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ Operation = Callable[[int], Outcome[None]]
 
 
 class SeededEntropy:
-    """Random bits that a seed repeats."""
+    """Reproducible random bits from a seed."""
 
     def __init__(self, seed: int) -> None:
         self._state = (seed * 2 + 1) & (2**64 - 1)
@@ -71,7 +70,7 @@ class LoggedRecord(NamedTuple):
 
 
 class HostTimers:
-    """Deadlines of the shard that lives (`outcome.Timers`)."""
+    """The current shard's timers (`outcome.Timers`)."""
 
     def __init__(self, clock: ManualClock) -> None:
         self._clock = clock
@@ -80,21 +79,21 @@ class HostTimers:
         self._numbers = itertools.count()
 
     def schedule(self, key: Hashable, delay_ms: int, operation: Operation) -> None:
-        """Call `operation(now_ms)` after a while; a timer with this key is replaced."""
+        """Call `operation(now_ms)` after the delay, replacing any timer with this key."""
         number = next(self._numbers)
         self._current[key] = (number, operation)
         heapq.heappush(self._heap, (self._clock.monotonic_ms() + max(delay_ms, 0), number, key))
 
     def cancel(self, key: Hashable) -> None:
-        """Forget a timer."""
+        """Cancel the timer with this key, if any."""
         self._current.pop(key, None)
 
     def is_scheduled(self, key: Hashable) -> bool:
-        """Whether a timer with this key waits."""
+        """Whether a timer with this key is pending."""
         return key in self._current
 
     def next_ms(self) -> int | None:
-        """Return when the next one fires; None when none waits."""
+        """Return the next deadline, or None if no timer is pending."""
         while self._heap:
             deadline_ms, number, key = self._heap[0]
             if key in self._current and self._current[key][0] == number:
@@ -103,16 +102,16 @@ class HostTimers:
         return None
 
     def pop(self) -> tuple[Hashable, Operation]:
-        """Take the next one."""
+        """Remove and return the next timer."""
         _, _, key = heapq.heappop(self._heap)
         return key, self._current.pop(key)[1]
 
 
 class HostConnection(SocketlessConnection):
-    """A client's connection; what it was answered lies in `answers`.
+    """A client connection that collects its responses in `answers`.
 
     Attributes:
-        answers: (api name, response) as they came.
+        answers: (api name, response) in order of arrival.
         closed: why the broker closed it.
     """
 
@@ -123,23 +122,23 @@ class HostConnection(SocketlessConnection):
         self.asked: dict[int, tuple[int, int]] = {}
 
     def respond(self, parts: list[Any], when_sent: Callable[[], None]) -> None:
-        """Decode and keep an answer."""
+        """Decode and store a response."""
         when_sent()
         raw = b"".join(bytes(part) for part in parts)
         correlation_id = int.from_bytes(raw[:4], "big")
         if correlation_id not in self.asked:
-            return  # of an incarnation of the coordinator that is gone
+            return  # a response from before the coordinator restarted
         key, version = self.asked.pop(correlation_id)
         _, body = frames.decode_response_header(memoryview(raw), key, version)
         spec = messages.BY_KEY[key]
         self.answers.append((spec.name, spec.response.decode(raw, version, body)))
 
     def complete_without_response(self) -> None:
-        """No group request is one."""
+        """Fail: every group request has a response."""
         raise AssertionError("a request of groups is answered")
 
     def close(self, reason: str) -> None:
-        """Remember why."""
+        """Record the reason."""
         self.closed = reason
 
 
@@ -148,15 +147,15 @@ class GroupHost:
 
     Args:
         topics: name -> partitions.
-        seed: of what the coordinator draws.
+        seed: for the coordinator's random values.
 
     Attributes:
         log: everything appended that was not lost.
-        committed: records below this index are committed; nothing loses them.
-        append_error: what the next appends fail with; None lets them through.
+        committed: records below this index are committed; they survive a crash.
+        append_error: the error that appends fail with, or None.
         commit_delay_ms: called for each append: how long until it is committed.
         appended: called with the decoded records of each append, in order.
-        configs: of single groups, by id.
+        configs: per-group overrides, by group id.
     """
 
     def __init__(self, topics: Mapping[str, int], config: GroupConfig, *, seed: int = 0) -> None:
@@ -204,7 +203,7 @@ class GroupHost:
         services.made_groups = self  # type: ignore[assignment]
         return services
 
-    # Life --------------------------------------------------------------------------------------------
+    # Lifecycle ---------------------------------------------------------------------------------------
 
     def _start(self) -> None:
         self.timers = HostTimers(self.clock)
@@ -222,7 +221,7 @@ class GroupHost:
         self.shard.loaded(self.clock.wall_ms())
 
     def restart(self, *, compacted: bool = False) -> None:
-        """Give the partition up, as a clean stop does, and load it again."""
+        """Unload the partition, as a clean shutdown does, and load it again."""
         self._settle_commits()
         self.shard.unloaded()
         self._load_again(compacted)
@@ -233,7 +232,7 @@ class GroupHost:
         return len(self._uncommitted)
 
     def crash(self, *, keep: int | None = None, compacted: bool = False) -> None:
-        """Forget everything but the log; of the batches not committed yet, keep so many (all)."""
+        """Discard all state but the log, keeping `keep` of the uncommitted batches (default: all)."""
         if keep is not None and keep < len(self._uncommitted):
             del self.log[self._uncommitted[keep - 1][1] if keep else self.committed :]
         self._uncommitted.clear()
@@ -251,7 +250,7 @@ class GroupHost:
     # Time --------------------------------------------------------------------------------------------
 
     def advance_ms(self, milliseconds: int) -> None:
-        """Let time pass: commits come through and deadlines fire, each at its moment."""
+        """Advance the clock, completing commits and firing timers when they are due."""
         end_ms = self.clock.monotonic_ms() + milliseconds
         while (due_ms := self.next_ms()) is not None and due_ms <= end_ms:
             self.clock.advance_ms(max(0, due_ms - self.clock.monotonic_ms()))
@@ -263,7 +262,7 @@ class GroupHost:
         self.clock.advance_ms(end_ms - self.clock.monotonic_ms())
 
     def next_ms(self) -> int | None:
-        """Return the monotonic time at which something happens by itself."""
+        """Return the monotonic time of the next commit or timer."""
         times = [self.timers.next_ms(), self._uncommitted[0][0] if self._uncommitted else None]
         return min((time for time in times if time is not None), default=None)
 
@@ -277,7 +276,7 @@ class GroupHost:
     # Metadata ----------------------------------------------------------------------------------------
 
     def topic_id(self, name: str) -> bytes:
-        """The id of a topic that is there."""
+        """The id of an existing topic."""
         return bytes(self.image.topics[name].topic_id)
 
     def make_topic(self, name: str, partitions: int, topic_id: bytes | None = None) -> None:
@@ -322,7 +321,7 @@ class GroupHost:
     def send(
         self, connection: HostConnection, request: messages.Message, version: int, client_id: str = "client"
     ) -> None:
-        """Let a connection ask; the answer comes into its `answers`, at once or when time goes on."""
+        """Send a request; its response arrives in `connection.answers`, at once or as the clock advances."""
         key = request.api_key
         assert key is not None
         correlation_id = next(self._correlation_ids)
@@ -331,10 +330,10 @@ class GroupHost:
         frame = memoryview(bytearray(header + request.encode(version)))
         self.dispatcher.request_received(connection, frame)  # type: ignore[arg-type]
 
-    # What handlers ask of `services.groups` -----------------------------------------------------------
+    # The interface of `services.groups` that handlers use ---------------------------------------------
 
     def ensure_topic(self) -> None:
-        """It is there."""
+        """Do nothing: the topic always exists."""
 
     def leader_of(self, group_id: str) -> int:
         """This broker coordinates all groups."""
@@ -361,7 +360,7 @@ class GroupHost:
         reply: Callable[[Any], None],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run an operation that changes nothing; it is answered when all it saw is committed."""
+        """Run a read-only operation; respond once everything it saw is committed."""
         try:
             response = operation(self.shard, self.clock.wall_ms())
         except ApiError as error:

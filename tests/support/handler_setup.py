@@ -20,7 +20,7 @@ TOPIC_ID = bytes(range(16))
 
 
 class FakeConnection(SocketlessConnection):
-    """Keeps what a handler sends."""
+    """Records what a handler sends."""
 
     def __init__(self) -> None:
         self.id = "127.0.0.1:9092-127.0.0.1:50000-1"
@@ -41,7 +41,7 @@ class FakeConnection(SocketlessConnection):
 
 
 class Peer:
-    """A client's end: sends a request through dispatch and decodes what came back."""
+    """The client side: sends a request through dispatch and decodes the response."""
 
     def __init__(self, services: Services, **options: Any) -> None:
         self.services = services

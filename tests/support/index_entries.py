@@ -1,4 +1,4 @@
-"""Whether the entries of a segment's indexes say what its batches do."""
+"""Check a segment's index entries against its batches."""
 
 from collections.abc import Iterator
 
@@ -7,7 +7,7 @@ from barnabas.storage.segment import LogSegment
 
 
 def wrong_entries(segment: LogSegment, content: bytes) -> Iterator[str]:
-    """Tell what is wrong with entries.
+    """Yield a description of each wrong index entry.
 
     Args:
         content: of the segment's log file.

@@ -1,4 +1,4 @@
-"""Random messages of any kind and version, from a seed: what the codec tests feed on."""
+"""Seeded random messages of any type and version, as input for the codec tests."""
 
 import random
 from typing import Any

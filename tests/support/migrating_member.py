@@ -34,7 +34,7 @@ class Classic(Members):
         version: int = 9,
         **fields: Any,
     ) -> messages.JoinGroupResponse:
-        """Send a JoinGroup that is answered at once."""
+        """Send a JoinGroup that gets an immediate response."""
         response = self.ask(self.join_request(member_id, owned, metadata, **fields), version)
         assert isinstance(response, messages.JoinGroupResponse)
         return response

@@ -1,4 +1,4 @@
-"""A replica manager over real logs on a disk in memory; time and turns of the loop are in the test's hand."""
+"""A replica manager over real logs on an in-memory disk; the test controls time and the event loop."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -48,7 +48,7 @@ BATCH_BYTES = len(batch())
 
 
 class Logs:
-    """Stands where the log manager is: opens logs on a disk in memory."""
+    """A fake log manager that opens logs on an in-memory disk."""
 
     def __init__(self, clock: ManualClock) -> None:
         self.clock = clock
@@ -64,7 +64,7 @@ class Logs:
         self.delete_error: ApiError | None = None
         self.deleted: list[tuple[str, int]] = []
         self.log_start_writes: list[list[str]] = []
-        self.takes_ms = 0  # to make or delete a log
+        self.takes_ms = 0  # time to create or delete a log
 
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes | None, config: LogConfig, *, is_new: bool = True
@@ -189,7 +189,7 @@ class Broker:
     # Time
 
     def turn(self) -> bool:
-        """One turn of the loop: what was called soon runs, what those call waits."""
+        """Run one event loop iteration; callbacks that it schedules wait for the next."""
         calls = list(self.soon)
         self.soon.clear()
         for call in calls:
@@ -197,7 +197,7 @@ class Broker:
         return bool(calls)
 
     def settle(self) -> int:
-        """Turn until nothing is left to do; return how many turns that took."""
+        """Run the event loop until it is idle; return the number of iterations."""
         turns = 0
         while self.turn():
             turns += 1
@@ -220,7 +220,7 @@ class Broker:
         settle: bool = True,
         **options: Any,
     ) -> list[AppendOutcome]:
-        """Produce one batch; return the answers so far (a list that fills when it waits)."""
+        """Produce one batch; return the list of outcomes, which fills later if the request is delayed."""
         outcomes: list[AppendOutcome] = []
         asked = AppendPartition(TOPIC, NULL_UUID, number, batch() if records is None else records)
         self.manager.append(
@@ -235,7 +235,7 @@ class Broker:
         return outcomes
 
     def fetch(self, *asked: FetchPartition, owner: object = None, **params: Any) -> list[FetchOutcome]:
-        """Fetch; return the answers so far (a list that fills when it parks)."""
+        """Fetch; return the list of outcomes, which fills later if the fetch is parked."""
         outcomes: list[FetchOutcome] = []
         self.fetches.fetch(fetch_params(**params), list(asked), outcomes.append, owner)
         return outcomes
@@ -287,7 +287,7 @@ def replicated(min_insync_replicas: int = 1, isr: tuple[int, ...] = (1, 2)) -> B
 
 
 def follow(broker: Broker, offset: int, **more: Any) -> None:
-    """A fetch of replica 2: it has everything before `offset`."""
+    """Fetch as follower 2, which has replicated everything before `offset`."""
     broker.fetch(
         ask(offset, **more),
         replica_id=2,

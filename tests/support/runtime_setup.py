@@ -1,4 +1,4 @@
-"""A coordinator that is a toy, over real logs on a disk in memory: for the rules of the runtime."""
+"""A toy coordinator over real logs on an in-memory disk, for testing the coordinator runtime."""
 
 from collections.abc import Callable
 from typing import Any
@@ -18,7 +18,7 @@ PARTITIONS = 4
 
 
 class Answers:
-    """What one operation was answered with."""
+    """The responses and errors of one operation."""
 
     def __init__(self) -> None:
         self.replies: list[Any] = []
@@ -50,7 +50,7 @@ def entry(key: str, value: str | None) -> CoordinatorRecord:
 
 
 class ToyShard:
-    """A dictionary as a state machine; `story` tells in order what happened to it."""
+    """A dictionary as a state machine; `story` lists its events in order."""
 
     def __init__(self, number: int, timers: Timers) -> None:
         self.number = number
@@ -82,7 +82,7 @@ class ToyShard:
 
 
 class ToyCoordinator:
-    """A runtime of toy shards over a broker's logs; `restart` loads them anew."""
+    """A runtime of toy shards over a broker's logs; `restart` reloads them."""
 
     def __init__(self, broker: Broker | None = None, **config: Any) -> None:
         self.broker = broker or Broker(partitions=0)
@@ -115,7 +115,7 @@ class ToyCoordinator:
         return answers
 
     def put(self, key: str, value: str | None, **options: Any) -> Answers:
-        """Set a value; answered with it."""
+        """Set a value, which is also the response."""
         return self.write(
             key,
             lambda shard, now_ms: Outcome(records=[entry(key, value)], response=value or "gone", **options),

@@ -1,10 +1,10 @@
-"""Entropy that a seed repeats, for simulations and for whatever draws."""
+"""Reproducible entropy, for simulations and other code that needs random values."""
 
 import random
 
 
 class SeededEntropy:
-    """Bits of a `random.Random`, which others may draw from as well, or of a seed."""
+    """Random bits from a seed or from a `random.Random`, which may be shared."""
 
     def __init__(self, source: random.Random | int) -> None:
         self._source = random.Random(source) if isinstance(source, int) else source
@@ -19,7 +19,7 @@ class SeededEntropy:
 
 
 class AscendingIds:
-    """Entropy whose draws below a limit are 1, 2, 3 and so on: no two are equal, and all are known before."""
+    """Predictable entropy: `random_below` returns 1, 2, 3 and so on."""
 
     def __init__(self) -> None:
         self._given = 0

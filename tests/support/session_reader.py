@@ -28,7 +28,7 @@ class Reader:
         self.session.replace(self.asked)
 
     def fetch(self, **params: Any) -> list[FetchOutcome]:
-        """Fetch as a session's request does: answered, then settled."""
+        """Fetch as a session request does: respond, then settle the session."""
         outcomes: list[FetchOutcome] = []
 
         def respond(outcome: FetchOutcome) -> None:

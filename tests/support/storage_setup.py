@@ -1,4 +1,4 @@
-"""A log on a given disk, as its tests want it: few arguments, time in hand."""
+"""A log on a given disk for tests, with few arguments and a manual clock."""
 
 from typing import Any
 
@@ -53,7 +53,7 @@ class LogHarness:
         self.restart()
 
     def restart(self) -> None:
-        """Forget that the directory failed."""
+        """Bring the log directory back online."""
         self.directory = LogDirectory(self.disk, self.root, lambda _, error: self.failures.append(error))
 
     def open_result(self, **options: Any) -> OpenResult:

@@ -1,4 +1,4 @@
-"""The transaction coordinator over real logs on a disk in memory; time and metadata are the test's to set."""
+"""The transaction coordinator over real logs on an in-memory disk; the test controls time and metadata."""
 
 from collections.abc import Callable, Iterable
 from itertools import count
@@ -34,7 +34,7 @@ TIMEOUT_MS = 60_000
 
 
 class GroupsDouble:
-    """Stands where the group coordinator is: keeps the markers it gets; `error` refuses them."""
+    """A fake group coordinator that records markers, or fails them with `error` if that is set."""
 
     def __init__(self) -> None:
         self.markers: list[tuple[int, Any]] = []
@@ -67,7 +67,7 @@ class Transactions:
         self.broker.replay(messages.FeatureLevelRecord(name="transaction.version", feature_level=version))
 
     def restart(self, *, was_clean: bool = True) -> None:
-        """What a new process knows: the logs."""
+        """Create a new coordinator that loads its state from the logs."""
         broker = self.broker
         controller: Any = SimpleNamespace(image=broker.image)
         groups: Any = self.groups
@@ -88,12 +88,12 @@ class Transactions:
         broker.settle()
 
     def crash_and_restart(self) -> None:
-        """Another process takes over; nothing of the old one runs on."""
+        """Stop the coordinator, so that none of its work continues, and start a new one."""
         self.coordinator.stop()
         self.restart()
 
     def lose_power(self, *, keep: int, transactional_id: str = "t") -> None:
-        """Start anew with so many records of the id's partition of `__transaction_state`, and all others."""
+        """Restart uncleanly with the id's `__transaction_state` partition truncated to `keep` records."""
         self.coordinator.stop()
         number = self.coordinator.partition_of(transactional_id)
         self.broker.partition(number, TRANSACTION_TOPIC).truncate_to(keep)
@@ -175,7 +175,7 @@ class Transactions:
         assert not outcomes[0].has_error, outcomes[0].results[0].error_code
         self.broker.settle()
 
-    # Looking
+    # Inspection
 
     def metadata(self, transactional_id: str = "t") -> TransactionMetadata:
         answers = Answers()
@@ -236,5 +236,5 @@ class Transactions:
 
 
 def producer(producer_id: int, producer_epoch: int) -> ProducerIdAndEpoch:
-    """A producer as a client tells it."""
+    """A producer id and epoch as a client sends them."""
     return ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=producer_epoch)

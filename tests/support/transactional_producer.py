@@ -13,7 +13,7 @@ GROUP = "g"
 
 
 class Producer:
-    """One transactional producer, who tells what it is told to."""
+    """A transactional producer that sends whatever the test specifies, valid or not."""
 
     def __init__(self, peer: Peer, transactional_id: str = ID) -> None:
         self.peer = peer
@@ -29,7 +29,7 @@ class Producer:
         self.id, self.epoch, self.sequences = answer.producer_id, answer.producer_epoch, {}
 
     def batch(self, sequence: int = 0, **options: Any) -> bytes:
-        """Return one record."""
+        """Return a batch of one record."""
         return batch(
             **{
                 "producer_id": self.id,
@@ -88,7 +88,7 @@ class Producer:
     def commit_offset(
         self, version: int, offset: int, *, topic: str = T, topic_id: bytes = bytes(16), **options: Any
     ) -> Any:
-        """Return the answer's only topic."""
+        """Send a TxnOffsetCommit; return the response's only topic."""
         partitions = [
             m.TxnOffsetCommitRequestTxnOffsetCommitRequestPartition(
                 partition_index=number, committed_offset=offset, committed_metadata=""

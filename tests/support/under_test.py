@@ -1,7 +1,7 @@
-"""Which broker a test of behaviour runs against.
+"""Selects the broker that a behaviour test runs against.
 
-Barnabas, or with BARNABAS_TEST_BROKER=kafka the oracle: that proves the test, and that what it asks
-for is what Apache Kafka does.
+Barnabas by default, or Apache Kafka with BARNABAS_TEST_BROKER=kafka, which confirms that the test expects
+Kafka's behaviour.
 """
 
 import os
