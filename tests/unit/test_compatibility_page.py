@@ -40,7 +40,7 @@ def test_pinned_versions_are_those_of_the_page() -> None:
     assert missing == [], "run python -m tools.generate.clients"
 
 
-def test_apache_kafkas_tools_and_web_consoles_have_their_place() -> None:
+def test_apache_kafkas_tools_and_web_consoles_are_listed() -> None:
     files = [INTEROP / "test_kafka_tools.py", INTEROP / "test_group_tools.py"]
     tools = re.findall(r"^def (test_\w+)", "".join(file.read_text() for file in files), re.MULTILINE)
     writer = (ROOT / "tools/generate/clients.py").read_text()
@@ -50,7 +50,7 @@ def test_apache_kafkas_tools_and_web_consoles_have_their_place() -> None:
     assert "Redpanda Console" in PAGE
 
 
-def test_every_client_but_kcat_administers() -> None:
+def test_every_client_but_kcat_has_admin_coverage() -> None:
     table = PAGE.split("\n## ", 1)[0]
     rows = [line for line in table.splitlines() if line.startswith("| ")][1:]
     assert len(rows) >= 10

@@ -1,4 +1,4 @@
-"""Tests that share a broker must share a worker, whatever versions of pytest and its plugin meet."""
+"""Tests that share a broker must share a worker, with any versions of pytest and xdist."""
 
 import os
 

@@ -21,16 +21,16 @@ NAMES = [
 ]  # fmt: skip
 
 
-def test_every_rule_is_there() -> None:
+def test_every_rule_has_a_definition() -> None:
     assert sorted(rule.name for rule in RULES) == sorted(NAMES)
 
 
-def test_no_test_names_a_rule_that_is_not_there() -> None:
+def test_no_test_names_an_unknown_rule() -> None:
     assert sorted(set(proofs_of_rules()) - set(NAMES)) == []
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
-def test_a_rule_has_tests_and_breaks_that_fit(rule: Rule) -> None:
+def test_a_rule_has_tests_and_mutations_that_apply(rule: Rule) -> None:
     assert rule.tests
     assert rule.breaks
     for test in rule.tests:
@@ -38,8 +38,8 @@ def test_a_rule_has_tests_and_breaks_that_fit(rule: Rule) -> None:
         assert f"def {name.rpartition('::')[2]}" in (ROOT / path).read_text(), test
     for broken in rule.breaks:
         text = broken.applied_to((ROOT / broken.file).read_text())
-        if broken.file.endswith(".py"):  # C is compiled when the break is tried
-            ast.parse(text)  # a break that does not even parse would be noticed by anything
+        if broken.file.endswith(".py"):  # C is compiled when the mutation is run
+            ast.parse(text)  # a mutation that does not parse would fail any test
 
 
 def test_each_destructive_operation_and_each_total_has_a_rule() -> None:
@@ -51,7 +51,7 @@ def test_each_destructive_operation_and_each_total_has_a_rule() -> None:
     assert sorted(rows) == sorted(row for rule in RULES for row in rule.rows)
 
 
-def test_a_test_belongs_to_a_file_once() -> None:
+def test_no_rule_lists_a_test_twice() -> None:
     for rule in RULES:
         assert len(set(rule.tests)) == len(rule.tests), f"two tests of {rule.name} have one name"
 

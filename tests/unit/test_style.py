@@ -53,16 +53,16 @@ def test_functions_are_not_long(trees: dict[str, ast.Module]) -> None:
     assert not unexplained, f"more than {FUNCTION_LINES_MAX} lines: {unexplained}"
 
 
-def test_exceptions_are_still_needed(trees: dict[str, ast.Module]) -> None:
+def test_every_listed_long_function_exists(trees: dict[str, ast.Module]) -> None:
     names = {f"{name}:{function.name}" for name, tree in trees.items() for function in functions(tree)}
     assert set(LONG_FUNCTIONS) <= names
 
 
-def test_file_names_say_something() -> None:
+def test_no_file_has_a_generic_name() -> None:
     assert [relative(path) for path in FILES if path.stem in EMPTY_NAMES] == []
 
 
-def test_nothing_is_put_off() -> None:
+def test_no_file_has_a_marker_for_unfinished_work() -> None:
     words = ("TO" + "DO", "FIX" + "ME", "HA" + "CK")  # in pieces, or this file would be found
     put_off = [
         f"{relative(path)}:{number}"

@@ -1,4 +1,4 @@
-"""Help, wrong calls, tables, progress: what needs no broker."""
+"""CLI behaviour that needs no broker: help, usage errors, tables and progress."""
 
 import io
 import json
@@ -87,7 +87,7 @@ def test_every_command_has_help(line: str) -> None:
         "dump-log",
     ],
 )
-def test_wrong_calls_exit_with_2(line: str) -> None:
+def test_usage_errors_exit_with_2(line: str) -> None:
     result = CliRunner().invoke(root, line.split())
     assert result.exit_code == 2
     assert "Error: " in result.output
@@ -96,7 +96,7 @@ def test_wrong_calls_exit_with_2(line: str) -> None:
 @pytest.mark.parametrize(
     "line", ["topics list", "produce t", "consume t", "configs list", "configs describe topics t"]
 )
-def test_an_unreachable_broker_is_one_line_and_1(line: str) -> None:
+def test_an_unreachable_broker_prints_one_line_and_exits_with_1(line: str) -> None:
     result = CliRunner().invoke(root, [*line.split(), *UNREACHABLE])
     assert result.exit_code == 1
     assert result.stderr.splitlines()[-1].startswith("barnabas: cannot reach 127.0.0.1:1: ")
@@ -110,19 +110,19 @@ def test_main_exits_with_clicks_code(capsys: pytest.CaptureFixture[str]) -> None
     assert "requires an argument" in capsys.readouterr().err
 
 
-def test_what_a_terminal_would_obey_is_spelled_out_in_tables() -> None:
+def test_control_characters_are_escaped_in_tables() -> None:
     columns = [Column(heading="Group")]
     assert plain_table(columns, [["a\x1b[2Jb"], ["line\nbreak"], ["gr\u00fcn"]]) == (
         "Group\na\\x1b[2Jb\nline\\nbreak\ngr\u00fcn\n"
     )
 
 
-def test_what_is_counted_is_named_in_its_number() -> None:
+def test_counted_nouns_are_pluralised() -> None:
     assert [counted(count, "file") for count in (0, 1, 2000)] == ["0 files", "1 file", "2,000 files"]
     assert [counted(count, "batch", "batches") for count in (1, 2)] == ["1 batch", "2 batches"]
 
 
-def test_a_bare_error_code_is_told_in_words_and_the_brokers_own_come_first() -> None:
+def test_an_error_gets_a_default_description_unless_the_broker_sent_a_message() -> None:
     bare = BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "topic ordres")
     assert str(bare).startswith("topic ordres: UNKNOWN_TOPIC_OR_PARTITION (there is no such topic")
     told = BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "topic ordres", "not here")
@@ -137,7 +137,7 @@ def test_plain_tables_are_aligned_without_trailing_blanks() -> None:
     )
 
 
-def test_progress_says_the_sum_once_where_nobody_watches(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_progress_prints_only_the_total_without_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     out = io.StringIO()
     monkeypatch.setattr(sys, "stderr", out)
     now = iter([0.0, 2.0])

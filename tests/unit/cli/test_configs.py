@@ -1,4 +1,4 @@
-"""`barnabas configs` against a cluster that answers from memory: what is asked, whom, and what is shown."""
+"""`barnabas configs` against a fake cluster: its requests, their destinations and its output."""
 
 import json
 from collections.abc import Callable
@@ -17,7 +17,7 @@ DESCRIBE, ALTER, LIST = 32, 44, 74
 
 
 class FakeCluster:
-    """Keeps (whom, key, request) of everything asked."""
+    """Records (destination, API key, request) for every request."""
 
     timeout_s = 1.0
 
@@ -125,7 +125,7 @@ def test_all_four_operations_go_in_one_request(cluster: FakeCluster) -> None:
         ("describe groups g", "any", "g"),
     ],
 )
-def test_one_brokers_configs_are_asked_of_that_broker(
+def test_requests_for_one_brokers_configs_go_to_that_broker(
     cluster: FakeCluster, line: str, whom: str, name: str
 ) -> None:
     assert invoke(line).exit_code == 0
@@ -133,12 +133,12 @@ def test_one_brokers_configs_are_asked_of_that_broker(
     assert (asked, request.resources[0].resource_name) == (whom, name)
 
 
-def test_a_broker_that_is_not_there(cluster: FakeCluster) -> None:
+def test_an_unknown_broker_id_is_an_error(cluster: FakeCluster) -> None:
     result = invoke("describe brokers 7")
     assert (result.exit_code, result.output) == (1, "barnabas: there is no broker 7, only 1, 2\n")
 
 
-def test_only_what_was_altered_is_shown_unless_asked(cluster: FakeCluster) -> None:
+def test_describe_shows_only_overrides_without_the_all_flag(cluster: FakeCluster) -> None:
     cluster.answers[DESCRIBE] = described(("z", "1", 1), ("a", "2", 5), ("m", "3", 3))
     assert invoke("describe topics t").output == (
         "topic t\nConfig  Value  Source  Change\nz       1      topic   any time\n"
@@ -153,12 +153,12 @@ def test_only_what_was_altered_is_shown_unless_asked(cluster: FakeCluster) -> No
     assert invoke("describe topics t").output == "topic t: nothing set\n"
 
 
-def test_secrets_are_named_and_not_shown(cluster: FakeCluster) -> None:
+def test_sensitive_values_are_hidden(cluster: FakeCluster) -> None:
     cluster.answers[DESCRIBE] = described(("ssl.key.password", None, 2))
     assert "ssl.key.password  [hidden]  broker" in invoke("describe brokers 1").output
 
 
-def test_a_refusal_is_one_line_and_1(cluster: FakeCluster) -> None:
+def test_a_broker_error_prints_one_line_and_exits_with_1(cluster: FakeCluster) -> None:
     cluster.answers[ALTER] = altered(40, "no such thing")
     result = invoke("alter brokers --default --set a=b")
     assert (result.exit_code, result.output) == (
@@ -167,12 +167,12 @@ def test_a_refusal_is_one_line_and_1(cluster: FakeCluster) -> None:
     )
 
 
-def test_numbers_from_a_newer_broker_are_unknown(cluster: FakeCluster) -> None:
+def test_an_unrecognised_config_source_is_shown_as_unknown(cluster: FakeCluster) -> None:
     cluster.answers[DESCRIBE] = described(("a", "1", 99))
     assert json.loads(invoke("describe topics t -k a -o json").output)[0]["configs"][0]["source"] == "unknown"
 
 
-def test_a_broker_that_cannot_list_is_asked_for_metadata(cluster: FakeCluster) -> None:
+def test_list_falls_back_to_metadata_without_list_config_resources(cluster: FakeCluster) -> None:
     cluster.answers[LIST] = UnsupportedByBrokerError("no ListConfigResources")
     listed = json.loads(invoke("list brokers -o json").output)
     assert listed == [{"type": "brokers", "name": "1"}, {"type": "brokers", "name": "2"}]

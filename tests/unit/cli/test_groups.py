@@ -1,4 +1,4 @@
-"""Where a group goes on from, and how assignments and durations are read."""
+"""Offset reset strategies, and the parsing of assignments and durations."""
 
 import pytest
 from click import BadParameter
@@ -31,13 +31,13 @@ NEVER = Held(start=10, end=20, committed=None)
         ("by_duration", 1, HELD, 19, 19),
     ],
 )
-def test_a_new_offset_lies_within_the_partition(
+def test_a_reset_offset_is_clamped_to_the_partitions_range(
     strategy: str, value: int, held: Held, since: int, new: int
 ) -> None:
     assert new_offset(strategy, value, held, since) == new
 
 
-def test_what_was_never_committed_cannot_be_shifted() -> None:
+def test_shift_by_requires_a_committed_offset() -> None:
     with pytest.raises(CommandFailed):
         new_offset("shift_by", 1, NEVER, -1)
 
@@ -56,7 +56,7 @@ def test_durations(text: str, ms: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "P", "PT", "1H", "PT1", "P1Y", "-PT1H"])
-def test_what_is_no_duration(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(BadParameter):
         Duration().convert(text, None, None)
 
@@ -80,12 +80,12 @@ def _assignment(version: int, *topics: tuple[str, list[int]]) -> bytes:
 
 
 @pytest.mark.parametrize("version", [0, 1, 3, 9])
-def test_assignments_of_every_age_are_read(version: int) -> None:
+def test_assignments_of_every_version_are_decoded(version: int) -> None:
     data = _assignment(version, ("b", [1, 0]), ("a", [2]))
     assert decode_assignment("consumer", data) == (("a", 2), ("b", 0), ("b", 1))
 
 
-def test_other_assignments_are_left_alone() -> None:
+def test_empty_malformed_and_non_consumer_assignments_yield_no_partitions() -> None:
     assert decode_assignment("consumer", b"") == ()
     assert decode_assignment("consumer", b"\x00") is None
     assert decode_assignment("consumer", b"\x00\x01\x7f\xff\xff\xff") is None

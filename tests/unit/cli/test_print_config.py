@@ -1,4 +1,4 @@
-"""The effective configuration of a start that does not happen."""
+"""`serve --print-config`: the effective configuration, without starting the broker."""
 
 import json
 from pathlib import Path
@@ -40,7 +40,7 @@ def test_every_source_is_named(home: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert value_and_source(found["node.id"]) == ("1", "default of this broker")
 
 
-def test_where_the_data_would_lie(home: Path) -> None:
+def test_the_value_and_source_of_log_dirs(home: Path) -> None:
     assert value_and_source(shown()["log.dirs"]) == (str(home / "home/barnabas"), "default of this broker")
     assert value_and_source(shown("--data-dir", "/d")["log.dirs"]) == ("/d", "--data-dir")
     assert shown("--ephemeral")["log.dirs"]["source"] == "--ephemeral"
@@ -70,13 +70,13 @@ def test_the_table_has_a_line_for_each_key() -> None:
 
 
 @pytest.mark.parametrize("override", ["num.partition=3", "num.partitions=three", "nonsense"])
-def test_what_would_stop_a_start_is_told(override: str) -> None:
+def test_an_invalid_override_exits_with_2(override: str) -> None:
     result = CliRunner().invoke(root, ["serve", "--print-config", "--override", override])
     assert result.exit_code == 2
     assert "Error: --override" in result.output
 
 
-def test_output_without_print_config_is_a_wrong_call() -> None:
+def test_output_without_print_config_is_a_usage_error() -> None:
     result = CliRunner().invoke(root, ["serve", "--ephemeral", "-o", "json"])
     assert result.exit_code == 2
     assert "--output goes with --print-config" in result.output

@@ -1,4 +1,4 @@
-"""Records as text: templates, JSON lines, separators and what cannot be told apart."""
+"""Records as text: templates, JSON lines, separators and invalid input."""
 
 import contextlib
 import json
@@ -56,13 +56,13 @@ def test_json_lines_lose_no_byte(
         b'{"value": "\xff"}',
     ],
 )
-def test_what_is_no_json_record(line: bytes) -> None:
+def test_invalid_json_records_are_rejected(line: bytes) -> None:
     with pytest.raises(InputError):
         record_from_json(line)
 
 
 @given(st.lists(st.binary(max_size=6)), st.sampled_from([b"\n", b"\r\n", b"aab"]), st.data())
-def test_records_come_out_the_same_however_the_stream_is_cut(
+def test_records_do_not_depend_on_chunk_boundaries(
     pieces: list[bytes], delimiter: bytes, data: st.DataObject
 ) -> None:
     stream = delimiter.join(pieces)
@@ -130,13 +130,13 @@ def test_escapes() -> None:
         (b'{"value": "\xff"}', "invalid UTF-8 at byte 12; save the input as UTF-8"),
     ],
 )
-def test_what_is_no_json_is_told_by_its_place_in_the_line(line: bytes, words: str) -> None:
+def test_a_json_error_reports_its_position_in_the_line(line: bytes, words: str) -> None:
     with pytest.raises(InputError) as raised:
         record_from_json(line)
     assert str(raised.value) == words
 
 
-def test_a_separator_is_told_as_it_was_given() -> None:
+def test_the_missing_separator_error_shows_the_separator() -> None:
     with pytest.raises(InputError, match=r"^no key separator ','$"):
         LineFormat(key_separator=b",").parse(b"a;b")
 

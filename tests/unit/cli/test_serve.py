@@ -1,4 +1,4 @@
-"""What serve does around a broker: settings, lines, signals, exit codes."""
+"""The serve command with a fake broker: settings, output, signals and exit codes."""
 
 import os
 import signal
@@ -23,7 +23,7 @@ class StartError(Exception):
 
 
 class FakeBroker:
-    """Records what it was told; `during_run` is what happens while it serves."""
+    """Records its settings and stop calls; `run` sends `signals` to this process."""
 
     last: ClassVar["FakeBroker"]
     failure: ClassVar[str | None] = None
@@ -73,7 +73,7 @@ def broker(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[FakeBroker]]:
         signal.signal(number, handler)
 
 
-def test_it_says_where_it_listens_and_how_long_it_took(
+def test_serve_prints_its_address_and_startup_time(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert serve(ServeOptions(data_dir=str(tmp_path))) == 0
@@ -103,7 +103,9 @@ def test_without_a_directory_the_data_home_is_used(
     assert list(broker.last.settings.log_dirs) == [str(tmp_path / "barnabas")]
 
 
-def test_overrides_win_over_options_and_these_over_the_file(tmp_path: Path, broker: type[FakeBroker]) -> None:
+def test_overrides_win_over_options_and_options_over_the_file(
+    tmp_path: Path, broker: type[FakeBroker]
+) -> None:
     config = tmp_path / "server.properties"
     config.write_text("log.dirs=/from/file\nnum.partitions=3\nlisteners=PLAINTEXT://file:1\n")
     options = ServeOptions(config=str(config), listen="option:2", overrides=("num.partitions=5",))
@@ -123,7 +125,7 @@ def test_overrides_win_over_options_and_these_over_the_file(tmp_path: Path, brok
         (ServeOptions(config="/does/not/exist"), "/does/not/exist"),
     ],
 )
-def test_what_makes_no_sense_is_one_line_and_2(
+def test_invalid_settings_print_one_line_and_exit_with_2(
     options: ServeOptions, words: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert serve(options) == 2
@@ -134,7 +136,7 @@ def test_what_makes_no_sense_is_one_line_and_2(
     assert words in err
 
 
-def test_a_failed_start_is_one_line_and_1(
+def test_a_failed_startup_prints_one_line_and_exits_with_1(
     monkeypatch: pytest.MonkeyPatch,
     broker: type[FakeBroker],
     tmp_path: Path,
@@ -145,14 +147,14 @@ def test_a_failed_start_is_one_line_and_1(
     assert capsys.readouterr().err == "barnabas: port 9092 of localhost is taken\n"
 
 
-def test_an_unclean_stop_is_1(
+def test_an_unclean_shutdown_exits_with_1(
     monkeypatch: pytest.MonkeyPatch, broker: type[FakeBroker], tmp_path: Path
 ) -> None:
     monkeypatch.setattr(broker, "clean", False)
     assert serve(ServeOptions(data_dir=str(tmp_path))) == 1
 
 
-def test_the_first_signal_stops_and_the_second_hurries(
+def test_the_first_signal_stops_gracefully_and_the_second_immediately(
     monkeypatch: pytest.MonkeyPatch, broker: type[FakeBroker], tmp_path: Path
 ) -> None:
     monkeypatch.setattr(broker, "signals", (signal.SIGTERM, signal.SIGINT))
@@ -160,7 +162,7 @@ def test_the_first_signal_stops_and_the_second_hurries(
     assert broker.last.stops == [False, True]
 
 
-def test_a_terminal_that_closes_stops_it_once_however_often_it_says_so(
+def test_repeated_sighup_causes_one_graceful_shutdown(
     monkeypatch: pytest.MonkeyPatch, broker: type[FakeBroker], tmp_path: Path
 ) -> None:
     monkeypatch.setattr(broker, "signals", (signal.SIGHUP, signal.SIGHUP, signal.SIGHUP))
@@ -168,7 +170,9 @@ def test_a_terminal_that_closes_stops_it_once_however_often_it_says_so(
     assert broker.last.stops == [False]
 
 
-def test_nohup_is_heeded(monkeypatch: pytest.MonkeyPatch, broker: type[FakeBroker], tmp_path: Path) -> None:
+def test_sighup_is_ignored_under_nohup(
+    monkeypatch: pytest.MonkeyPatch, broker: type[FakeBroker], tmp_path: Path
+) -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     monkeypatch.setattr(broker, "signals", (signal.SIGHUP,))
     serve(ServeOptions(data_dir=str(tmp_path)))
@@ -176,7 +180,7 @@ def test_nohup_is_heeded(monkeypatch: pytest.MonkeyPatch, broker: type[FakeBroke
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_a_signal_before_there_is_a_broker_leaves_nothing_behind(
+def test_a_signal_before_the_broker_exists_removes_the_ephemeral_directory(
     monkeypatch: pytest.MonkeyPatch,
     broker: type[FakeBroker],
     tmp_path: Path,
@@ -215,7 +219,7 @@ def test_an_interrupt_while_modules_are_imported_prints_no_traceback(
 
 
 class _Checked:
-    """Progress of a start that checks two logs."""
+    """The progress of a startup that recovers two logs."""
 
     logs_left: ClassVar[dict[str, int]] = {"/a": 1, "/b": 1}
     segments_left: ClassVar[dict[str, int]] = {"/a": 3, "/b": 1}
@@ -223,7 +227,7 @@ class _Checked:
     bytes_checked = 0
 
 
-def test_a_check_of_logs_is_told_when_it_takes_more_than_a_second(
+def test_recovery_progress_is_printed_after_one_second(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     now = [0.0]
@@ -239,7 +243,7 @@ def test_a_check_of_logs_is_told_when_it_takes_more_than_a_second(
     )
 
 
-def test_a_signal_ends_a_start_that_checks_logs(
+def test_a_signal_interrupts_log_recovery(
     monkeypatch: pytest.MonkeyPatch,
     broker: type[FakeBroker],
     tmp_path: Path,
@@ -257,14 +261,14 @@ def test_a_signal_ends_a_start_that_checks_logs(
     assert not told.out
 
 
-def test_a_short_check_of_logs_says_nothing(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_short_recovery_prints_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     lines = RecoveryLines(lambda: 0.0)
     lines(cast(RecoveryProgress, _Checked()))
     lines.finish()
     assert not capsys.readouterr().err
 
 
-def test_what_clients_make_long_is_cut_in_the_log_and_a_line_of_the_request_log_is_not() -> None:
+def test_long_log_messages_are_truncated_except_in_the_request_log() -> None:
     script = """
 import logging
 from barnabas.cli.serve import _log_to_stderr

@@ -1,4 +1,4 @@
-"""The short way of reading a serve line must agree with click's."""
+"""The fast parser of serve's arguments must agree with click."""
 
 import subprocess
 import sys
@@ -24,7 +24,7 @@ PIECES = st.sampled_from(
 
 
 def by_click(arguments: list[str]) -> ServeOptions | None:
-    """What click makes of a line; None when it refuses it or shows help."""
+    """Return click's result, or None if it rejects the arguments or shows help."""
     taken: list[ServeOptions] = []
     command = click.Command(
         "serve",
@@ -43,13 +43,13 @@ def _options(given: dict[str, object]) -> ServeOptions:
 
 
 @given(st.lists(PIECES, max_size=6))
-def test_whatever_is_read_the_short_way_click_reads_alike(arguments: list[str]) -> None:
+def test_the_fast_parser_agrees_with_click(arguments: list[str]) -> None:
     options = parse_serve_options(arguments)
     if options is not None:
         assert by_click(arguments) == options
 
 
-def test_a_full_line() -> None:
+def test_all_options_together() -> None:
     options = parse_serve_options(
         ["--data-dir", "/d", "--listen=:1", "--config", "c", "--override", "a=b", "--override=c=d=e"]
     )
@@ -67,11 +67,11 @@ def test_a_full_line() -> None:
         ["--ephemeral", "--data-dir", "d"],
     ],
 )
-def test_click_gets_what_is_not_plain(arguments: list[str]) -> None:
+def test_unusual_arguments_fall_back_to_click(arguments: list[str]) -> None:
     assert parse_serve_options(arguments) is None
 
 
-def test_the_data_home_is_the_users() -> None:
+def test_the_default_data_dir_is_under_xdg_data_home() -> None:
     assert default_data_dir({"XDG_DATA_HOME": "/home/x/share"}) == "/home/x/share/barnabas"
 
 

@@ -1,4 +1,4 @@
-"""HOST:PORT as people write it."""
+"""Parsing and formatting of HOST:PORT addresses."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def test_addresses(text: str, expected: tuple[str, int]) -> None:
 @pytest.mark.parametrize(
     "text", ["host:", "host:65536", "host:x", "::1:9092", "[::1", "[::1]9", "host:-1", "host:１"]
 )
-def test_what_is_no_address(text: str) -> None:
+def test_invalid_addresses_are_rejected(text: str) -> None:
     with pytest.raises(ValueError):
         parse_address(text)
 

@@ -1,4 +1,4 @@
-"""What a consumer makes of fetched bytes."""
+"""How the consumer processes fetch responses."""
 
 from contextlib import suppress
 from typing import Any
@@ -39,7 +39,7 @@ def marker(offset: int, producer_id: int, kind: ControlType) -> bytes:
 
 
 class OneFetch:
-    """A cluster of one broker that gives scripted answers, each (error code, records, aborted)."""
+    """A one-broker cluster with scripted responses, each (error code, records, aborted)."""
 
     timeout_s = 1.0
 
@@ -125,7 +125,7 @@ def test_a_split_last_batch_is_left_for_the_next_fetch() -> None:
     assert consumer.positions == {0: 1}
 
 
-def test_the_position_crosses_what_compaction_took() -> None:
+def test_the_position_skips_offsets_removed_by_compaction() -> None:
     consumer = consumer_of(batch(0, b"a", last_offset=9) + batch(20, b"b", last_offset=29))
     assert offsets(consumer) == [0, 20]
     assert consumer.positions == {0: 30}
@@ -182,13 +182,13 @@ def test_an_unassigned_partition_yields_no_more() -> None:
     assert (seen, consumer.positions) == ([0], {})
 
 
-def test_offset_out_of_range_is_told_at_once() -> None:
+def test_offset_out_of_range_is_raised_immediately() -> None:
     consumer = Consumer(OneFetch((1, b"", [])), "t", {0: 5})  # type: ignore[arg-type]
     with pytest.raises(OffsetGoneError, match="t-0: offset 5 is out of range"):
         offsets(consumer)
 
 
-def test_a_moved_leader_is_asked_for_again() -> None:
+def test_a_fetch_is_retried_after_not_leader_or_follower() -> None:
     cluster = OneFetch((ErrorCode.NOT_LEADER_OR_FOLLOWER, b"", []), (0, batch(0, b"a"), []))
     consumer = Consumer(cluster, "t", {0: 0})  # type: ignore[arg-type]
     assert [offsets(consumer), offsets(consumer)] == [[], [0]]

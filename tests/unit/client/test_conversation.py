@@ -1,4 +1,4 @@
-"""The client's sans-IO half: numbering, versions, answers."""
+"""The client's sans-IO layer: correlation ids, version negotiation and responses."""
 
 from typing import Any
 
@@ -50,7 +50,7 @@ def test_the_newest_common_version_is_used() -> None:
     assert (header.api_key, header.api_version, header.client_id) == (METADATA, 9, "me")
 
 
-def test_no_common_version_is_told() -> None:
+def test_no_common_version_is_an_error() -> None:
     conversation = negotiated(k3=(99, 100))
     with pytest.raises(UnsupportedByBrokerError, match=r"Metadata: the broker speaks versions 99-100"):
         conversation.version_of(METADATA)
@@ -58,7 +58,7 @@ def test_no_common_version_is_told() -> None:
         conversation.version_of(PRODUCE)
 
 
-def test_an_old_broker_is_asked_again_in_its_version() -> None:
+def test_api_versions_is_retried_at_an_old_brokers_version() -> None:
     conversation = Conversation("me", "1.2")
     header = decode_request_header(frame_of(conversation.handshake_frame()))
     refusal = response_prefix(API_VERSIONS, 0, header.correlation_id) + api_versions(35, k18=(0, 2)).encode(0)
@@ -67,14 +67,14 @@ def test_an_old_broker_is_asked_again_in_its_version() -> None:
     assert decode_request_header(frame_of(conversation.handshake_frame(lower))).api_version == 2
 
 
-def test_answers_must_come_in_order() -> None:
+def test_responses_must_arrive_in_order() -> None:
     conversation = negotiated(k3=(0, 9))
     conversation.request_frame(METADATA, messages.MetadataRequest())
     with pytest.raises(NotKafkaError, match="received 77"):
         conversation.response(answer(METADATA, 9, 77, messages.MetadataResponse()))
 
 
-def test_truncated_answers_are_one_clear_error() -> None:
+def test_a_truncated_response_is_a_clear_error() -> None:
     conversation = negotiated(k3=(0, 9))
     header = decode_request_header(frame_of(conversation.request_frame(METADATA, messages.MetadataRequest())))
     whole = answer(METADATA, 9, header.correlation_id, messages.MetadataResponse(cluster_id="abc"))
@@ -82,7 +82,7 @@ def test_truncated_answers_are_one_clear_error() -> None:
         conversation.response(whole[:-3])
 
 
-def test_acks_0_awaits_nothing() -> None:
+def test_acks_0_expects_no_response() -> None:
     conversation = negotiated(k0=(0, 9))
     conversation.request_frame(PRODUCE, messages.ProduceRequest(acks=0))
     assert conversation.in_flight == 0

@@ -1,4 +1,4 @@
-"""Batches, sequences, and what is sent again in which order, against a scripted cluster."""
+"""Producer batching, sequence numbers and retry order, against a scripted cluster."""
 
 from collections import deque
 from collections.abc import Callable
@@ -34,11 +34,11 @@ TOPIC = TopicInfo(
 )
 
 Answer = Callable[[int, bytes], int | None]
-"""(partition, batch) -> error code; None loses the connection."""
+"""(partition, batch) -> error code; None drops the connection."""
 
 
 class ScriptedCluster:
-    """One broker that keeps the batches it accepted and answers as told."""
+    """One broker that stores accepted batches and responds as scripted."""
 
     timeout_s = 5.0
 
@@ -143,7 +143,7 @@ def test_batches_carry_producer_and_rising_sequences() -> None:
 
 
 def check_sequences(lose_every: int) -> Answer:
-    """A broker that checks sequences as P4 has it, and loses the connection now and then before or after."""
+    """A broker that checks sequence numbers (P4) and periodically drops the connection."""
     expected = dict.fromkeys(range(PARTITIONS), 0)
     count = 0
 
@@ -173,13 +173,13 @@ def test_failures_lose_nothing_and_keep_the_order(lose_every: int) -> None:
     assert producer.delivered == 60
 
 
-def test_a_refusal_that_cannot_heal_is_raised() -> None:
+def test_a_non_retriable_error_is_raised() -> None:
     producer, _ = producer_over(lambda partition, batch: int(ErrorCode.MESSAGE_TOO_LARGE))
     with pytest.raises(BrokerError, match="MESSAGE_TOO_LARGE"):
         send_numbers(producer, 2)
 
 
-def test_acks_0_awaits_no_answer() -> None:
+def test_acks_0_waits_for_no_response() -> None:
     producer, cluster = producer_over(lambda partition, batch: pytest.fail("an answer was awaited"), acks=0)
     send_numbers(producer, 4)
     assert not producer.idempotent
@@ -199,7 +199,7 @@ def test_a_batch_is_sealed_before_it_exceeds_its_size() -> None:
     assert max(sizes) <= 1000
 
 
-def test_keyless_records_move_on_with_each_batch() -> None:
+def test_keyless_records_switch_partition_with_each_batch() -> None:
     accumulator = Accumulator(3, batch_bytes=1)
     seen = []
     for _ in range(7):

@@ -8,7 +8,7 @@ from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 
 
 class Time:
-    """A clock that only sleeping moves."""
+    """A clock that advances only during sleep."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -36,7 +36,7 @@ def attempt_of(script: "list[ClientError | str]"):
     return attempt
 
 
-def test_pauses_grow_to_a_second() -> None:
+def test_backoff_doubles_up_to_one_second() -> None:
     time = Time()
     recovered: list[int] = []
     script = failing(7, ConnectionLostError("gone"))
@@ -57,14 +57,14 @@ def test_the_last_cause_is_raised_when_time_is_up() -> None:
 @pytest.mark.parametrize(
     "code", [ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, 12345]
 )
-def test_what_cannot_heal_is_raised_at_once(code: int) -> None:
+def test_non_retriable_errors_are_raised_immediately(code: int) -> None:
     time = Time()
     with pytest.raises(BrokerError):
         time.retry(30).run(attempt_of(failing(1, BrokerError(code, "orders"))), lambda: None)
     assert time.pauses == []
 
 
-def test_progress_starts_the_time_anew() -> None:
+def test_progress_resets_the_timeout_and_backoff() -> None:
     time = Time()
     patience = time.retry(1).patience()
     for _ in range(20):

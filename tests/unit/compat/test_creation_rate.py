@@ -1,4 +1,4 @@
-"""How fast connections may be taken, with the clock in hand."""
+"""The connection creation rate limit, on a manual clock."""
 
 from barnabas.net.creation_rate import NEVER_MS, UNLIMITED, CreationRate
 
@@ -6,7 +6,7 @@ WINDOW_MS = 10_000
 
 
 def take(rate: CreationRate, now_ms: int) -> int:
-    """Take what may be taken now; return how many."""
+    """Accept as many connections as the limit allows now; return the count."""
     count = 0
     while rate.wait_ms(now_ms) == 0:
         rate.took(now_ms)
@@ -15,7 +15,7 @@ def take(rate: CreationRate, now_ms: int) -> int:
     return count
 
 
-def test_a_windows_worth_is_taken_at_once_and_then_one_by_one() -> None:
+def test_a_burst_of_one_window_is_allowed_and_then_the_steady_rate() -> None:
     rate = CreationRate(5, WINDOW_MS)
     now_ms = 1_000_000
     assert take(rate, now_ms) == 50
@@ -30,19 +30,19 @@ def test_the_rate_holds_over_any_time() -> None:
     assert 7 * 60 <= taken <= 7 * 70
 
 
-def test_a_quiet_time_saves_up_no_more_than_the_window() -> None:
+def test_idle_time_accumulates_at_most_one_window_of_credit() -> None:
     rate = CreationRate(5, WINDOW_MS)
     take(rate, 1_000_000)
     assert take(rate, 1_005_000) == 25
     assert take(rate, 9_000_000) == 50
 
 
-def test_no_limit_and_no_connections_at_all() -> None:
+def test_unlimited_and_zero_rates() -> None:
     assert CreationRate(UNLIMITED).wait_ms(0) == 0
     assert CreationRate(0).wait_ms(10**12) == NEVER_MS
 
 
-def test_another_limit_holds_at_once() -> None:
+def test_a_changed_limit_applies_immediately() -> None:
     rate = CreationRate(1, WINDOW_MS)
     take(rate, 1_000_000)
     assert rate.wait_ms(1_000_000) == 1000

@@ -4,7 +4,7 @@ from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_moves.quota import DELAY_MS_MAX, MoveQuota
 
 
-def test_the_quota_is_paid_off_by_time_and_may_be_changed_meanwhile() -> None:
+def test_the_delay_shrinks_with_time_and_the_rate_can_change() -> None:
     clock = ManualClock()
     quota = MoveQuota(clock)
     quota.spend(1 << 30)

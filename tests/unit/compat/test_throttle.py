@@ -1,4 +1,4 @@
-"""The bound on a cleaning's reads and writes."""
+"""The I/O throttle of log compaction."""
 
 import pytest
 
@@ -12,7 +12,7 @@ def test_bytes_flow_at_the_rate_that_is_set() -> None:
     clock = ManualClock()
     throttle = Throttle(1000.0, clock, clock.advance_ms, lambda: None)
     for _ in range(100):
-        clock.advance_ms(10)  # what reading takes
+        clock.advance_ms(10)  # time spent reading
         throttle.count(200)
     assert 19_500 <= clock.monotonic_ms() <= 20_500
     assert throttle.slept_ms == clock.monotonic_ms() - 1000
@@ -28,7 +28,7 @@ def test_nothing_sleeps_below_the_rate_or_without_one() -> None:
         assert throttle.slept_ms == 0
 
 
-def test_a_long_pause_is_looked_into() -> None:
+def test_a_long_sleep_can_be_aborted() -> None:
     clock = ManualClock()
 
     def check() -> None:

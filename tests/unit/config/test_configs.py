@@ -1,4 +1,4 @@
-"""Config definitions: parsing, validation and resolution, as Apache Kafka 4.4 answered the same questions."""
+"""Config parsing, validation and resolution, compared with results recorded from Apache Kafka 4.4."""
 
 import json
 from pathlib import Path
@@ -68,7 +68,7 @@ def test_values_and_errors_are_those_of_apache_kafka() -> None:
         assert got == {key: case[key] for key in ("value", "error") if key in case}, case
 
 
-def test_every_default_is_a_value_of_its_definition() -> None:
+def test_every_default_is_valid() -> None:
     for table in TABLES.values():
         for name in table.names():
             definition = table.definition(name)
@@ -151,7 +151,7 @@ def test_every_config_is_documented() -> None:
     assert "retention.ms, in hours" in hours
 
 
-def test_replication_quotas_are_configs_of_brokers_that_show_once_they_are_set() -> None:
+def test_replication_quotas_are_described_only_when_set() -> None:
     name = "leader.replication.throttled.rate"
     assert name not in {entry.name for entry in describe_broker(NOTHING)}
     set_here = BrokerConfigs(broker={name: "1000"}, cluster={}, static={})
@@ -173,13 +173,13 @@ def test_a_listeners_config_falls_back_to_the_brokers() -> None:
     ]
 
 
-def test_of_listeners_only_three_configs_may_be_set_for_all_brokers() -> None:
+def test_a_listeners_connection_limit_may_be_cluster_wide_but_not_its_keystore() -> None:
     validate_broker_configs({"listener.name.plaintext.max.connections": "5"}, per_broker=False)
     with pytest.raises(ApiError, match="broker id must be specified"):
         validate_broker_configs({"listener.name.plaintext.ssl.keystore.location": "x"}, per_broker=False)
 
 
-def test_what_cannot_change_is_refused_before_its_value_is_looked_at() -> None:
+def test_a_read_only_config_is_refused_before_its_value_is_parsed() -> None:
     with pytest.raises(ApiError, match="Cannot update these configs dynamically"):
         validate_broker_configs({"log.initial.task.delay.ms": "x"}, per_broker=True)
 

@@ -33,14 +33,14 @@ def brokers(static: dict[str, str] | None = None) -> BrokerConfigs:
         ({"errors.deadletterqueue.topic.name": "__x"}, "cannot name a topic that begins with '__'"),
     ],
 )
-def test_what_a_group_may_not_have(values: dict[str, str], message: str) -> None:
+def test_invalid_group_configs_are_rejected(values: dict[str, str], message: str) -> None:
     with pytest.raises(ApiError) as refused:
         validate_group_configs(values, brokers(WIDE))
     assert refused.value.code is ErrorCode.INVALID_CONFIG
     assert message in (refused.value.message or "")
 
 
-def test_what_is_within_the_limits_of_the_broker_is_taken() -> None:
+def test_group_configs_within_the_brokers_limits_are_accepted() -> None:
     values = {"consumer.session.timeout.ms": "6000", "consumer.assignor.offload.enable": "false"}
     validate_group_configs(values, brokers(WIDE))
     assert group_limits("consumer.session.timeout.ms", brokers(WIDE)) == (1000, 60000)

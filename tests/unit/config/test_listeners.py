@@ -36,17 +36,17 @@ def test_several_named_and_ipv6():
         (["PLAINTEXT://a:1", "INSIDE://a:1"], "listed twice"),
     ],
 )
-def test_what_no_listener_is(entries, words):
+def test_invalid_listeners_are_rejected(entries, words):
     with pytest.raises(ListenersError, match=words):
         parse_listeners(entries, PROTOCOLS)
 
 
-def test_two_free_ports_are_no_clash():
+def test_two_listeners_on_port_0_do_not_conflict():
     assert len(parse_listeners(["PLAINTEXT://a:0", "INSIDE://a:0"], PROTOCOLS)) == 2
 
 
 @pytest.mark.parametrize("entry", ["INSIDE", "INSIDE:TELNET"])
-def test_a_protocol_map_names_protocols(entry):
+def test_a_protocol_map_entry_needs_a_known_protocol(entry):
     with pytest.raises(ListenersError, match="NAME:PROTOCOL"):
         parse_protocol_map([entry])
 
@@ -55,7 +55,7 @@ def _at(host, port, name="PLAINTEXT"):
     return ListenerAddress(name=name, host=host, port=port)
 
 
-def test_clients_are_told_what_advertised_listeners_says():
+def test_advertised_listeners_overrides_the_bound_address():
     told = advertised_address(_at("", 9092), [_at("broker.example", 19092)])
     assert (told.host, told.port) == ("broker.example", 19092)
 
@@ -64,15 +64,15 @@ def test_an_advertised_port_0_is_the_bound_port():
     assert advertised_address(_at("", 4711), [_at("broker.example", 0)]).port == 4711
 
 
-def test_without_advertised_listeners_the_bound_host_is_told():
+def test_the_bound_host_is_advertised_by_default():
     assert advertised_address(_at("10.0.0.1", 9092), []).host == "10.0.0.1"
 
 
-def test_bound_everywhere_the_machines_name_is_told():
+def test_a_wildcard_listener_advertises_the_hostname():
     assert advertised_address(_at("0.0.0.0", 9092), []).host not in ("", "0.0.0.0", "::")
 
 
-def test_telling_loopback_while_bound_everywhere_warns():
+def test_advertising_loopback_on_a_wildcard_listener_warns():
     warning = reach_warning(_at("0.0.0.0", 9092), _at("localhost", 9092))
     assert warning is not None
     assert "advertised.listeners" in warning
@@ -90,7 +90,7 @@ def test_an_empty_advertised_host_is_the_hostname(host):
     assert advertised_address(_at("localhost", 9092), [_at(host, 1)]) == _at(socket.gethostname(), 1)
 
 
-def test_everywhere_is_nowhere_to_connect_to():
+def test_advertising_the_wildcard_address_is_rejected():
     with pytest.raises(ListenersError, match="not all interfaces"):
         check_advertised([_at("0.0.0.0", 9092)], [_at("", 9092)])
 

@@ -1,4 +1,4 @@
-"""Where settings come from, which wins, and what stops a start."""
+"""The sources of settings, their precedence, and the errors that prevent startup."""
 
 import pytest
 from hypothesis import given, seed
@@ -43,7 +43,7 @@ def test_the_later_source_wins():
     assert settings.integer("background.threads") == 4
 
 
-def test_every_value_tells_its_source():
+def test_every_value_reports_its_source():
     settings = _load("num.partitions=2", environ={"KAFKA_LOG_DIRS": "/a,/b"}, overrides=["node.id=5"])
     sources = {entry.name: (entry.value, entry.source) for entry in settings.entries()}
     assert sources["num.partitions"] == ("2", "server.properties")
@@ -69,7 +69,7 @@ def test_variables_name_keys_as_in_kafkas_image(variable, key):
     assert variable_to_key(variable) == key
 
 
-def test_variables_of_the_launcher_are_no_settings(caplog):
+def test_launcher_variables_are_not_treated_as_settings(caplog):
     settings = _load(environ={"KAFKA_HEAP_OPTS": "-Xmx1G", "KAFKA_HOME": "/opt", "HOME": "/root"})
     assert (settings.statuses(), caplog.messages) == ({}, [])
 
@@ -106,7 +106,7 @@ def test_a_foreign_variable_is_ignored_with_one_warning(caplog, name):
         ("broker.rack=${env:RACK}", "taken literally"),
     ],
 )
-def test_settings_without_effect_get_one_line(caplog, text, words):
+def test_settings_without_effect_log_one_warning(caplog, text, words):
     _load(text)
     (line,) = caplog.messages
     assert words in line
@@ -247,7 +247,7 @@ def test_any_input_loads_or_is_a_settings_error(prefix, name, value, listen):
         ),
     ],
 )
-def test_what_stops_a_start(given, words):
+def test_invalid_settings_prevent_startup(given, words):
     given = dict(given)
     with pytest.raises(SettingsError) as raised:
         _load(given.pop("text", ""), **given)
@@ -256,7 +256,7 @@ def test_what_stops_a_start(given, words):
         assert word in str(raised.value)
 
 
-def test_a_missing_file_is_one_line():
+def test_a_missing_file_is_a_settings_error():
     with pytest.raises(SettingsError, match=r"cannot read /nowhere/server\.properties: No such file"):
         load_settings(files=["/nowhere/server.properties"])
 

@@ -1,4 +1,4 @@
-"""The controller: Kafka's answers, durable before they are given, and the same image after a restart."""
+"""The controller: Kafka's responses, durability before responding, and the same image after a restart."""
 
 from __future__ import annotations
 
@@ -157,7 +157,7 @@ INCLUDES = "The manual partition assignment includes"
         ),
     ],
 )
-def test_creation_is_answered_with_kafkas_code_and_words(
+def test_create_topics_returns_kafkas_error_codes_and_messages(
     controller: Controller, creation: TopicCreation, error: int, message: str | None
 ) -> None:
     code, text = one(controller, creation)
@@ -239,7 +239,7 @@ def test_creation_is_answered_with_kafkas_code_and_words(
         (99, "s", ("a", 0, "b"), 42, "Unknown resource type 99"),
     ],
 )
-def test_config_changes_are_answered_with_kafkas_code_and_words(
+def test_config_changes_return_kafkas_error_codes_and_messages(
     controller: Controller,
     kind: int,
     name: str,
@@ -279,7 +279,7 @@ def test_append_and_subtract_start_from_the_default() -> None:
     assert change(ConfigOperation.SUBTRACT, "compact") == ""
 
 
-def test_alter_configs_replaces_what_was_set() -> None:
+def test_alter_configs_replaces_all_overrides() -> None:
     controller = Node().start()
     controller.create_topics([TopicCreation(name="t", configs={"retention.ms": "1", "segment.ms": "2"})])
     given = [ConfigAlteration(name="flush.ms", value="3")]
@@ -307,7 +307,7 @@ def test_alter_configs_replaces_what_was_set() -> None:
         ),
     ],
 )
-def test_features_are_refused_with_kafkas_words(
+def test_invalid_feature_updates_return_kafkas_messages(
     controller: Controller, update: FeatureUpdate, words: str
 ) -> None:
     with pytest.raises(ApiError) as caught:
@@ -317,7 +317,7 @@ def test_features_are_refused_with_kafkas_words(
 
 
 def administer(controller: Controller) -> None:
-    """Do some of everything that leaves records."""
+    """Run each kind of operation that writes metadata records."""
     controller.create_topics([TopicCreation(name=f"t{i}", num_partitions=3) for i in range(5)])
     controller.create_partitions([PartitionsCreation(name="t1", count=7)])
     controller.delete_topics(names=["t2"])
@@ -341,11 +341,11 @@ def test_a_restart_gives_the_same_image(config: MetadataLogConfig) -> None:
     again = node.start()
     assert same(again.image, before)
     assert again.log.epoch == controller.log.epoch + 1
-    # A clean stop leaves leaderships as they are.
+    # A clean shutdown does not bump leader epochs.
     assert again.image.topics["t1"].partitions[6].leader_epoch == 0
 
 
-def test_an_unclean_stop_bumps_leader_epochs() -> None:
+def test_an_unclean_shutdown_bumps_leader_epochs() -> None:
     node = Node()
     controller = node.start()
     controller.create_topics([TopicCreation(name="t")])
@@ -354,7 +354,7 @@ def test_an_unclean_stop_bumps_leader_epochs() -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_what_was_answered_survives_power_loss(seed: int) -> None:
+def test_acknowledged_changes_survive_power_loss(seed: int) -> None:
     node = Node(seed=seed, config=SNAPSHOT_OFTEN)
     chance = random.Random(seed)
     answered: list[str] = []
@@ -388,7 +388,7 @@ def test_a_failed_sync_changes_nothing_in_memory() -> None:
     assert controller.image.topics == topics
 
 
-def test_subscribers_hear_after_the_image_holds_it() -> None:
+def test_subscribers_are_notified_after_the_image_is_updated() -> None:
     controller = Node().start()
     heard: list[MetadataDelta] = []
 
@@ -413,7 +413,7 @@ def test_a_topic_named_by_name_and_id_is_not_deleted() -> None:
     assert "t" in controller.image.topics
 
 
-def test_encoded_topics_are_made_once_until_something_changes() -> None:
+def test_encoded_topics_are_cached_until_the_topic_or_a_broker_changes() -> None:
     controller = Node().start()
     controller.create_topics([TopicCreation(name="t"), TopicCreation(name="other")])
     made: list[str] = []
@@ -438,7 +438,7 @@ def test_encoded_topics_are_made_once_until_something_changes() -> None:
     assert made == ["t", "other", "t", "other"]
 
 
-def test_topics_of_one_request_that_set_the_same_share_the_description_of_their_configs() -> None:
+def test_topics_created_together_with_equal_configs_share_one_description() -> None:
     creations = [
         TopicCreation(name="one", num_partitions=1, configs={"retention.ms": "5"}),
         TopicCreation(name="two", num_partitions=1, configs={"retention.ms": "5"}),

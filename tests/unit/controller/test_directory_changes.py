@@ -1,4 +1,4 @@
-"""What the metadata say when log directories fail (KIP-858); the records were seen of Apache Kafka 4.4."""
+"""Metadata records for failed log directories (KIP-858), as observed from Apache Kafka 4.4."""
 
 import pytest
 
@@ -16,7 +16,7 @@ NODE = NodeIdentity(node_id=1, endpoints=(), controller_endpoint=CONTROLLER, log
 
 @pytest.fixture(params=[1, 0], ids=["elr", "no-elr"])
 def image(request: pytest.FixtureRequest) -> MetadataImage:
-    """Partitions 0 to 3, in A, B, a directory that is lost, and none that is known."""
+    """Partitions 0 to 3, stored in A, B, a lost directory and an unassigned one."""
     made = MetadataImage()
     records: list[messages.Message] = [
         messages.FeatureLevelRecord(name="metadata.version", feature_level=30),
@@ -77,7 +77,7 @@ def test_partitions_of_a_directory_that_failed_have_no_leader(image: MetadataIma
     assert offline_records(image, NODE, 7, [B]) == []
 
 
-def test_a_start_leads_what_lies_in_directories_that_work(image: MetadataImage) -> None:
+def test_startup_elects_leaders_only_for_partitions_in_online_directories(image: MetadataImage) -> None:
     replay(image, offline_records(image, NODE, 7, [B]))
     replay(image, list(election_records(image, 1, was_clean=False, log_dirs=(A, B))))
     assert leaders(image) == [1, 1, -1, 1], "what is back is led again, what is lost is led no more"
@@ -88,7 +88,7 @@ def test_a_start_leads_what_lies_in_directories_that_work(image: MetadataImage) 
     assert [partition.leader_epoch for partition in image.topics["t"].partitions.values()] == epochs
 
 
-def test_who_has_no_replica_or_no_known_place_lies_nowhere(image: MetadataImage) -> None:
+def test_a_missing_or_unassigned_replica_has_no_directory(image: MetadataImage) -> None:
     partitions = image.topics["t"].partitions
     assert [directory_of(partitions[number], 1) for number in range(4)] == [A, B, LOST, None]
     assert directory_of(partitions[0], 2) is None

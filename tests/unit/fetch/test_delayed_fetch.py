@@ -1,4 +1,4 @@
-"""Parked fetches: the cases A-H of F27, and what waiting promises (F24-F33)."""
+"""Parked fetches: cases A-H of F27, and the guarantees of a delayed fetch (F24-F33)."""
 
 import random
 from typing import Any
@@ -28,14 +28,14 @@ def the_one(outcomes: list[FetchOutcome]) -> FetchOutcome:
     return outcomes[0]
 
 
-def test_f24_answering_reads_again_and_includes_what_came_meanwhile() -> None:
+def test_f24_completion_reads_again_and_includes_later_appends() -> None:
     broker = Broker()
     broker.append()
     outcomes = broker.fetch(ask(0), min_bytes=3 * BATCH_BYTES)
     broker.append()
     assert outcomes == []
     broker.append(settle=False)
-    broker.append(settle=False)  # not needed for min_bytes, but there when the answer is made
+    broker.append(settle=False)  # not needed for min_bytes, but present when the response is built
     broker.settle()
     outcome = the_one(outcomes)
     assert outcome.records_bytes == 4 * BATCH_BYTES
@@ -56,7 +56,7 @@ def test_f24_nothing_of_the_first_read_is_held_while_parked() -> None:
     assert segment.leased.holders == holders
 
 
-def test_f25_any_of_several_partitions_wakes() -> None:
+def test_f25_an_append_to_any_requested_partition_wakes_the_fetch() -> None:
     for woken in range(3):
         broker = Broker(3)
         outcomes = broker.fetch(ask(0, 0), ask(0, 1), ask(0, 2))
@@ -79,7 +79,7 @@ def test_f26_bytes_are_counted_across_partitions_and_capped_for_each() -> None:
     assert the_one(outcomes).reason is FetchReason.CASE_G_ENOUGH_BYTES
 
 
-def test_f26_deciding_reads_no_byte_of_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f26_the_completion_check_does_not_read_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     broker = Broker()
     broker.fetch(ask(0), min_bytes=1 << 20)
 
@@ -126,7 +126,7 @@ def test_f27_case_a_leadership_moves_away() -> None:
     assert (result.leader_id, result.leader_epoch) == (2, 1)
 
 
-def test_f12_a_consumer_of_version_11_goes_on_reading_from_a_follower() -> None:
+def test_f12_a_version_11_consumer_keeps_waiting_when_the_leader_becomes_a_follower() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, replicas=[1, 2])
     outcomes = broker.fetch(ask(0), min_bytes=1 << 20, client_metadata=CLIENT)
@@ -135,7 +135,7 @@ def test_f12_a_consumer_of_version_11_goes_on_reading_from_a_follower() -> None:
     assert outcomes == []
 
 
-def test_f27_case_b_this_broker_is_no_replica_any_more() -> None:
+def test_f27_case_b_this_broker_is_no_longer_a_replica() -> None:
     broker = Broker()
     outcomes = parked(broker)
     broker.replay(broker.partition_record(0, leader=2, leader_epoch=1, partition_epoch=1, replicas=[2]))
@@ -159,7 +159,7 @@ def test_f27_case_c_a_deleted_topic_completes_at_once() -> None:
     assert (result.high_watermark, result.last_stable_offset, result.log_start_offset) == (-1, -1, -1)
 
 
-def test_f27_case_c_a_topic_made_again_under_the_same_name_is_another_topic() -> None:
+def test_f27_case_c_a_recreated_topic_fails_with_inconsistent_topic_id() -> None:
     broker = Broker()
     outcomes = parked(broker, topic_id=TOPIC_ID)
     other = bytes(15) + b"\xee"
@@ -220,7 +220,7 @@ def test_f27_case_f_the_bound_moved_to_a_newer_segment() -> None:
     assert outcome.records_bytes == 2 * BATCH_BYTES, "a fetch never crosses a segment (F23)"
 
 
-def test_f27_equal_offsets_on_different_segments_after_a_roll_are_no_case_f() -> None:
+def test_f27_equal_offsets_on_different_segments_after_a_roll_do_not_trigger_case_f() -> None:
     broker = Broker()
     broker.append()
     outcomes = parked(broker, 1)
@@ -244,14 +244,14 @@ def test_f27_case_g_enough_bytes() -> None:
     assert outcome.records_bytes == 2 * BATCH_BYTES
 
 
-def test_f27_case_h_the_history_diverged_while_waiting() -> None:
+def test_f27_case_h_the_epoch_diverged_while_waiting() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
     outcomes = parked(broker, 3, last_fetched_epoch=0)
     partition = broker.partition()
     partition.truncate_to(1)
-    # The leader of epoch 1 has written up to the same offset, but another history.
+    # The leader of epoch 1 has written different records up to the same offset.
     broker.replay(broker.partition_record(0, leader_epoch=1, partition_epoch=1))
     broker.append(settle=False)
     broker.append(settle=False)
@@ -279,7 +279,7 @@ def test_f29_the_last_stable_offset_wakes_read_committed() -> None:
     assert the_one(committed).records_bytes > BATCH_BYTES
 
 
-def test_f30_a_time_out_answers_what_is_there_without_an_error() -> None:
+def test_f30_a_timeout_returns_the_available_records_without_an_error() -> None:
     broker = Broker()
     empty = broker.fetch(ask(0))
     broker.pass_ms(499)
@@ -295,7 +295,7 @@ def test_f30_a_time_out_answers_what_is_there_without_an_error() -> None:
     assert the_one(some).records_bytes == BATCH_BYTES
 
 
-def test_f30_max_wait_is_a_maximum_and_never_an_interval() -> None:
+def test_f30_an_append_completes_the_fetch_without_waiting_for_max_wait() -> None:
     broker = Broker()
     outcomes = broker.fetch(ask(0), max_wait_ms=30_000)
     broker.pass_ms(10)
@@ -304,7 +304,7 @@ def test_f30_max_wait_is_a_maximum_and_never_an_interval() -> None:
     assert broker.wheel.next_deadline_ms() is None
 
 
-def test_f31_a_connection_that_leaves_frees_everything_and_hears_nothing() -> None:
+def test_f31_a_disconnect_frees_the_parked_fetch_without_a_response() -> None:
     broker = Broker()
     gone = broker.fetch(ask(0), owner="gone")
     stays = broker.fetch(ask(0), owner="stays")
@@ -316,7 +316,7 @@ def test_f31_a_connection_that_leaves_frees_everything_and_hears_nothing() -> No
     assert the_one(stays).records_bytes == BATCH_BYTES
 
 
-def test_f31_ten_thousand_parked_fetches_cost_no_turn_of_the_loop() -> None:
+def test_f31_ten_thousand_parked_fetches_schedule_no_event_loop_work() -> None:
     broker = Broker()
     for number in range(10_000):
         broker.fetch(ask(0), owner=number, max_wait_ms=60_000)
@@ -329,7 +329,7 @@ def test_f31_ten_thousand_parked_fetches_cost_no_turn_of_the_loop() -> None:
     assert broker.wheel.next_deadline_ms() is None
 
 
-def test_wakes_are_capped_per_turn_and_the_produce_is_answered_first() -> None:
+def test_wakeups_are_capped_per_iteration_and_follow_the_produce_response() -> None:
     broker = Broker(tries_max_per_turn=50)
     answered: list[str] = []
     outcomes = [broker.fetch(ask(0)) for _ in range(1_000)]
@@ -346,7 +346,7 @@ def test_wakes_are_capped_per_turn_and_the_produce_is_answered_first() -> None:
     assert all(len(got) == 1 for got in outcomes)
 
 
-def test_f33_the_next_request_of_a_connection_gets_a_parked_fetch_answered() -> None:
+def test_f33_the_next_request_on_a_connection_completes_its_parked_fetch() -> None:
     broker = Broker()
     broker.append()
     outcomes = broker.fetch(ask(0), owner="connection", min_bytes=1 << 20)
@@ -357,7 +357,7 @@ def test_f33_the_next_request_of_a_connection_gets_a_parked_fetch_answered() -> 
     assert outcome.records_bytes == BATCH_BYTES
 
 
-def test_shutdown_answers_what_is_parked_and_what_comes_later() -> None:
+def test_shutdown_completes_parked_and_later_fetches() -> None:
     broker = Broker()
     before = broker.fetch(ask(0))
     broker.manager.shutdown()
@@ -366,7 +366,7 @@ def test_shutdown_answers_what_is_parked_and_what_comes_later() -> None:
     assert broker.logs.checkpointed == [{("events", 0): 0}]
 
 
-def test_a_fault_of_ours_while_answering_a_parked_fetch_still_answers_it(
+def test_an_internal_error_during_completion_returns_unknown_server_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     broker = Broker()

@@ -1,4 +1,4 @@
-"""Which fetch sessions live: ids, slots and who gives way (F34-F36, F38)."""
+"""The fetch session cache: ids, slots and eviction (F34-F36, F38)."""
 
 import random
 
@@ -13,7 +13,7 @@ AGE_MS = 120_000
 
 
 class Seeded:
-    """Ids from a seed; the same one `repeats` times over."""
+    """Seeded ids, each returned `repeats` times."""
 
     def __init__(self, repeats: int = 1) -> None:
         self._random = random.Random(227)
@@ -32,14 +32,14 @@ class Seeded:
 
 
 class Opener:
-    """Opens sessions of one shard: asks eight times, of which one falls to it."""
+    """Opens sessions in the first shard, by making one request to each of the eight shards."""
 
     def __init__(self, slots_per_shard: int) -> None:
         self.cache = FetchSessionCache(slots=slots_per_shard * SESSION_SHARDS, entropy=Seeded())
         self.now_ms = 0
 
     def open(self, size=1, *, privileged=False):
-        """Return the id that the first shard gives, 0 for none; the other shards are left as they were."""
+        """Return the new session's id, or 0 if refused; the other shards are left unchanged."""
         session = open_session(self.cache, size, privileged=privileged, now_ms=self.now_ms)
         for _ in range(SESSION_SHARDS - 1):
             other = open_session(self.cache, 1, now_ms=self.now_ms)
@@ -80,7 +80,7 @@ def open_session(cache, size=1, *, privileged=False, uses_topic_ids=False, now_m
     )
 
 
-def test_f38_shards_take_turns_and_give_ids_of_their_range():
+def test_f38_shards_are_used_round_robin_and_allocate_ids_from_their_range():
     cache = FetchSessionCache(slots=1000, entropy=Seeded())
     ids = [open_session(cache).id for _ in range(1000)]
     assert [found // ID_RANGE for found in ids] == [number % 8 for number in range(1000)]
@@ -103,21 +103,21 @@ def test_f38_an_id_is_drawn_from_the_whole_range_and_never_0():
     assert [open_session(cache).id for _ in range(8)] == [1, *(n * ID_RANGE for n in range(1, 8))]
 
 
-def test_f38_an_id_in_use_is_not_given_again():
-    # Shards take turns: each draws the same number a second time.
+def test_f38_an_id_in_use_is_not_allocated_again():
+    # Shards are used round-robin, so each draws the same number a second time.
     cache = FetchSessionCache(slots=1000, entropy=Seeded(repeats=16))
     ids = [open_session(cache).id for _ in range(16)]
     assert len(set(ids)) == 16
 
 
 @pytest.mark.parametrize(("slots", "kept"), [(0, 0), (7, 0), (8, 8), (15, 8), (16, 16), (1000, 1000)])
-def test_f38_what_eight_shards_cannot_share_stays_unused(slots, kept):
+def test_f38_slots_are_rounded_down_to_a_multiple_of_eight_shards(slots, kept):
     cache = FetchSessionCache(slots=slots, entropy=Seeded())
     assert cache.statistics().slots == kept
     assert sum(open_session(cache) is not None for _ in range(slots + 8)) == kept
 
 
-def test_f38_a_session_unused_for_120_s_gives_way_to_anyone():
+def test_f38_any_new_session_evicts_one_unused_for_120_s():
     opener = Opener(2)
     first, second = opener.open(size=50), opener.open(size=50, privileged=True)
     opener.now_ms = 100
@@ -132,7 +132,7 @@ def test_f38_a_session_unused_for_120_s_gives_way_to_anyone():
     assert second not in opener.ids
 
 
-def test_f38_the_longest_unused_gives_way_first():
+def test_f38_the_least_recently_used_session_is_evicted_first():
     opener = Opener(3)
     ids = [opener.open() for _ in range(3)]
     opener.now_ms = 10
@@ -145,7 +145,7 @@ def test_f38_the_longest_unused_gives_way_first():
     assert ids[0] in opener.ids
 
 
-def test_f38_a_young_session_stays_however_large_the_newcomer():
+def test_f38_a_young_session_is_not_evicted_by_a_larger_one():
     opener = Opener(1)
     first = opener.open()
     opener.now_ms = AGE_MS
@@ -154,7 +154,7 @@ def test_f38_a_young_session_stays_however_large_the_newcomer():
     assert opener.ids == {first}
 
 
-def test_f38_an_old_session_in_use_gives_way_to_a_larger_one_only():
+def test_f38_an_old_active_session_is_evicted_only_by_a_larger_one():
     opener = Opener(1)
     first = opener.open(size=2)
     opener.now_ms = AGE_MS + 1
@@ -165,7 +165,7 @@ def test_f38_an_old_session_in_use_gives_way_to_a_larger_one_only():
     assert first not in opener.ids
 
 
-def test_f38_a_session_is_old_only_from_its_next_use_on():
+def test_f38_a_sessions_age_is_evaluated_only_when_it_is_used():
     opener = Opener(1)
     first = opener.open()
     opener.now_ms = AGE_MS
@@ -176,7 +176,7 @@ def test_f38_a_session_is_old_only_from_its_next_use_on():
     assert opener.open(size=9)
 
 
-def test_f38_the_smallest_of_the_old_gives_way_and_size_is_that_of_its_last_use():
+def test_f38_the_smallest_old_session_by_last_used_size_is_evicted():
     opener = Opener(3)
     small, grown, other = opener.open(1), opener.open(2), opener.open(4)
     opener.now_ms = AGE_MS + 1
@@ -189,7 +189,7 @@ def test_f38_the_smallest_of_the_old_gives_way_and_size_is_that_of_its_last_use(
     assert opener.cache.statistics().partition_count == 18
 
 
-def test_f38_a_follower_displaces_the_youngest_consumer():
+def test_f38_a_follower_evicts_even_a_young_consumer_session():
     opener = Opener(2)
     consumer, follower = opener.open(size=500), opener.open(size=1, privileged=True)
     assert opener.open(size=1, privileged=True)
@@ -197,7 +197,7 @@ def test_f38_a_follower_displaces_the_youngest_consumer():
     assert follower in opener.ids
 
 
-def test_f38_a_follower_displaces_a_follower_only_when_that_is_old_and_smaller():
+def test_f38_a_follower_evicts_another_follower_only_if_it_is_old_and_smaller():
     opener = Opener(1)
     first = opener.open(size=3, privileged=True)
     assert opener.open(size=100, privileged=True) == 0
@@ -219,15 +219,15 @@ def test_f38_a_steady_session_survives_a_flood():
     assert opener.cache.statistics().refused == 300
 
 
-def test_f38_shards_decide_alone():
+def test_f38_a_full_shard_does_not_use_another_shards_free_slot():
     cache = FetchSessionCache(slots=16, entropy=Seeded())
     sessions = [open_session(cache) for _ in range(16)]
     cache.close(sessions[3].id)
-    # The slot is in the fourth shard, which is asked fourth.
+    # The free slot is in the fourth shard, which gets the fourth request.
     assert [open_session(cache) is not None for _ in range(8)] == [False] * 3 + [True] + [False] * 4
 
 
-def test_f35_what_a_request_hears_that_does_not_fit():
+def test_f35_resume_rejects_a_wrong_id_epoch_or_topic_id_mode():
     cache = FetchSessionCache(slots=8, entropy=Seeded())
     session = open_session(cache, uses_topic_ids=True)
     resume = cache.resume
@@ -279,11 +279,11 @@ def test_live_sessions_are_listed():
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_f38_eviction_is_what_a_search_through_all_sessions_finds(seed):
-    """The sorted lists against the rule said plainly: search all sessions of the shard."""
+def test_f38_eviction_matches_a_brute_force_search(seed):
+    """Compare the cache's sorted lists with a plain search of all sessions in the shard."""
     chance = random.Random(seed)
     opener = Opener(6)
-    seen_at: dict[int, int] = {}  # session -> when it was last used at an age that lets it go
+    seen_at: dict[int, int] = {}  # session -> its last use while old enough to be evicted
     for _ in range(600):
         opener.now_ms += chance.choice((0, 1, 500, 20_000, 50_000))
         live = {i: opener.session(i) for i in opener.ids}

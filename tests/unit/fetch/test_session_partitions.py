@@ -1,4 +1,4 @@
-"""Sessions read what may have changed, and parked fetches of theirs wake for it (F25, F29, F37)."""
+"""Sessions read only partitions that may have changed, and their parked fetches wake (F25, F29, F37)."""
 
 import pytest
 
@@ -20,7 +20,7 @@ from tests.support.session_reader import COUNT, Reader
 
 
 def quiet_of(broker: Broker, number: int) -> list[SessionPartition]:
-    """Return those for whom a partition is quiet."""
+    """Return the session entries that consider this partition unchanged."""
     readers = broker.partition(number).quiet_readers
     return [] if readers is None else list(readers.by_session.values())
 
@@ -41,31 +41,31 @@ def reader(broker: Broker) -> Reader:
     return made
 
 
-def test_f37_only_what_changed_is_read(broker: Broker, reader: Reader) -> None:
+def test_f37_only_changed_partitions_are_read(broker: Broker, reader: Reader) -> None:
     broker.append(3)
     broker.append(1)
     assert reader.reads() == [1, 3]
-    # With records left it stays; read to the end it is quiet, once that was seen.
+    # A partition is read while it has records left, and once more at its end before it is skipped.
     reader.asked[3].fetch_offset += 1
     reader.session.mark(reader.asked[3])
     assert reader.reads() == [1, 3]
     assert reader.reads() == [1]
 
 
-def test_f37_what_moves_behind_is_read_after_the_others(broker: Broker, reader: Reader) -> None:
+def test_f37_a_partition_moved_to_the_end_is_read_last(broker: Broker, reader: Reader) -> None:
     reader.session.move_behind(reader.asked[1])
     for number in (0, 1, 2):
         broker.append(number)
     assert reader.reads() == [0, 2, 1]
 
 
-def test_f37_another_isolation_reads_everything(reader: Reader) -> None:
+def test_f37_changing_the_isolation_level_reads_all_partitions(reader: Reader) -> None:
     reader.isolation = FetchIsolation.TXN_COMMITTED
     assert reader.reads() == [0, 1, 2, 3, 4]
     assert reader.reads() == []
 
 
-def test_f37_what_may_not_be_told_by_isolation_alone_is_read_each_time(reader: Reader) -> None:
+def test_f37_without_a_session_isolation_level_all_partitions_are_read_each_time(reader: Reader) -> None:
     for _ in range(2):
         reader.session.read_as(None)
         outcomes: list[FetchOutcome] = []
@@ -74,7 +74,7 @@ def test_f37_what_may_not_be_told_by_isolation_alone_is_read_each_time(reader: R
         assert len(outcomes[0].partitions) == COUNT
 
 
-def test_f37_a_high_watermark_that_a_follower_moves_is_read_for() -> None:
+def test_f37_a_partition_is_read_when_a_follower_advances_its_high_watermark() -> None:
     broker = replicated()
     broker.append(acks=1)
     asked = SessionPartition(TOPIC, TOPIC_ID, 0, 0, 1000)
@@ -101,7 +101,7 @@ def test_f37_a_high_watermark_that_a_follower_moves_is_read_for() -> None:
     assert read == [1, 0, 1]
 
 
-def test_f37_records_that_did_not_fit_stay_to_be_read(broker: Broker, reader: Reader) -> None:
+def test_f37_records_that_did_not_fit_are_read_by_the_next_fetch(broker: Broker, reader: Reader) -> None:
     for number in (1, 2):
         broker.append(number, batch(5))
     (outcome,) = reader.fetch(max_bytes=10)
@@ -118,7 +118,9 @@ def test_f37_records_that_did_not_fit_stay_to_be_read(broker: Broker, reader: Re
         ({"epoch": 7}, ErrorCode.UNKNOWN_LEADER_EPOCH),
     ],
 )
-def test_f37_errors_are_read_each_time(reader: Reader, fields: dict[str, int], error: ErrorCode) -> None:
+def test_f37_partitions_with_errors_are_read_each_time(
+    reader: Reader, fields: dict[str, int], error: ErrorCode
+) -> None:
     partition = reader.asked[2]
     partition.fetch_offset = fields.get("fetch_offset", partition.fetch_offset)
     partition.current_leader_epoch = fields.get("leader_epoch", fields.get("epoch", -1))
@@ -128,7 +130,9 @@ def test_f37_errors_are_read_each_time(reader: Reader, fields: dict[str, int], e
         assert [result.error_code for result in outcome.results] == [error]
 
 
-def test_f27_an_offset_beyond_the_bound_is_never_quiet(broker: Broker, reader: Reader) -> None:
+def test_f27_a_partition_fetched_beyond_the_high_watermark_is_never_skipped(
+    broker: Broker, reader: Reader
+) -> None:
     # Other replicas lack the last record: consumers may not read it, and their fetch does not wait.
     broker.replay(
         messages.PartitionChangeRecord(
@@ -143,21 +147,21 @@ def test_f27_an_offset_beyond_the_bound_is_never_quiet(broker: Broker, reader: R
     assert outcome.reason is FetchReason.CASE_F_OTHER_SEGMENT
 
 
-def test_f15_quiet_partitions_are_waited_for(reader: Reader) -> None:
+def test_f15_a_fetch_of_unchanged_partitions_is_parked(reader: Reader) -> None:
     assert reader.fetch(max_wait_ms=500) == []
     assert reader.broker.parked == 1
     reader.broker.pass_ms(500)
     assert reader.broker.parked == 0
 
 
-def test_f15_a_session_of_nothing_is_answered_at_once(broker: Broker) -> None:
+def test_f15_an_empty_session_completes_immediately(broker: Broker) -> None:
     reader = Reader(broker)
     reader.session.replace([])
     (outcome,) = reader.fetch(max_wait_ms=500)
     assert outcome.reason is FetchReason.NOTHING_REQUESTED
 
 
-def test_f29_a_quiet_partition_that_gets_records_wakes_the_session(broker: Broker, reader: Reader) -> None:
+def test_f29_an_append_to_an_unchanged_partition_wakes_the_session(broker: Broker, reader: Reader) -> None:
     outcomes = reader.fetch(max_wait_ms=500)
     assert broker.manager.waiting_statistics().fetch_purgatory.purgatory_size == 1
     broker.append(3)
@@ -171,7 +175,9 @@ def test_f29_a_quiet_partition_that_gets_records_wakes_the_session(broker: Broke
     assert (statistics.purgatory_size, statistics.watched_keys) == (0, 0)
 
 
-def test_f26_bytes_of_partitions_that_were_quiet_add_up(broker: Broker, reader: Reader) -> None:
+def test_f26_bytes_of_previously_unchanged_partitions_count_towards_min_bytes(
+    broker: Broker, reader: Reader
+) -> None:
     one = len(batch())
     outcomes = reader.fetch(max_wait_ms=500, min_bytes=4 * one)
     for number in (3, 0, 3):
@@ -186,7 +192,9 @@ def test_f26_bytes_of_partitions_that_were_quiet_add_up(broker: Broker, reader: 
     outcome.release()
 
 
-def test_f27_a_quiet_partition_whose_topic_goes_ends_the_wait(broker: Broker, reader: Reader) -> None:
+def test_f27_deleting_the_topic_of_an_unchanged_partition_completes_the_fetch(
+    broker: Broker, reader: Reader
+) -> None:
     outcomes = reader.fetch(max_wait_ms=500)
     broker.replay(messages.RemoveTopicRecord(topic_id=TOPIC_ID))
     broker.settle()
@@ -194,9 +202,7 @@ def test_f27_a_quiet_partition_whose_topic_goes_ends_the_wait(broker: Broker, re
     assert outcome.reason is FetchReason.CASE_C_UNKNOWN_PARTITION
 
 
-def test_a_session_that_is_closed_meanwhile_still_waits_for_its_partitions(
-    broker: Broker, reader: Reader
-) -> None:
+def test_a_parked_fetch_still_wakes_after_its_session_is_closed(broker: Broker, reader: Reader) -> None:
     outcomes = reader.fetch(max_wait_ms=500)
     reader.session.close()
     broker.settle()
@@ -208,9 +214,7 @@ def test_a_session_that_is_closed_meanwhile_still_waits_for_its_partitions(
     assert [quiet_of(broker, number) for number in range(COUNT)] == [[]] * COUNT
 
 
-def test_f31_a_client_that_leaves_frees_its_fetch_and_the_session_goes_on(
-    broker: Broker, reader: Reader
-) -> None:
+def test_f31_a_disconnect_frees_the_fetch_and_keeps_the_session(broker: Broker, reader: Reader) -> None:
     outcomes = reader.fetch(max_wait_ms=500)
     assert broker.manager.connection_gone(reader) == 1
     broker.append(2)
@@ -219,7 +223,7 @@ def test_f31_a_client_that_leaves_frees_its_fetch_and_the_session_goes_on(
     assert reader.reads() == [2]
 
 
-def test_what_is_discarded_is_not_watched(broker: Broker, reader: Reader) -> None:
+def test_a_discarded_partition_is_not_watched(broker: Broker, reader: Reader) -> None:
     assert reader.session.discard(reader.asked[2])
     assert not reader.session.discard(reader.asked[2])
     assert quiet_of(broker, 2) == []
@@ -228,7 +232,7 @@ def test_what_is_discarded_is_not_watched(broker: Broker, reader: Reader) -> Non
     assert reader.reads() == []
 
 
-def test_reads_that_were_spared_are_counted(broker: Broker, reader: Reader) -> None:
+def test_skipped_reads_count_as_fetches(broker: Broker, reader: Reader) -> None:
     plain = Reader(broker)
     before = [partition.fetches for partition in broker.manager.partitions]
     for _ in range(3):
@@ -244,14 +248,14 @@ def test_reads_that_were_spared_are_counted(broker: Broker, reader: Reader) -> N
 
 @pytest.fixture
 def crowd(broker: Broker) -> list[Reader]:
-    """More sessions that read the same partitions than are marked in one turn."""
+    """More sessions on the same partitions than can be marked in one event loop iteration."""
     made = [Reader(broker) for _ in range(MARKED_PER_TURN + 40)]
     for reader in made:
         reader.reads()
     return made
 
 
-def test_f29_a_crowd_is_marked_over_some_turns(broker: Broker, crowd: list[Reader]) -> None:
+def test_f29_many_sessions_are_marked_over_several_iterations(broker: Broker, crowd: list[Reader]) -> None:
     waiting = [reader.fetch(max_wait_ms=500) for reader in crowd]
     broker.append(3, settle=False)
     assert sum(reader.session.marks for reader in crowd) == 0
@@ -263,7 +267,9 @@ def test_f29_a_crowd_is_marked_over_some_turns(broker: Broker, crowd: list[Reade
         outcome.release()
 
 
-def test_f37_one_of_a_crowd_that_reads_is_marked_first(broker: Broker, crowd: list[Reader]) -> None:
+def test_f37_a_session_that_fetches_before_it_is_marked_still_sees_the_changes(
+    broker: Broker, crowd: list[Reader]
+) -> None:
     for number in (1, 3, 3):
         broker.append(number, settle=False)
     for reader in (crowd[-1], crowd[0], crowd[-1]):
@@ -276,7 +282,7 @@ def test_f37_one_of_a_crowd_that_reads_is_marked_first(broker: Broker, crowd: li
     assert crowd[8].reads() == [3]
 
 
-def test_what_a_crowd_was_spared_is_counted_meanwhile(broker: Broker, crowd: list[Reader]) -> None:
+def test_skipped_reads_are_counted_while_marking_is_in_progress(broker: Broker, crowd: list[Reader]) -> None:
     def counts() -> list[int]:
         return [broker.partition(number).fetches for number in (1, 3)]
 

@@ -25,7 +25,7 @@ NOW_MS = 1_700_000_000_000
 
 
 def told(outcome: FetchOutcome) -> list[tuple[Any, ...]]:
-    """Return all that a fetch tells its reader; release it."""
+    """Return the contents of a fetch outcome, and release it."""
     found = [
         (
             result.error_code,
@@ -43,7 +43,7 @@ def told(outcome: FetchOutcome) -> list[tuple[Any, ...]]:
     return found
 
 
-def test_f24_fetches_that_wait_alike_get_the_same_records() -> None:
+def test_f24_identical_parked_fetches_get_the_same_records() -> None:
     broker = Broker()
     fetches = broker.partition().fetches
     waiting = [broker.fetch(ask(0)) for _ in range(5)]
@@ -58,7 +58,7 @@ def test_f24_fetches_that_wait_alike_get_the_same_records() -> None:
     assert all(other == first for other in others)
 
 
-def test_f22_each_has_a_lease_of_its_own() -> None:
+def test_f22_each_fetch_holds_its_own_lease() -> None:
     broker = Broker()
     segment = broker.partition().log.segments.active
     holders = segment.leased.holders
@@ -106,7 +106,7 @@ def test_f24_each_is_read_with_its_own_parameters(different: tuple[dict[str, Any
     assert found[0] == found[2] == told(plain)
 
 
-def test_f26_an_append_wakes_nobody_who_waits_for_more() -> None:
+def test_f26_an_append_does_not_wake_a_fetch_with_a_higher_min_bytes() -> None:
     broker = Broker()
     first, more, last = (
         broker.fetch(ask(0)),
@@ -118,7 +118,7 @@ def test_f26_an_append_wakes_nobody_who_waits_for_more() -> None:
     assert broker.parked == 1
 
 
-def test_f33_whoever_is_answered_on_demand_wakes_nobody_who_waits_alike() -> None:
+def test_f33_forcing_one_fetch_to_complete_does_not_wake_identical_ones() -> None:
     broker = Broker()
     broker.append()
     many = 1 << 20
@@ -132,7 +132,7 @@ def test_f33_whoever_is_answered_on_demand_wakes_nobody_who_waits_alike() -> Non
     assert waiting == [[], []]
 
 
-def test_f27_who_waits_from_an_older_segment_is_woken_for_that() -> None:
+def test_f27_only_fetches_parked_on_an_older_segment_complete_with_case_f() -> None:
     broker = Broker()
     broker.append()
     how: dict[str, Any] = {"isolation": FetchIsolation.LOG_END, "replica_id": -3, "min_bytes": BATCH_BYTES}
@@ -145,7 +145,7 @@ def test_f27_who_waits_from_an_older_segment_is_woken_for_that() -> None:
 
 
 def changes() -> dict[str, Callable[[Broker], object]]:
-    """What may happen while many are answered, and shows in what a read gives."""
+    """Changes that can occur while a group of fetches is being completed and that affect a read."""
     return {
         "an append": lambda broker: broker.append(settle=False),
         "deleted records": lambda broker: broker.partition().delete_records(1),
@@ -169,7 +169,7 @@ def changes() -> dict[str, Callable[[Broker], object]]:
 def test_f24_a_change_in_between_shows_in_later_responses(
     change: Callable[[Broker], object], version_11: bool
 ) -> None:
-    """Four wait; the answer to the second changes the log. The other two get what reading then gives."""
+    """Four fetches wait, and the second response changes the log. The last two must see the change."""
     found: list[list[tuple[Any, ...]]] = []
     broker = Broker()
     client = CLIENT if version_11 else None
@@ -190,7 +190,7 @@ def test_f24_a_change_in_between_shows_in_later_responses(
     assert found[2] == found[3] == told(now)
 
 
-def test_each_gets_the_error() -> None:
+def test_every_woken_fetch_gets_the_error() -> None:
     broker = Broker()
     waiting = [broker.fetch(ask(0)) for _ in range(3)]
     broker.replay(messages.RemoveTopicRecord(topic_id=TOPIC_ID))
@@ -235,7 +235,7 @@ def test_f17_aborted_transactions_come_with_the_records() -> None:
     assert all(other == first for other in others)
 
 
-def test_f37_sessions_that_wait_for_a_quiet_partition_all_read_it() -> None:
+def test_f37_all_sessions_waiting_on_an_unchanged_partition_read_its_new_records() -> None:
     broker = Broker(COUNT)
     for number in range(COUNT):
         broker.append(number)

@@ -42,7 +42,7 @@ def put(disk: MemoryDisk, path: str, content: bytes) -> None:
     write_file_durably(disk, path, content)
 
 
-def test_the_first_checkpoint_says_what_apache_kafkas_formatter_says() -> None:
+def test_the_bootstrap_checkpoint_matches_apache_kafkas() -> None:
     disk = MemoryDisk()
     put(disk, "/golden/bootstrap.checkpoint", (GOLDEN / "bootstrap.checkpoint").read_bytes())
     theirs = read_snapshot_file(disk, "/golden/bootstrap.checkpoint")
@@ -89,7 +89,7 @@ def test_refusals_name_the_directory_and_change_nothing() -> None:
         open_dirs(disk, "/torn")
 
 
-def test_a_copied_directory_is_told_apart() -> None:
+def test_a_copied_directory_is_refused() -> None:
     disk = MemoryDisk()
     dirs = open_dirs(disk, "/a")
     text = f"version=1\ncluster.id={dirs.cluster_id}\nnode.id=1\n"
@@ -136,7 +136,7 @@ def test_power_loss_while_formatting_leaves_a_directory_that_can_be_formatted(se
         read_snapshot(disk, f"/root/a/{DIRECTORY_NAME}", BOOTSTRAP_ID)
 
 
-def test_a_record_of_a_newer_release_stops_the_start_and_changes_nothing() -> None:
+def test_a_record_of_a_newer_release_prevents_startup_and_changes_nothing() -> None:
     node = Node()
     controller = node.start()
     controller.create_topics([TopicCreation(name="t")])

@@ -1,4 +1,4 @@
-"""LogConfigs: one value for topics that set the same, and never one of yesterday."""
+"""LogConfigs: topics with equal overrides share one cached value, which is never stale."""
 
 import pytest
 
@@ -11,7 +11,7 @@ def brokers() -> BrokerConfigs:
     return BrokerConfigs(broker={}, cluster={}, static={})
 
 
-def test_topics_that_set_the_same_share_one_value(brokers: BrokerConfigs) -> None:
+def test_topics_with_equal_overrides_share_one_value(brokers: BrokerConfigs) -> None:
     configs = LogConfigs(lambda: brokers)
     assert configs.of({}) is configs.of({})
     one = configs.of({"retention.ms": "5", "flush.ms": "7"})
@@ -20,7 +20,7 @@ def test_topics_that_set_the_same_share_one_value(brokers: BrokerConfigs) -> Non
 
 
 @pytest.mark.parametrize("layer", ["broker", "cluster"])
-def test_a_change_in_place_of_a_brokers_configs_is_seen(brokers: BrokerConfigs, layer: str) -> None:
+def test_an_in_place_change_of_broker_configs_takes_effect(brokers: BrokerConfigs, layer: str) -> None:
     configs = LogConfigs(lambda: brokers)
     assert configs.of({}).retention_ms == 604_800_000
     values = getattr(brokers, layer)
@@ -31,7 +31,7 @@ def test_a_change_in_place_of_a_brokers_configs_is_seen(brokers: BrokerConfigs, 
     assert configs.of({}).retention_ms == 604_800_000
 
 
-def test_a_change_in_place_of_a_topics_configs_is_seen(brokers: BrokerConfigs) -> None:
+def test_an_in_place_change_of_topic_configs_takes_effect(brokers: BrokerConfigs) -> None:
     configs = LogConfigs(lambda: brokers)
     overrides = {"retention.ms": "5"}
     assert configs.of(overrides).retention_ms == 5
@@ -39,7 +39,7 @@ def test_a_change_in_place_of_a_topics_configs_is_seen(brokers: BrokerConfigs) -
     assert configs.of(overrides).retention_ms == 6
 
 
-def test_what_is_remembered_is_bounded(brokers: BrokerConfigs) -> None:
+def test_the_cache_is_bounded(brokers: BrokerConfigs) -> None:
     configs = LogConfigs(lambda: brokers)
     made = {id(configs.of({"retention.ms": str(n)})): n for n in range(LOG_CONFIGS_MAX + 10)}
     assert len(made) > LOG_CONFIGS_MAX / 2

@@ -1,4 +1,4 @@
-"""Reading the metadata log before anything is changed: it ends where recovery cuts, and writes nothing."""
+"""Read-only replay of the metadata log: it ends where recovery truncates, and writes nothing."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def overwrite(node: Node, path: str, data: bytes) -> None:
 
 
 def damage(data: bytes, chance: random.Random) -> bytes:
-    """Cut, flip a bit, or write zeros over the end."""
+    """Truncate, flip a bit, or overwrite the end with zeros."""
     at = chance.randrange(len(data))
     kind = chance.randrange(3)
     if kind == 0:
@@ -57,7 +57,7 @@ def damage(data: bytes, chance: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_it_ends_where_recovery_cuts(seed: int) -> None:
+def test_replay_ends_where_recovery_truncates(seed: int) -> None:
     chance = random.Random(seed)
     node = node_with_topics()
     paths = segments(node)
@@ -65,7 +65,7 @@ def test_it_ends_where_recovery_cuts(seed: int) -> None:
     path = chance.choice(paths)
     before = content(node, path)
     overwrite(node, path, damage(before, chance))
-    # A start checks that both met at the same offset; what was cut is cut for good.
+    # Startup checks that replay and recovery end at the same offset; the truncation is permanent.
     controller = node.start()
     left = set(controller.image.topics)
     assert left == {f"topic-{number}" for number in range(len(left))}
@@ -74,7 +74,7 @@ def test_it_ends_where_recovery_cuts(seed: int) -> None:
     assert set(node.start().image.topics) == left | {"after"}
 
 
-def test_nothing_is_written_while_it_is_read() -> None:
+def test_replay_writes_nothing() -> None:
     node = node_with_topics()
     overwrite(node, segments(node)[-1], content(node, segments(node)[-1])[:-3])
     operations: list[str] = []
@@ -88,13 +88,13 @@ def test_nothing_is_written_while_it_is_read() -> None:
     assert not WRITES & set(operations)
 
 
-def test_only_what_the_newest_snapshot_does_not_hold_is_read_of_the_log() -> None:
+def test_replay_reads_only_the_log_after_the_newest_snapshot() -> None:
     node = node_with_topics()
     controller = node.start()
     controller.log.write_snapshot(controller.image)
     controller.create_topics([TopicCreation(name="behind")])
     controller.abandon()
-    # A damaged first segment says nothing that is still needed.
+    # The snapshot covers the first segment, so corrupting it does no harm.
     overwrite(node, segments(node)[0], b"\0" * 100)
     image = MetadataImage()
     replay = MetadataReplay(node.disk, PATH, image)
@@ -103,7 +103,7 @@ def test_only_what_the_newest_snapshot_does_not_hold_is_read_of_the_log() -> Non
     assert replay.bytes_since_snapshot < 1000
 
 
-def test_a_log_that_begins_behind_the_snapshot_is_refused() -> None:
+def test_a_gap_between_the_snapshot_and_the_log_is_refused() -> None:
     node = node_with_topics()
     for path in segments(node)[:-1]:
         node.disk.unlink(path)
@@ -111,7 +111,7 @@ def test_a_log_that_begins_behind_the_snapshot_is_refused() -> None:
         node.start()
 
 
-def test_batches_larger_than_a_piece_are_read_whole() -> None:
+def test_batches_larger_than_a_read_chunk_are_read_whole() -> None:
     node = Node()
     controller = node.start()
     controller.create_topics([TopicCreation(name="t" * 200, num_partitions=4000)])

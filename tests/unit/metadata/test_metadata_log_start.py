@@ -1,4 +1,4 @@
-"""The metadata log at a start: written several times, synced once, and whole whenever the power goes."""
+"""The metadata log at startup: several writes, one fsync, and intact after a power loss at any point."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from tests.support.broker_node import Node
 
 
 class PowerLossError(Exception):
-    """Whatever is under way when the lights go out."""
+    """Interrupts the current disk operation to simulate a power loss."""
 
 
 @pytest.mark.parametrize("starts_before", [0, 1])
-def test_a_start_syncs_the_metadata_log_once(starts_before: int) -> None:
+def test_startup_syncs_the_metadata_log_once(starts_before: int) -> None:
     node = Node()
     for _ in range(starts_before):
         node.start().stop()
@@ -29,7 +29,7 @@ def test_a_start_syncs_the_metadata_log_once(starts_before: int) -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("starts_before", [0, 1])
-def test_a_start_may_lose_power_at_any_operation(starts_before: int, seed: int) -> None:
+def test_startup_survives_power_loss_at_any_operation(starts_before: int, seed: int) -> None:
     operation = 0
     while True:
         operation += 1
@@ -76,7 +76,7 @@ def test_a_start_may_lose_power_at_any_operation(starts_before: int, seed: int) 
         assert again.log.epoch > epoch, where
 
 
-def test_leader_epochs_of_the_log_outlive_a_kill_behind_a_snapshot() -> None:
+def test_leader_epochs_survive_a_crash_after_a_snapshot() -> None:
     node = Node(config=MetadataLogConfig(max_record_bytes_between_snapshots=2000, segment_bytes=9000))
     epochs: list[int] = []
     for number in range(4):

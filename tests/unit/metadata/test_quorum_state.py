@@ -1,4 +1,4 @@
-"""quorum-state as both brokers write it, and as somebody may have damaged it."""
+"""The quorum-state file: both data versions, and corrupt content."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PIECES = st.sampled_from(
      '"a"', '"data_version"', '"\u00e9"', "\n", '"a":1', '{"a":1}', '"b":"c"'])  # fmt: skip
 
 
-def test_what_is_written_is_read_in_both_versions() -> None:
+def test_both_versions_round_trip() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/d")
     for version, voters in ((0, (1,)), (1, ())):
@@ -33,7 +33,7 @@ def test_what_is_written_is_read_in_both_versions() -> None:
 
 
 @given(st.lists(PIECES, max_size=12).map("".join))
-def test_every_text_is_read_as_json_reads_it(text: str) -> None:
+def test_the_parser_agrees_with_the_json_module(text: str) -> None:
     try:
         expected = json.loads(text)
     except ValueError:
@@ -46,7 +46,7 @@ def test_every_text_is_read_as_json_reads_it(text: str) -> None:
 @pytest.mark.parametrize(
     "text", ["", "{", "[]", "1", '{"leaderId":1}', '{"data_version":7}', '{"data_version":"x"}']
 )
-def test_damage_is_told(text: str) -> None:
+def test_a_corrupt_file_is_an_error(text: str) -> None:
     disk = MemoryDisk()
     disk.make_dirs("/d")
     disk.open(f"/d/{FILE_NAME}", create=True).write_at(0, [text.encode()])

@@ -27,7 +27,7 @@ def test_records_of_apache_kafka_survive_decoding_and_encoding() -> None:
         (b"\x80\x80\x80\x80\x80\x80\x01", "longer than five bytes"),
     ],
 )
-def test_what_cannot_be_read_is_refused_with_its_cause(value: bytes, words: str) -> None:
+def test_an_undecodable_record_is_rejected_with_its_cause(value: bytes, words: str) -> None:
     with pytest.raises(MetadataError, match=words):
         decode_record(value)
 
@@ -37,7 +37,7 @@ def test_bytes_left_over_are_refused() -> None:
         decode_record(RECORDS[0] + b"\0")
 
 
-def test_no_cut_record_is_read_as_another() -> None:
+def test_every_truncated_record_is_rejected() -> None:
     for value in RECORDS:
         for length in range(len(value)):
             with pytest.raises(MetadataError):

@@ -44,7 +44,7 @@ class MemoryFile:
 
 
 class ScriptedTransport:
-    """Takes `room` bytes at a time; `room` None takes everything."""
+    """Each send accepts the next count of bytes in `rooms`, or everything if that is empty."""
 
     def __init__(self, *, zero_copy: bool = True) -> None:
         self.zero_copy = zero_copy
@@ -53,7 +53,7 @@ class ScriptedTransport:
         self.incoming: deque[bytes | OSError] = deque()
         self.outgoing = bytearray()
         self.calls: list[str] = []
-        self.rooms: deque[int] = deque()  # what the next sends take; empty: everything
+        self.rooms: deque[int] = deque()  # bytes that the next sends accept; empty: unlimited
         self.send_error: OSError | None = None
         self.file: MemoryFile | None = None
         self.is_closed = False
@@ -111,7 +111,7 @@ class ScriptedTransport:
 
 
 class ScriptedLoop:
-    """Remembers what a connection asked for; `turn` lets it go on."""
+    """Records a connection's calls; `turn` runs one event loop iteration."""
 
     def __init__(self) -> None:
         self.now_ms = 10_000
@@ -171,7 +171,7 @@ class ScriptedLoop:
 
 
 class RecordingHandler:
-    """Answers with `answer(connection, frame)`, or leaves the request in hand when there is none."""
+    """Responds with `answer(connection, frame)`, or leaves the request in flight if that is None."""
 
     def __init__(self, answer: Callable[[Connection, bytes], None] | None = None) -> None:
         self.answer = answer
@@ -197,7 +197,7 @@ class RecordingHandler:
 
 
 def echo(connection: Connection, frame: bytes) -> None:
-    """Answer with the request."""
+    """Respond with the request's bytes."""
     connection.respond([frame])
 
 
@@ -232,7 +232,7 @@ class Bench:
             self.poll(EPOLLIN)
 
     def poll(self, mask: int) -> None:
-        """Tell of what epoll has found, and go through the stages of a turn with it."""
+        """Deliver an epoll event and run the stages of one event loop iteration."""
         if mask == EPOLLIN:
             self.connection.receive()
         else:
@@ -240,7 +240,7 @@ class Bench:
         self.loop.handle_received()
 
     def run(self) -> None:
-        """Turn until the connection asks for nothing."""
+        """Run the event loop until the connection is idle."""
         for _ in range(1000):
             if not self.loop.turn():
                 return
@@ -248,7 +248,7 @@ class Bench:
 
     @property
     def answers(self) -> list[bytes]:
-        """The whole answers that are out."""
+        """The complete responses sent so far."""
         found, data = [], bytes(self.transport.outgoing)
         while data:
             length = int.from_bytes(data[:4], "big")

@@ -1,4 +1,4 @@
-"""F44 at the connection: a slice that is not in memory makes its own connection wait, and no other."""
+"""F44 in the connection: a slice that is not in the page cache delays only its own connection."""
 
 from collections.abc import Callable
 
@@ -14,7 +14,7 @@ from barnabas.system.region import FileSlice, LeasedFile
 from tests.unit.net.doubles import RESET, Bench, MemoryFile
 
 CONTENT = bytes(range(256)) * 12_000
-"""About 3 MiB: more than a turn sends."""
+"""About 3 MiB: more than one event loop iteration sends."""
 
 REQUEST = b"\0\0\0\4read"
 SMALL_BYTES = 1000
@@ -23,7 +23,7 @@ Helper = tuple[Callable[[], None], Callable[[OSError | None], None]]
 
 
 class ColdFile(MemoryFile):
-    """What is in memory is scripted; reading anything else fails the test."""
+    """A file with a scripted page cache; a blocking read of uncached bytes fails the test."""
 
     def __init__(self, content: bytes) -> None:
         super().__init__(content)
@@ -64,7 +64,7 @@ class ColdFile(MemoryFile):
 
 
 class ColdBench(Bench):
-    """A connection that answers with a slice of a cold file; `help_out` is the helper thread."""
+    """A connection that responds with a slice of a cold file; `help_out` acts as the worker thread."""
 
     def __init__(
         self, length: int = len(CONTENT), *, mode: FetchMode = FetchMode.AUTO, ahead_bytes_max: int = 0
@@ -86,7 +86,7 @@ class ColdBench(Bench):
         connection.respond([b"head", FileSlice(self.leased, 0, self.length), b"tail"])
 
     def help_out(self) -> None:
-        """Let the longest waiting helper finish, and the connection go on."""
+        """Run the oldest worker job, then let the connection continue."""
         work, done = self.helpers.pop(0)
         error: OSError | None = None
         try:
@@ -97,7 +97,7 @@ class ColdBench(Bench):
         self.run()
 
     def help_until_out(self) -> int:
-        """Help until nothing is asked for any more; return how often that was."""
+        """Run worker jobs until none are queued; return how many ran."""
         for count in range(100):
             if not self.helpers:
                 return count
@@ -114,7 +114,7 @@ def bench(request: pytest.FixtureRequest) -> ColdBench:
     return ColdBench(mode=request.param)
 
 
-def test_f44_a_cold_slice_is_brought_in_by_a_helper_and_then_sent_whole(bench: ColdBench) -> None:
+def test_f44_a_cold_slice_is_loaded_by_a_worker_and_then_sent_whole(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.run()
     assert len(bench.helpers) == 1
@@ -135,7 +135,7 @@ def test_f44_a_small_cold_slice_waits_too(bench: ColdBench) -> None:
     assert bench.leased.holders == 1
 
 
-def test_f44_a_warm_slice_asks_no_helper(bench: ColdBench) -> None:
+def test_f44_a_warm_slice_needs_no_worker(bench: ColdBench) -> None:
     bench.file.heat(0, len(CONTENT))
     bench.arrive(REQUEST)
     bench.run()
@@ -144,7 +144,7 @@ def test_f44_a_warm_slice_asks_no_helper(bench: ColdBench) -> None:
     assert bench.reads.statistics().misses == 0
 
 
-def test_f44_a_small_warm_slice_is_asked_for_once_and_not_queued() -> None:
+def test_f44_a_small_warm_slice_is_read_once_and_not_queued() -> None:
     bench = ColdBench(SMALL_BYTES)
     bench.file.heat(0, SMALL_BYTES)
     bench.arrive(REQUEST)
@@ -154,12 +154,12 @@ def test_f44_a_small_warm_slice_is_asked_for_once_and_not_queued() -> None:
     assert bench.traffic.output.staged_bytes == SMALL_BYTES
 
 
-def test_f44_others_go_on_while_one_connection_waits_for_the_disk() -> None:
+def test_f44_other_connections_continue_while_one_waits_for_the_disk() -> None:
     cold, warm = ColdBench(), ColdBench()
     cold.arrive(REQUEST)
     warm.file.heat(0, len(CONTENT))
     for _ in range(3):
-        cold.run()  # nothing happens on the waiting one, and no turn is asked for
+        cold.run()  # the waiting connection does nothing and schedules nothing
         warm.arrive(REQUEST)
         warm.run()
     assert len(warm.answers) == 3
@@ -168,7 +168,7 @@ def test_f44_others_go_on_while_one_connection_waits_for_the_disk() -> None:
     assert cold.loop.interest == EPOLLRDHUP, "a writable socket would wake the loop for nothing"
 
 
-def test_f44_a_turn_in_between_neither_sends_nor_asks_again(bench: ColdBench) -> None:
+def test_f44_advancing_during_a_cold_read_neither_sends_nor_reads_again(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.run()
     bench.connection.advance()
@@ -177,7 +177,7 @@ def test_f44_a_turn_in_between_neither_sends_nor_asks_again(bench: ColdBench) ->
     assert bench.reads.statistics().misses == 1
 
 
-def test_f44_the_peer_is_written_to_again_when_the_disk_has_answered() -> None:
+def test_f44_sending_resumes_when_the_cold_read_completes() -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.transport.rooms.append(1000)
@@ -189,7 +189,7 @@ def test_f44_the_peer_is_written_to_again_when_the_disk_has_answered() -> None:
     assert bench.answers == [bench.whole_answer]
 
 
-def test_f44_what_was_found_in_memory_is_not_asked_for_again() -> None:
+def test_f44_a_cached_range_is_not_checked_again() -> None:
     bench = ColdBench(SHARED_TURN_BYTES)
     bench.file.heat(0, SHARED_TURN_BYTES)
     bench.transport.rooms.extend([4 + 4, 1000])
@@ -202,7 +202,7 @@ def test_f44_what_was_found_in_memory_is_not_asked_for_again() -> None:
     assert bench.reads.statistics().misses == 0
 
 
-def test_f44_a_peer_that_was_slow_has_its_slice_looked_at_again() -> None:
+def test_f44_residency_is_checked_again_after_a_slow_peer() -> None:
     bench = ColdBench(SHARED_TURN_BYTES)
     bench.file.heat(0, SHARED_TURN_BYTES)
     bench.transport.rooms.extend([4 + 4, 1000])
@@ -216,7 +216,7 @@ def test_f44_a_peer_that_was_slow_has_its_slice_looked_at_again() -> None:
 
 
 @pytest.mark.parametrize("event", [EPOLLERR, EPOLLHUP | EPOLLRDHUP])
-def test_f44_a_peer_that_resets_while_the_disk_is_waited_for_frees_its_slice(event: int) -> None:
+def test_f44_a_reset_during_a_cold_read_frees_the_slice(event: int) -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.transport.incoming.append(RESET)
@@ -232,7 +232,7 @@ def test_f44_a_peer_that_resets_while_the_disk_is_waited_for_frees_its_slice(eve
     assert bench.helpers == []
 
 
-def test_f44_the_file_stays_open_for_the_helper_when_segment_and_connection_are_gone() -> None:
+def test_f44_the_file_stays_open_for_the_worker_when_segment_and_connection_are_gone() -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.leased.release()  # the segment was deleted
@@ -242,7 +242,7 @@ def test_f44_the_file_stays_open_for_the_helper_when_segment_and_connection_are_
     assert bench.file.is_closed
 
 
-def test_f44_a_half_closed_peer_still_gets_its_cold_answer() -> None:
+def test_f44_a_half_closed_peer_still_gets_its_cold_response() -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.connection.handle_events(EPOLLRDHUP)
@@ -252,7 +252,7 @@ def test_f44_a_half_closed_peer_still_gets_its_cold_answer() -> None:
     assert bench.answers == [bench.whole_answer]
 
 
-def test_f44_a_stop_waits_for_the_disk_and_then_closes() -> None:
+def test_f44_shutdown_waits_for_the_cold_read_and_then_closes() -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.loop.is_stopping = True
@@ -264,7 +264,7 @@ def test_f44_a_stop_waits_for_the_disk_and_then_closes() -> None:
     assert bench.leased.holders == 1
 
 
-def test_f44_a_stop_whose_deadline_comes_waits_no_longer() -> None:
+def test_f44_shutdown_abandons_the_cold_read_at_its_deadline() -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.loop.is_stopping = True
@@ -276,7 +276,7 @@ def test_f44_a_stop_whose_deadline_comes_waits_no_longer() -> None:
     assert bench.leased.holders == 1
 
 
-def test_f44_a_file_cut_while_it_is_read_closes_the_connection_once(bench: ColdBench) -> None:
+def test_f44_a_file_truncated_during_a_cold_read_closes_the_connection(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.file.content = CONTENT[:5000]
     bench.help_until_out()
@@ -287,7 +287,7 @@ def test_f44_a_file_cut_while_it_is_read_closes_the_connection_once(bench: ColdB
     assert bench.loop.failed_slices == []
 
 
-def test_f44_an_error_of_the_disk_is_the_files_fault_and_told(bench: ColdBench) -> None:
+def test_f44_a_disk_error_is_reported_as_a_failed_slice(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.file.error = OSError(5, "the disk is dying")
     bench.help_until_out()
@@ -296,7 +296,7 @@ def test_f44_an_error_of_the_disk_is_the_files_fault_and_told(bench: ColdBench) 
     assert bench.leased.holders == 1
 
 
-def test_f44_requests_behind_a_cold_answer_are_answered_in_order() -> None:
+def test_f44_requests_after_a_cold_response_complete_in_order() -> None:
     bench = ColdBench(SMALL_BYTES)
     bench.arrive(REQUEST + REQUEST + REQUEST)
     bench.run()
@@ -305,7 +305,7 @@ def test_f44_requests_behind_a_cold_answer_are_answered_in_order() -> None:
     assert bench.reads.statistics().misses == 1
 
 
-def test_f44_waiting_for_our_disk_is_not_idleness() -> None:
+def test_f44_waiting_for_the_disk_does_not_count_as_idle() -> None:
     bench = ColdBench(SMALL_BYTES)
     bench.arrive(REQUEST)
     bench.loop.now_ms += 700_000
@@ -315,7 +315,7 @@ def test_f44_waiting_for_our_disk_is_not_idleness() -> None:
     assert bench.connection.active_ms == bench.loop.now_ms
 
 
-def test_f44_without_cold_reads_the_loop_reads_by_itself(bench: ColdBench) -> None:
+def test_f44_without_cold_reads_the_event_loop_reads_directly(bench: ColdBench) -> None:
     bench.loop.cold_reads = None
     bench.file.heat(0, len(CONTENT))
     bench.arrive(REQUEST)

@@ -1,4 +1,4 @@
-"""One connection without sockets: order, pausing, partial sends, ends, leases."""
+"""One connection without sockets: ordering, pausing, partial sends, disconnects and leases."""
 
 import errno
 import logging
@@ -32,7 +32,7 @@ def test_a_request_costs_one_receive_and_one_send() -> None:
     assert not bench.connection.requests_in_flight
 
 
-def test_every_split_of_pipelined_requests_is_answered_in_order() -> None:
+def test_pipelined_responses_are_in_order_for_every_split_of_the_input() -> None:
     bodies = [b"a", b"bb", b"ccc", b"dddd"]
     stream = framed(*bodies)
     for first in range(1, len(stream)):
@@ -43,14 +43,14 @@ def test_every_split_of_pipelined_requests_is_answered_in_order() -> None:
             assert bench.answers == bodies
 
 
-def test_pipelined_answers_share_a_send() -> None:
+def test_pipelined_responses_share_a_send() -> None:
     bench = Bench(echo)
     bench.arrive(framed(*[b"x"] * 10))
     assert len(bench.answers) == 10
     assert bench.transport.calls == ["send"]
 
 
-def test_a_pipelining_client_leaves_the_others_their_turn() -> None:
+def test_pipelined_requests_are_capped_per_iteration() -> None:
     bench = Bench(echo)
     bench.arrive(framed(*[b"x"] * (REQUESTS_PER_TURN_MAX + 5)))
     assert len(bench.handler.received) == REQUESTS_PER_TURN_MAX
@@ -59,12 +59,12 @@ def test_a_pipelining_client_leaves_the_others_their_turn() -> None:
     assert len(bench.answers) == REQUESTS_PER_TURN_MAX + 5
 
 
-def test_f33_one_request_is_in_hand_and_the_next_is_shown_once() -> None:
+def test_f33_one_request_is_in_flight_and_the_next_is_announced_once() -> None:
     bench = Bench()
     bench.arrive(framed(b"parked", b"next", b"later"))
     assert bench.handler.received == [b"parked"]
     assert bench.handler.waiting == [b"next"]
-    assert bench.loop.interest == EPOLLRDHUP  # reading pauses, the end is still noticed
+    assert bench.loop.interest == EPOLLRDHUP  # reading pauses, but a FIN is still noticed
     bench.poll(EPOLLIN)
     bench.connection.respond([b"1"])
     assert bench.handler.received == [b"parked"], "not within respond: the caller may be answering many"
@@ -78,7 +78,7 @@ def test_f33_one_request_is_in_hand_and_the_next_is_shown_once() -> None:
     assert bench.loop.interest == READ_INTEREST
 
 
-def test_f33_the_handler_may_answer_the_parked_one_when_another_waits() -> None:
+def test_f33_the_handler_may_complete_a_parked_request_when_another_arrives() -> None:
     bench = Bench()
     bench.handler.on_waiting = lambda connection, frame: connection.respond([b"early"])
     bench.arrive(framed(b"parked"))
@@ -87,7 +87,7 @@ def test_f33_the_handler_may_answer_the_parked_one_when_another_waits() -> None:
     assert bench.answers == [b"early"]
 
 
-def test_f33_a_partial_request_behind_the_one_in_hand_is_still_read() -> None:
+def test_f33_a_partial_request_after_the_one_in_flight_is_still_read() -> None:
     bench = Bench()
     bench.arrive(framed(b"parked"), framed(b"next")[:5])
     assert bench.loop.interest == READ_INTEREST
@@ -119,7 +119,7 @@ def test_f31_reset_while_parked_closes_at_once(mask: int) -> None:
     assert bench.handler.closed == 1
 
 
-def test_requests_before_the_end_are_handled_before_it() -> None:
+def test_requests_received_before_a_fin_are_handled() -> None:
     bench = Bench(lambda connection, frame: connection.complete_without_response())
     bench.transport.incoming.extend([framed(b"1", b"2"), framed(b"3"), b""])
     for _ in range(3):
@@ -129,7 +129,7 @@ def test_requests_before_the_end_are_handled_before_it() -> None:
     assert not bench.transport.outgoing
 
 
-def test_an_answer_that_fails_loses_no_request_that_wants_none() -> None:
+def test_a_failed_send_loses_no_acks_0_request() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         if frame == b"metadata":
             connection.respond([b"cluster"])
@@ -176,7 +176,7 @@ def test_f42_partial_sends_end_with_the_same_bytes() -> None:
         assert not bench.transport.is_corked
 
 
-def test_f41_identical_bytes_whatever_the_mode_and_counters_tell_the_way() -> None:
+def test_f41_all_fetch_modes_send_the_same_bytes_and_count_them_by_path() -> None:
     outputs = []
     for mode in FetchMode:
         _, file = leased(bytes(range(256)) * 1000)
@@ -202,7 +202,7 @@ def test_f41_small_slices_go_out_with_one_send() -> None:
 
 @pytest.mark.parametrize("mode", list(FetchMode))
 @pytest.mark.parametrize("small_answer_age_ms", [0, SMALL_RESPONSES_MS, SMALL_RESPONSES_MS + 1])
-def test_a_long_answer_leaves_the_others_their_turn(mode: FetchMode, small_answer_age_ms: int) -> None:
+def test_a_large_response_is_sent_over_several_iterations(mode: FetchMode, small_answer_age_ms: int) -> None:
     turn_bytes = SHARED_TURN_BYTES if small_answer_age_ms <= SMALL_RESPONSES_MS else BULK_TURN_BYTES
     memory, file = leased(bytes(5 * turn_bytes))
     bench = Bench(config=ListenerConfig(fetch_mode=mode))
@@ -218,13 +218,13 @@ def test_a_long_answer_leaves_the_others_their_turn(mode: FetchMode, small_answe
     assert len(bench.answers[0]) == 5 * turn_bytes
 
 
-def test_a_small_answer_makes_the_turns_of_large_ones_small() -> None:
+def test_a_small_response_reduces_the_send_budget_of_large_ones() -> None:
     bench = Bench(lambda connection, _: connection.respond([b"small"]))
     bench.arrive(framed(b"fetch"))
     assert bench.loop.small_answer_ms == bench.loop.now_ms
 
 
-def test_a_slow_reader_is_neither_read_nor_given_more() -> None:
+def test_requests_are_not_read_while_a_slow_reader_has_unsent_output() -> None:
     bench = Bench(lambda connection, frame: connection.respond([bytes(300_000)]))
     bench.transport.rooms.extend([100_000])
     bench.arrive(framed(b"1"))
@@ -236,12 +236,12 @@ def test_a_slow_reader_is_neither_read_nor_given_more() -> None:
     assert bench.handler.received == [b"1", b"2"]
 
 
-def test_a_peer_that_closed_its_sending_half_gets_its_answer_first() -> None:
+def test_a_half_closed_peer_gets_its_response_before_the_close() -> None:
     bench = Bench(lambda connection, frame: connection.respond([bytes(300_000)]))
     bench.transport.rooms.extend([100_000])
     bench.arrive(framed(b"1"))
     bench.poll(EPOLLRDHUP)
-    assert bench.loop.interest == EPOLLOUT  # or the level-triggered end would spin
+    assert bench.loop.interest == EPOLLOUT  # or the level-triggered FIN would cause a busy loop
     bench.poll(EPOLLOUT)
     assert len(bench.answers) == 1
     bench.arrive(b"")
@@ -249,7 +249,7 @@ def test_a_peer_that_closed_its_sending_half_gets_its_answer_first() -> None:
 
 
 @pytest.mark.parametrize("mode", list(FetchMode))
-def test_f42_a_file_cut_under_its_slice_closes_with_the_cause(
+def test_f42_a_file_truncated_under_its_slice_closes_and_logs_the_cause(
     mode: FetchMode, caplog: pytest.LogCaptureFixture
 ) -> None:
     memory, file = leased(bytes(500_000))
@@ -270,7 +270,7 @@ def test_f42_a_file_cut_under_its_slice_closes_with_the_cause(
 
 @pytest.mark.parametrize("length", [1000, 500_000])
 @pytest.mark.parametrize("mode", list(FetchMode))
-def test_f43_a_read_error_is_the_files_and_is_told(mode: FetchMode, length: int) -> None:
+def test_f43_a_read_error_is_reported_as_a_failed_slice(mode: FetchMode, length: int) -> None:
     memory, file = leased(bytes(500_000))
     memory.error = OSError(errno.EIO, "disk")
     bench = Bench(config=ListenerConfig(fetch_mode=mode))
@@ -282,7 +282,7 @@ def test_f43_a_read_error_is_the_files_and_is_told(mode: FetchMode, length: int)
     assert file.holders == 1
 
 
-def test_f43_a_dead_socket_is_not_the_files_fault() -> None:
+def test_f43_a_socket_error_is_not_reported_as_a_failed_slice() -> None:
     memory, file = leased(bytes(500_000))
     memory.error = RESET  # what sendfile raises for the socket
     bench = Bench(config=ListenerConfig(fetch_mode=FetchMode.ZERO_COPY))
@@ -307,7 +307,7 @@ def test_f22_slices_are_released_when_the_connection_is_gone() -> None:
     assert file.holders == 1
 
 
-def test_answering_twice_is_our_fault_and_releases() -> None:
+def test_responding_twice_raises_and_releases_the_slice() -> None:
     _, file = leased(bytes(10))
     bench = Bench(echo)
     bench.arrive(framed(b"x"))
@@ -319,7 +319,9 @@ def test_answering_twice_is_our_fault_and_releases() -> None:
 
 
 @pytest.mark.parametrize("length", [0, -1, 2**31 - 1])
-def test_a_bad_length_closes_after_what_came_before_it(length: int, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_bad_length_closes_the_connection_after_earlier_responses(
+    length: int, caplog: pytest.LogCaptureFixture
+) -> None:
     bench = Bench(echo)
     bench.arrive(framed(b"good") + length.to_bytes(4, "big", signed=True) + b"junk")
     assert bench.answers == [b"good"]
@@ -338,7 +340,7 @@ def test_a_frame_at_the_limit_passes_and_one_byte_more_does_not() -> None:
     ("error", "level"), [(ProtocolError("nonsense"), logging.WARNING), (KeyError("bug"), logging.ERROR)]
 )
 @pytest.mark.parametrize("pipelined", [False, True])
-def test_what_a_handler_raises_closes_its_connection_only(
+def test_a_handler_exception_is_logged_and_closes_the_connection(
     error: Exception, level: int, pipelined: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     def answer(connection: Connection, frame: bytes) -> None:
@@ -387,7 +389,7 @@ def test_close_after_flush_among_pipelined_requests_delivers_no_more() -> None:
     assert bench.handler.closed == 1
 
 
-def test_stopping_answers_what_is_in_hand_and_delivers_no_more() -> None:
+def test_shutdown_completes_the_request_in_flight_and_delivers_no_more() -> None:
     bench = Bench()
     bench.arrive(framed(b"parked", b"next"))
     bench.loop.is_stopping = True
@@ -414,7 +416,7 @@ def test_a_handler_may_close_from_any_callback() -> None:
 
 @pytest.mark.parametrize("seed", range(100))
 def test_any_order_of_events_keeps_order_and_leases(seed: int) -> None:
-    """Random requests, cuts, rooms, delays and an end: answers are a prefix of what was asked, in order."""
+    """With random splits, partial sends, delays and hangups, responses stay in request order."""
     rng = random.Random(seed)
     memory, file = leased(bytes(400_000))
     config = ListenerConfig(fetch_mode=rng.choice(list(FetchMode)), zero_copy_min_bytes=2000)
@@ -514,7 +516,7 @@ def test_a_large_request_is_whole_however_much_of_it_had_arrived(size: int, arri
 
 
 @pytest.mark.parametrize("end", [b"", RESET])
-def test_a_peer_that_leaves_within_a_large_request_is_closed(end: bytes | OSError) -> None:
+def test_a_disconnect_during_a_large_request_frees_its_memory(end: bytes | OSError) -> None:
     bench = Bench(echo)
     bench.transport.incoming.extend([framed(bytes(100_000))[:65_536], end])
     bench.poll(EPOLLIN)

@@ -1,14 +1,11 @@
-"""Random orders of everything that can happen to a connection, against a model of its socket and its peer.
+"""Random interleavings of connection events, against a model of the socket and the peer.
 
-Each run makes pipelined requests of all kinds (answered at once, parked, in heap, in slices of every size)
-and lets bytes arrive, room appear in the socket, turns pass and parked requests be answered in a random
-order. After every step nobody may be forgotten:
+Each run pipelines all kinds of requests (immediate or parked, with responses in memory or in slices of every
+size) and randomly orders input, free socket buffer space, event loop iterations and completions. After every
+step the connection must be able to make progress: unsent output is polled for or scheduled, complete requests
+are scheduled for delivery, and a connection that waits for its peer polls for input.
 
-- what waits to go out is polled for, or a turn is asked for;
-- whole requests that could be delivered have a turn asked for;
-- a connection that waits for its peer polls for its bytes.
-
-In the end every answer is out, in order and whole. A failure names its seed.
+At the end every response must have been sent, complete and in order. A failure prints its seed.
 """
 
 import random
@@ -36,7 +33,7 @@ Buffer = bytes | bytearray | memoryview
 
 
 class ModelSocket:
-    """A stream socket: `room` bytes of send buffer, what the peer sent, and both ends' ends."""
+    """A stream socket: `room` bytes of free send buffer, unread input, and whether each side has closed."""
 
     def __init__(self, rng: random.Random, *, zero_copy: bool) -> None:
         self.zero_copy = zero_copy
@@ -93,7 +90,7 @@ class ModelSocket:
 
 
 class Model:
-    """A connection, its doubles, and what must come out."""
+    """A connection, its doubles, and the expected output."""
 
     def __init__(self, seed: int) -> None:
         self.rng = rng = random.Random(seed)
@@ -155,7 +152,7 @@ class Model:
         self.told += 1
 
     def wake_parked(self) -> None:
-        """Answer as a call of the loop does: alone, or in a stage with others."""
+        """Complete a parked request as an event loop callback does: alone, or batched with others."""
         self.loop.is_gathering = self.rng.random() < 0.5
         self.answer_parked()
         self.loop.is_gathering = False
@@ -182,7 +179,7 @@ class Model:
                 body += self.file.content[position : position + length]
         return parts, bytes(body)
 
-    # What happens
+    # Events
 
     def step(self) -> None:
         happens = self.rng.choice(
@@ -200,7 +197,7 @@ class Model:
         self.socket.room = self.rng.choice((1, 20, 100, 5_000, 200_000))
 
     def poll(self) -> None:
-        """Tell of what epoll would tell of."""
+        """Deliver the events that epoll would report."""
         mask = 0
         if self.socket.unread or self.socket.peer_finished:
             mask |= EPOLLIN
@@ -219,7 +216,7 @@ class Model:
         self.check()
         self.loop.turn()
 
-    # What must hold
+    # Invariants
 
     def check(self) -> None:
         connection = self.connection
@@ -267,7 +264,7 @@ class Model:
 
 @pytest.fixture
 def _small_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """So that every bound is met often."""
+    """Lower the per-iteration limits so that they are reached often."""
     monkeypatch.setattr(connection_output, "SHARED_TURN_BYTES", TURN_BYTES)
     monkeypatch.setattr(connection_output, "BULK_TURN_BYTES", 3 * TURN_BYTES)
     monkeypatch.setattr(connection_output, "JOIN_BYTES_MAX", 2_000)
@@ -277,7 +274,7 @@ def _small_turns(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("_small_turns")
 @pytest.mark.parametrize("part", range(4))
-def test_nothing_is_forgotten_in_any_order(part: int, slow: bool) -> None:
+def test_no_interleaving_stalls_the_connection(part: int, slow: bool) -> None:
     runs = (RUNS_SLOW if slow else RUNS) // 4
     for seed in range(part * runs, (part + 1) * runs):
         model = Model(seed)

@@ -1,4 +1,4 @@
-"""Names of certificates as Java spells them; the expected texts are a JVM's X500Principal.getName()."""
+"""Certificate subjects in Java's format; the expected values come from X500Principal.getName()."""
 
 import contextlib
 import datetime
@@ -63,11 +63,11 @@ CASES = [
 
 
 @pytest.mark.parametrize(("parts", "expected"), CASES)
-def test_names_are_spelled_as_java_spells_them(parts: list[list[Attribute]], expected: str) -> None:
+def test_names_are_formatted_as_in_java(parts: list[list[Attribute]], expected: str) -> None:
     assert subject_of(certificate(*parts)) == expected
 
 
-def test_what_is_no_certificate_is_refused_and_nothing_else_happens() -> None:
+def test_a_malformed_certificate_raises_only_certificate_error() -> None:
     good = certificate([(NameOID.COMMON_NAME, "x")])
     for length in range(140):
         with pytest.raises(CertificateError):

@@ -1,4 +1,4 @@
-"""The parser, fed every way a stream can be cut."""
+"""The frame parser, fed with every split of its input."""
 
 import random
 import tracemalloc
@@ -15,7 +15,7 @@ FRAME_BYTES_MAX = 100 * 1024 * 1024
 
 
 def drive(stream: bytes, cuts: list[int], reader: FrameReader | None = None) -> list[bytes]:
-    """Feed a stream cut at `cuts` as a connection does: in place when the reader offers memory."""
+    """Feed a stream split at `cuts` as a connection does, using the reader's direct buffer if offered."""
     reader = reader or FrameReader(FRAME_BYTES_MAX, FrameMemory())
     frames = []
     for start, end in zip([0, *cuts], [*cuts, len(stream)], strict=True):
@@ -50,7 +50,7 @@ def test_a_byte_at_a_time() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_large_and_small_frames_cut_at_random(seed: int) -> None:
+def test_large_and_small_frames_split_at_random(seed: int) -> None:
     rng = random.Random(seed)
     sizes = [1, 5, DIRECT_MIN_BYTES, READ_CHUNK_BYTES, READ_CHUNK_BYTES + 1, 300_000, 1_500_000]
     bodies = [rng.randbytes(rng.choice(sizes)) for _ in range(8)]
@@ -79,7 +79,7 @@ def test_lengths_at_the_bounds(length: int, wrong: bool) -> None:
     assert (reader.failure is not None) == wrong
 
 
-def test_split_frames_leaves_the_rest_to_the_reader() -> None:
+def test_split_frames_stops_at_an_incomplete_frame() -> None:
     stream = memoryview(framed(b"one", b"two") + b"\x00\x00\x00\x09thr")
     frames, position = split_frames(stream, 0, len(stream), 100)
     assert [bytes(frame) for frame in frames] == [b"one", b"two"]
@@ -101,7 +101,7 @@ def test_a_claimed_length_allocates_nothing() -> None:
     assert memory.held_bytes == 0
 
 
-def test_memory_grows_with_the_bytes_that_came() -> None:
+def test_memory_grows_with_the_bytes_received() -> None:
     reader = FrameReader(FRAME_BYTES_MAX, FrameMemory())
     chunk = memoryview(FRAME_BYTES_MAX.to_bytes(4, "big") + bytes(READ_CHUNK_BYTES))
     reader.feed(chunk, 0, READ_CHUNK_BYTES)
@@ -115,7 +115,7 @@ def test_memory_grows_with_the_bytes_that_came() -> None:
         reader.direct_filled(received - reader._filled)
 
 
-def test_frames_are_writable_and_their_own() -> None:
+def test_frames_are_writable_and_do_not_overlap() -> None:
     stream = framed(b"a" * 100, b"b" * 100)
     reader = FrameReader(1000, FrameMemory())
     first, second = reader.feed(memoryview(stream), 0, len(stream))
@@ -123,7 +123,7 @@ def test_frames_are_writable_and_their_own() -> None:
     assert bytes(second) == b"b" * 100
 
 
-def test_pooled_memory_is_lent_again_only_when_no_view_is_left() -> None:
+def test_a_pooled_buffer_is_reused_only_when_no_view_is_left() -> None:
     memory = FrameMemory()
     body = b"q" * 500_000
     reader = FrameReader(FRAME_BYTES_MAX, memory)
@@ -140,7 +140,7 @@ def test_pooled_memory_is_lent_again_only_when_no_view_is_left() -> None:
     assert memory.take(500_000) == number
 
 
-def test_the_pool_is_bounded_and_left_by_dropped_frames() -> None:
+def test_the_pool_is_bounded_and_discarded_frames_return_their_buffers() -> None:
     memory = FrameMemory()
     readers = [FrameReader(FRAME_BYTES_MAX, memory) for _ in range(POOL_BUFFERS_MAX + 5)]
     for reader in readers:

@@ -1,4 +1,4 @@
-"""Counts, idle buckets, configuration checks and the log's throttle."""
+"""Connection counts, idle buckets, listener config validation and log throttling."""
 
 import logging
 import random
@@ -37,7 +37,7 @@ def test_max_connections() -> None:
     assert (counts.is_full, counts.of("a")) == (False, 0)
 
 
-def test_idle_connections_are_taken_once_and_not_before_their_time() -> None:
+def test_idle_connections_expire_once_and_never_early() -> None:
     rng = random.Random(1)
     max_idle_ms = 1000
     idle = IdleConnections[Idler](max_idle_ms)
@@ -90,12 +90,12 @@ def test_tiny_idle_times(max_idle_ms: int) -> None:
         {"max_connections": -1},
     ],
 )
-def test_wrong_numbers_are_refused(wrong: dict[str, int]) -> None:
+def test_out_of_range_listener_settings_are_refused(wrong: dict[str, int]) -> None:
     with pytest.raises(ValueError, match=r"."):
         ListenerConfig(**wrong)  # type: ignore[arg-type]
 
 
-def test_the_throttle_counts_what_it_left_out(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_throttle_reports_how_many_messages_it_suppressed(caplog: pytest.LogCaptureFixture) -> None:
     now = [0]
     throttle = LogThrottle(lambda: now[0])
     logger = logging.getLogger("test")

@@ -5,7 +5,7 @@ import errno
 from barnabas.net.listener import ListenError
 
 
-def test_it_is_a_sentence_without_the_number_of_the_error() -> None:
+def test_the_message_omits_the_errno_number() -> None:
     error = ListenError(errno.EADDRINUSE, "listener A cannot bind [::1]:9092: Address already in use")
     assert str(error) == "listener A cannot bind [::1]:9092: Address already in use"
     assert error.errno == errno.EADDRINUSE

@@ -1,4 +1,4 @@
-"""Who is told when an answer is out, and listeners for this machine's tools beside the limits."""
+"""The callback for a fully sent response, and the exemption of local tools from connection limits."""
 
 from barnabas.net.connection_counts import LOCAL_PEER, ConnectionCounts
 from barnabas.net.listener_config import ConnectionLimits
@@ -7,19 +7,19 @@ from tests.unit.net.doubles import Bench, framed
 
 
 def answered(bench: Bench, size: int) -> list[int]:
-    """Answer the request in hand; return where it is told that all is out, as the bytes sent by then."""
+    """Respond to the request in flight; return a list to which the callback adds the bytes sent so far."""
     told: list[int] = []
     bench.connection.respond([bytes(size)], lambda: told.append(len(bench.transport.outgoing)))
     return told
 
 
-def test_a_small_answer_is_out_at_once() -> None:
+def test_the_callback_of_a_small_response_runs_immediately() -> None:
     bench = Bench()
     bench.arrive(framed(b"1"))
     assert answered(bench, 10) == [14]
 
 
-def test_an_answer_that_the_socket_did_not_take_is_told_of_when_it_is_out() -> None:
+def test_the_callback_runs_after_the_last_byte_of_a_partial_send() -> None:
     bench = Bench()
     bench.transport.rooms.extend([100, 200])
     bench.arrive(framed(b"1"))
@@ -31,7 +31,7 @@ def test_an_answer_that_the_socket_did_not_take_is_told_of_when_it_is_out() -> N
     assert told == [1_004], "once, with the last byte"
 
 
-def test_of_an_answer_that_dies_with_its_connection_nothing_is_told() -> None:
+def test_the_callback_does_not_run_if_the_connection_closes_first() -> None:
     bench = Bench()
     bench.transport.rooms.extend([100])
     bench.arrive(framed(b"1"))

@@ -1,4 +1,4 @@
-"""Keys and certificates as Kafka's users have them: what is read, and what refusals tell them."""
+"""Kafka's keystore and truststore formats: what loads, and the error messages for what does not."""
 
 import random
 import ssl
@@ -60,7 +60,7 @@ def write_pkcs12(certificates: Certificates, path: Path, password: bytes) -> Non
     path.write_bytes(pkcs12.serialize_key_and_certificates(b"key", key, own, [authority], encryption))  # type: ignore[arg-type]
 
 
-def test_pem_texts_are_taken_with_and_without_line_ends(certificates: Certificates) -> None:
+def test_inline_pem_loads_with_and_without_line_breaks(certificates: Certificates) -> None:
     key, chain = key_of(certificates), chain_of(certificates)
     make_context(tls(type="PEM", key=key, certificates=chain))
     make_context(tls(type="PEM", key=key.replace("\n", " "), certificates=chain.replace("\n", " ")))
@@ -77,7 +77,7 @@ def test_an_encrypted_key_needs_its_password(certificates: Certificates, tmp_pat
 
 
 @pytest.mark.parametrize("type_name", ["PKCS12", "JKS"])
-def test_pkcs12_is_read_whichever_of_javas_names_it_has(
+def test_a_pkcs12_file_loads_as_type_pkcs12_or_jks(
     certificates: Certificates, tmp_path: Path, type_name: str
 ) -> None:
     path = tmp_path / "store.p12"
@@ -90,7 +90,7 @@ def test_pkcs12_is_read_whichever_of_javas_names_it_has(
         make_context(tls(type=type_name, location=str(path), password="wrong"))
 
 
-def test_pkcs12_without_its_library_tells_how_to_convert(
+def test_pkcs12_without_its_library_explains_how_to_convert(
     certificates: Certificates, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "store.p12"
@@ -136,7 +136,7 @@ def test_pem_files_load_however_they_were_saved(certificates, tmp_path, encoding
 
 
 @pytest.mark.parametrize("cut", [slice(-30), slice(30)])
-def test_a_truncated_certificate_is_located(certificates, cut):
+def test_a_truncated_certificate_is_reported_with_its_line(certificates, cut):
     whole = certificates.truststore.read_text()
     trust = StoreConfig(prefix="ssl.truststore", type="PEM", certificates=whole + whole[cut])
     with pytest.raises(TlsConfigError, match=r"block at line \d+ is incomplete"):
@@ -177,7 +177,7 @@ def test_a_key_of_another_certificate_is_refused(certificates: Certificates, tmp
         make_context(tls(type="PEM", key=key_of(other), certificates=chain_of(certificates)))
 
 
-def test_file_and_texts_together_and_no_store_at_all_are_refused(certificates: Certificates) -> None:
+def test_a_keystore_needs_exactly_one_of_file_and_inline_pem(certificates: Certificates) -> None:
     with pytest.raises(TlsConfigError, match="set one of them"):
         make_context(tls(type="PEM", location="x", key="y"))
     with pytest.raises(TlsConfigError, match="needs a key and a certificate"):
@@ -194,7 +194,7 @@ def test_file_and_texts_together_and_no_store_at_all_are_refused(certificates: C
         ("ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES128-GCM-SHA256"),
     ],
 )
-def test_suites_are_known_by_javas_names(certificates: Certificates, java: str, openssl: str) -> None:
+def test_java_cipher_suite_names_are_translated(certificates: Certificates, java: str, openssl: str) -> None:
     assert openssl_name(java) == openssl
     everything = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     everything.set_ciphers("ALL")
@@ -207,7 +207,7 @@ def test_suites_are_known_by_javas_names(certificates: Certificates, java: str, 
     assert context.maximum_version == ssl.TLSVersion.TLSv1_2, "suites of TLS 1.3 were not asked for"
 
 
-def test_suites_and_versions_that_cannot_be_are_refused(certificates: Certificates) -> None:
+def test_unsupported_suites_and_protocol_versions_are_refused(certificates: Certificates) -> None:
     modern = ("TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256")
     only = make_context(certificates.config(cipher_suites=modern)).minimum_version
     assert only == ssl.TLSVersion.TLSv1_3
@@ -223,7 +223,7 @@ def test_suites_and_versions_that_cannot_be_are_refused(certificates: Certificat
             make_context(certificates.config(**options))
 
 
-def test_a_renewal_that_fails_leaves_what_was_there(certificates: Certificates, tmp_path: Path) -> None:
+def test_a_failed_reload_keeps_the_old_context(certificates: Certificates, tmp_path: Path) -> None:
     kept = Certificates(tmp_path)
     listener = ListenerTls(kept.config())
     context = listener.context

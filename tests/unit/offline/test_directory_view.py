@@ -1,4 +1,4 @@
-"""Looking at a data directory without a broker: what is refused, who leads, what is told besides."""
+"""Viewing a data directory without a broker: refusals, leader election and notes."""
 
 from pathlib import Path
 
@@ -30,7 +30,7 @@ def image_with(leader: int, leader_epoch: int = 4) -> MetadataImage:
     return image
 
 
-def test_a_partition_without_a_leader_gets_the_one_that_a_start_elects() -> None:
+def test_a_leaderless_partition_gets_the_leader_that_startup_would_elect() -> None:
     image = image_with(leader=-1)
     (note,) = elect(image, 1, TOPIC_ID, 0)
     assert note == "no leader is elected now; startup elects node 1, in leader epoch 5"
@@ -38,13 +38,13 @@ def test_a_partition_without_a_leader_gets_the_one_that_a_start_elects() -> None
     assert (partition.leader, partition.leader_epoch) == (1, 5)
 
 
-def test_a_leader_stays() -> None:
+def test_an_existing_leader_is_kept() -> None:
     image = image_with(leader=1)
     assert elect(image, 1, TOPIC_ID, 0) == []
     assert image.topics_by_id[TOPIC_ID].partitions[0].leader_epoch == 4
 
 
-def test_a_clean_stop_of_every_directory_needs_no_warning(tmp_path: Path) -> None:
+def test_the_crash_note_appears_unless_every_directory_was_shut_down_cleanly(tmp_path: Path) -> None:
     directories = [tmp_path / "a", tmp_path / "b"]
     for directory in directories:
         directory.mkdir()
@@ -56,7 +56,7 @@ def test_a_clean_stop_of_every_directory_needs_no_warning(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(("name", "words"), [("nowhere", "is not a directory"), (".", "has no metadata log")])
-def test_what_is_no_data_directory_is_refused(tmp_path: Path, name: str, words: str) -> None:
+def test_a_path_that_is_not_a_data_directory_is_refused(tmp_path: Path, name: str, words: str) -> None:
     settings = load_settings(overrides=[f"log.dirs={tmp_path / name}"])
     with pytest.raises(DirectoryViewError, match=words):
         view_partition(settings, "orders", 0, disk=OsDisk(), clock=SystemClock(), entropy=SystemEntropy())

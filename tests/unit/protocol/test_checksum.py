@@ -20,13 +20,13 @@ def test_it_continues_from_a_value() -> None:
     assert crc32c(b"", 7) == 7
 
 
-def test_importing_it_leaves_package_metadata_alone() -> None:
+def test_the_import_does_not_load_importlib_metadata() -> None:
     code = "import sys, barnabas.protocol.checksum; print('importlib.metadata' in sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "False"
 
 
-def test_without_the_extension_beside_it_the_package_is_imported() -> None:
+def test_the_package_is_imported_if_the_extension_file_is_not_found() -> None:
     code = (
         "import importlib.machinery as m\n"
         "m.EXTENSION_SUFFIXES[:] = []\n"

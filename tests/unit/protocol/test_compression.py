@@ -1,4 +1,4 @@
-"""Every codec both ways, odd framings, and bombs that stay within their bound."""
+"""Round trips of every codec, unusual framings, and decompression bombs."""
 
 import contextlib
 import resource
@@ -174,7 +174,7 @@ def test_random_bytes_decode_or_raise_decode_error(codec: Codec, data: bytes) ->
 
 @pytest.mark.parametrize("name", BOMBS)
 def test_bombs_never_grow_above_the_bound(name: str) -> None:
-    """About a megabyte that unpacks to 240 MiB or more, in a process whose peak memory is measured."""
+    """A megabyte that decompresses to 240 MiB or more, in a subprocess whose peak memory is measured."""
     code = (
         "import resource\n"
         "from tests.support.compression_bombs import BOMBS, MIB\n"

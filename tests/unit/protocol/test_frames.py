@@ -15,7 +15,7 @@ def _header(frame: bytes) -> RequestHeader:
 
 
 @pytest.mark.parametrize("api_key", list(ApiKey))
-def test_the_header_is_the_one_of_the_catalogue(api_key: ApiKey) -> None:
+def test_headers_match_the_catalogues_header_messages(api_key: ApiKey) -> None:
     for version in messages.BY_KEY[api_key].valid_versions:
         header_version = request_header_version(api_key, version)
         expected = messages.RequestHeader(
@@ -45,14 +45,14 @@ def test_an_api_versions_response_never_has_tagged_fields_in_its_header() -> Non
     assert frames.response_prefix(ApiKey.API_VERSIONS, 3, 1) == b"\0\0\0\1"
 
 
-def test_a_null_client_id_is_an_empty_one() -> None:
+def test_a_null_client_id_decodes_as_empty() -> None:
     frame = frames.encode_request_header(ApiKey.METADATA, 9, 1, None)
     assert frame[8:10] == b"\xff\xff"
     assert _header(frame).client_id == ""
     assert _header(frame).body_offset == 11
 
 
-def test_a_client_id_that_is_no_utf8_is_tolerated() -> None:
+def test_a_client_id_with_invalid_utf8_is_tolerated() -> None:
     frame = frames.encode_request_header(ApiKey.METADATA, 0, 1, "ab").replace(b"ab", b"a\xff")
     assert _header(frame).client_id == "a\ufffd"
 
@@ -71,7 +71,7 @@ def test_tagged_fields_of_the_header_are_skipped() -> None:
 
 
 def test_versions_that_do_not_exist_still_have_a_header() -> None:
-    """The broker answers ApiVersions of any version, so the header must be readable first."""
+    """The broker responds to ApiVersions of any version, so the header must be readable first."""
     frame = frames.encode_request_header(ApiKey.API_VERSIONS, 99, 5, "c")
     assert _header(frame)[:4] == (18, 99, 5, "c")
     assert _header(frames.encode_request_header(ApiKey.FETCH, -1, 5, "c")).api_version == -1
@@ -92,7 +92,7 @@ def test_versions_that_do_not_exist_still_have_a_header() -> None:
         (b"GET / HTTP/1.1\r\n\r\n", "request header"),
     ],
 )
-def test_a_header_that_is_none(frame: bytes, complaint: str) -> None:
+def test_a_malformed_header_is_a_decode_error(frame: bytes, complaint: str) -> None:
     with pytest.raises(DecodeError, match=complaint):
         _header(frame)
 

@@ -1,4 +1,4 @@
-"""The codecs written by hand equal the generated ones, whatever they are given."""
+"""The hand-written codecs match the generated ones for any input."""
 
 from itertools import groupby
 from typing import Any

@@ -1,4 +1,4 @@
-"""Encoding and decoding of messages: Kafka's rules, one by one, and every version there and back."""
+"""Message encoding and decoding: each of Kafka's rules, and a round trip of every version."""
 
 import copy
 import linecache
@@ -42,7 +42,7 @@ def _class(name: str) -> type[Message]:
     return found
 
 
-def test_every_version_of_every_message_there_and_back() -> None:
+def test_every_version_of_every_message_round_trips() -> None:
     rng = random.Random(SEED)
     for name, version in message_values.every_version():
         spec = schema.load(name)
@@ -55,7 +55,7 @@ def test_every_version_of_every_message_there_and_back() -> None:
             assert decoded.encode(version) == encoded, (name, version)
 
 
-def test_bytes_before_and_behind_a_message_do_not_matter() -> None:
+def test_bytes_before_and_after_a_message_are_ignored() -> None:
     request = messages.ListOffsetsRequest(replica_id=-1)
     encoded = request.encode(7)
     frame = b"abc" + encoded + b"xyz"
@@ -181,14 +181,14 @@ def test_null_inside_a_tagged_field_is_a_varint() -> None:
     assert messages.ConsumerGroupMemberMetadataValue.decode(encoded, 0).classic_member_metadata is None
 
 
-def test_null_in_line_is_a_negative_byte() -> None:
+def test_an_untagged_null_struct_is_a_negative_byte() -> None:
     assert messages.ConsumerGroupHeartbeatResponse(assignment=None).encode(0).endswith(b"\xff\0")
 
 
 def test_a_field_the_version_lacks_is_refused_unless_ignorable() -> None:
     with pytest.raises(ValueError, match=r"ListOffsetsRequest v1 isolation_level: .*lacks"):
         messages.ListOffsetsRequest(isolation_level=1).encode(1)
-    # Ignorable: left out in silence.
+    # Ignorable: silently omitted.
     assert messages.FetchRequest(rack_id="r1").encode(4) == messages.FetchRequest().encode(4)
 
 
@@ -205,7 +205,9 @@ def test_a_field_the_version_lacks_is_refused_unless_ignorable() -> None:
         (messages.TopicRecord(topic_id=b"short"), 0, "topic_id: a uuid is 16 bytes"),
     ],
 )
-def test_a_value_that_does_not_fit_is_named(message: Message, version: int, complaint: str) -> None:
+def test_an_unencodable_value_is_reported_with_its_field(
+    message: Message, version: int, complaint: str
+) -> None:
     with pytest.raises(ValueError, match=complaint):
         message.encode(version)
 
@@ -270,7 +272,7 @@ def test_generated_source_can_be_read_in_tracebacks() -> None:
     assert "raise" in "".join(traceback.format_tb(raised.tb)[-1:])
 
 
-def test_faults_in_codecs_generated_ahead_name_the_field() -> None:
+def test_errors_in_pregenerated_codecs_name_the_field() -> None:
     with pytest.raises(ValueError, match=r"^RegisterBrokerRecord v4 rack: "):
         messages.RegisterBrokerRecord(rack=5).encode(4)  # type: ignore[arg-type]
     encoded = messages.TopicRecord(name="topic", topic_id=bytes(16)).encode(0)
@@ -278,7 +280,7 @@ def test_faults_in_codecs_generated_ahead_name_the_field() -> None:
         messages.TopicRecord.decode(encoded[:3], 0)
 
 
-def test_names_that_do_not_exist() -> None:
+def test_an_unknown_message_name_is_an_attribute_error() -> None:
     with pytest.raises(AttributeError, match="NoSuchRequest"):
         messages.NoSuchRequest  # type: ignore[attr-defined]  # noqa: B018
     with pytest.raises(AttributeError):
@@ -294,6 +296,6 @@ def test_metadata_records_by_type() -> None:
 
 
 @pytest.mark.parametrize("name", ["message_stubs", "start_codecs"])
-def test_files_generated_from_the_catalogue_are_fresh(name: str) -> None:
+def test_files_generated_from_the_catalogue_are_up_to_date(name: str) -> None:
     command = [sys.executable, "-m", f"tools.generate.{name}", "--check"]
     subprocess.run(command, cwd=Path(__file__).parents[3], check=True)

@@ -37,7 +37,7 @@ RECORDS = st.lists(
 
 @given(rows=RECORDS, codec=st.sampled_from(list(Codec)), base_offset=st.integers(0, 1 << 50))
 @settings(max_examples=120, deadline=None)
-def test_what_the_builder_makes_the_parser_reads(rows: list, codec: Codec, base_offset: int) -> None:
+def test_built_batches_round_trip_through_the_parser(rows: list, codec: Codec, base_offset: int) -> None:
     records = [
         Record(base_offset + i, timestamp, key, value, headers or ())
         for i, (timestamp, key, value, headers) in enumerate(rows)
@@ -98,7 +98,7 @@ def test_offsets_with_gaps_and_an_emptied_batch_keep_their_range() -> None:
 
 
 @pytest.mark.parametrize("magic", [0, 1, 3, -1])
-def test_other_magic_is_told_apart(magic: int) -> None:
+def test_other_magic_values_raise_unsupported_magic(magic: int) -> None:
     batch = bytearray(build(golden_records()))
     struct.pack_into(">b", batch, 16, magic)
     with pytest.raises(UnsupportedMagicError) as caught:
@@ -106,7 +106,7 @@ def test_other_magic_is_told_apart(magic: int) -> None:
     assert caught.value.magic == magic
 
 
-def test_an_old_message_shorter_than_a_header_is_an_old_message() -> None:
+def test_an_old_message_shorter_than_a_header_raises_unsupported_magic() -> None:
     with pytest.raises(UnsupportedMagicError):
         parse_header(struct.pack(">qiIbb", 0, 14, 0, 1, 0) + bytes(8))
 
@@ -121,7 +121,7 @@ def test_impossible_lengths_are_refused(length: int) -> None:
         parse_header(batch)
 
 
-def test_every_cut_of_a_buffer_is_seen() -> None:
+def test_every_truncation_of_a_buffer_is_detected() -> None:
     batch = build(golden_records()[:3])
     both = batch + batch
     assert [position for position, _ in iter_batches(both)] == [0, len(batch)]
@@ -137,7 +137,7 @@ def test_every_cut_of_a_buffer_is_seen() -> None:
 
 
 @given(st.integers(21, 500), st.integers(0, 7))
-def test_crc_sees_every_bit_from_the_attributes_on(place: int, bit: int) -> None:
+def test_the_crc_covers_every_bit_from_the_attributes_on(place: int, bit: int) -> None:
     batch = bytearray(build(golden_records()))
     header = parse_header(batch)
     batch[place] ^= 1 << bit
@@ -162,7 +162,7 @@ def test_stamping_in_place() -> None:
 
 
 def with_records(batch: bytes, **changes: int) -> bytes:
-    """The same batch with header fields changed and its checksum right."""
+    """The same batch with changed header fields and a recomputed checksum."""
     header = parse_header(batch)._replace(**changes)
     head = HEADER.pack(*header)
     crc = crc32c(head[21:] + batch[HEADER_BYTES:], 0)
@@ -205,10 +205,10 @@ def test_negative_lengths_of_key_and_value_are_null_as_in_kafka() -> None:
         "0c 00 00 00 01 01 7e",  # 63 headers in no bytes
         "10 00 00 00 01 01 02 01 01",  # header key null
         "0c 00 00 00 7e 01 00",  # key of 63 bytes
-        "0e 00 00 00 01 01 00 00",  # a byte behind the headers
+        "0e 00 00 00 01 01 00 00",  # a byte after the headers
         "01 00 00 00 01 01 00",  # length -1
         "0a 00 00 00 01 01 00",  # length too short by one
-        "0c 00 00 00 01 01 00 00",  # a byte behind the record
+        "0c 00 00 00 01 01 00 00",  # a byte after the record
         "0c 00 ff ff ff ff ff",
         "ff ff ff ff 0f",
         "",

@@ -1,4 +1,4 @@
-"""Where records lie and what keys they have, beside the reader that makes records of them."""
+"""The scanner of record positions and keys, compared with the full record decoder."""
 
 from random import Random
 
@@ -11,7 +11,7 @@ from barnabas.protocol.records import decode_records, encode_record
 
 
 def section_of(random: Random, count: int, *, is_dense: bool, same: bool) -> bytes:
-    """Records of a batch; `same` makes most of one shape."""
+    """Build a records section; with `same`, most records have one shape."""
     parts = []
     offset = 0
     for number in range(count):
@@ -30,7 +30,7 @@ def section_of(random: Random, count: int, *, is_dense: bool, same: bool) -> byt
 @pytest.mark.parametrize("same", [True, False])
 @pytest.mark.parametrize("is_dense", [True, False])
 @pytest.mark.parametrize("count", [0, 1, 15, 16, 17, 300, 9000])
-def test_it_reads_what_decoding_reads(count: int, is_dense: bool, same: bool) -> None:
+def test_the_scanner_agrees_with_the_decoder(count: int, is_dense: bool, same: bool) -> None:
     section = section_of(Random(count), count, is_dense=is_dense, same=same)
     records = decode_records(section, records_count=count, base_offset=0, base_timestamp=0)
     found = 0
@@ -51,7 +51,7 @@ def test_it_reads_what_decoding_reads(count: int, is_dense: bool, same: bool) ->
         assert again == record
 
 
-def test_without_keys_the_rest_is_the_same() -> None:
+def test_positions_are_the_same_when_keys_are_skipped() -> None:
     section = section_of(Random(3), 500, is_dense=True, same=True)
     with_keys = list(iter_record_places(section, 500, is_dense=True))
     without = list(iter_record_places(section, 500, is_dense=True, wants_keys=False))

@@ -1,4 +1,4 @@
-"""The walk against the full parser: they accept the same bytes and agree on every sum."""
+"""The record walk and the full parser accept the same bytes and produce the same summary."""
 
 import random
 import tracemalloc
@@ -16,7 +16,7 @@ LAST_INDEX_OF_WIDTH = (63, 64, 65, 8191, 8192, 8200, 16400)
 
 
 def sums(section: bytes | memoryview, count: int) -> tuple[int, int, int, int]:
-    """What the walk says, as values that compare."""
+    """Return the walk's summary as a tuple."""
     summary = summarize_records(section, count)
     return (
         summary.timestamp_delta_max,
@@ -50,7 +50,7 @@ ROW = st.tuples(
 
 @given(st.lists(st.tuples(ROW, st.integers(1, 90)), min_size=1, max_size=6), st.booleans())
 @settings(max_examples=200, deadline=None)
-def test_stretches_of_equal_shape_sum_up_as_the_parser_says(groups: list, rising: bool) -> None:
+def test_the_summary_of_runs_of_equal_shape_matches_the_parser(groups: list, rising: bool) -> None:
     parts = []
     for (delta, key, value, headers), repeat in groups:
         for _ in range(repeat):
@@ -94,7 +94,7 @@ def test_large_records_are_walked_without_a_copy() -> None:
 @pytest.mark.parametrize("headers", [[], [("h", b"1")]])
 @pytest.mark.parametrize("key", [None, b"", b"k" * 63, b"k" * 64, b"k" * 200])
 @pytest.mark.parametrize("value_bytes", [None, 0, 60, 63, 64, 120, 8100, 8192, 20000])
-def test_p2_a_lone_record_and_whatever_it_is_damaged_to(
+def test_p2_a_single_record_and_its_corruptions_match_the_parser(
     value_bytes: int | None, key: bytes | None, headers: list[tuple[str, bytes]]
 ) -> None:
     section = encode_record(0, 0, key, None if value_bytes is None else bytes(value_bytes), headers)
@@ -114,7 +114,7 @@ def test_p2_a_lone_record_and_whatever_it_is_damaged_to(
 
 
 @pytest.mark.parametrize("key", [None, b"", b"k", b"k" * 62, b"k" * 63])
-def test_a_plain_lone_record_of_any_size(key: bytes | None) -> None:
+def test_a_single_plain_record_of_any_size(key: bytes | None) -> None:
     for value_bytes in (*range(140), *range(8050, 8192)):
         section = encode_record(0, 0, key, bytes(value_bytes))
         check(section, 1)
@@ -155,7 +155,7 @@ def test_mutations_are_accepted_by_both_or_refused_by_both(data: st.DataObject) 
 
 
 @given(st.binary(max_size=300), st.integers(-1, 40))
-def test_random_bytes_raise_decode_error_or_sum_up(data: bytes, count: int) -> None:
+def test_random_bytes_raise_decode_error_or_match_the_parser(data: bytes, count: int) -> None:
     try:
         summary = sums(data, count)
     except DecodeError:

@@ -1,4 +1,4 @@
-"""Facts of records, and their offset deltas made anew."""
+"""Reading per-record fields, and renumbering offset deltas."""
 
 from barnabas.protocol.records import decode_records, encode_record
 from barnabas.protocol.records_one_by_one import iter_record_facts, renumber_records

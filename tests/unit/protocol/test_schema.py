@@ -1,4 +1,4 @@
-"""The catalogue's notation, and that the catalogue is sound in itself."""
+"""The message catalogue's notation and internal consistency."""
 
 import collections
 import keyword
@@ -36,7 +36,7 @@ def test_attributes_are_kafkas_names_in_snake_case(name: str, attribute: str) ->
     assert schema.attribute_name(name) == attribute
 
 
-def test_a_field_line_says_all_of_a_field() -> None:
+def test_all_properties_of_a_field_are_parsed() -> None:
     request = schema.load("FetchRequest")
     fields = {field.name: field for field in request.root.fields}
     cluster_id = fields["ClusterId"]
@@ -62,7 +62,7 @@ def test_shared_structs_are_one_struct() -> None:
     assert all(struct is found[0] for struct in found)
 
 
-def test_every_file_is_indexed_word_for_word() -> None:
+def test_the_index_matches_the_catalogue_files() -> None:
     heads = schema.index()
     files = {path.stem for path in Path(schema.CATALOGUE).glob("*.txt")} - {"index"}
     assert files == {head.file for head in heads.values()}
@@ -115,13 +115,13 @@ def test_request_and_response_of_an_api_agree() -> None:
         assert api.request.api_key == api.response.api_key == api.key
 
 
-def test_api_keys_are_the_catalogues() -> None:
+def test_api_keys_match_the_catalogue() -> None:
     assert {int(key) for key in ApiKey} == set(messages.BY_KEY)
     for key in ApiKey:
         assert key.name.replace("_", "").lower() == messages.BY_KEY[key].name.lower()
 
 
-def test_a_broken_line_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_malformed_line_is_reported_with_its_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "index.txt").write_text("00_produce\n  request ProduceRequest versions\n")
     monkeypatch.setattr(schema, "CATALOGUE", tmp_path)
     with pytest.raises(schema.CatalogueError, match="00_produce"):

@@ -52,13 +52,13 @@ def test_zigzag_bytes(value: int, encoded: str) -> None:
 
 
 @pytest.mark.parametrize("raw", ["", "80", "8080808080", "808080808010", "ffffffff1f"])
-def test_cut_and_overlong_varints_are_refused(raw: str) -> None:
+def test_truncated_and_overlong_varints_are_refused(raw: str) -> None:
     data = bytes.fromhex(raw)
     with pytest.raises(DecodeError):
         decode_varint(data, 0, len(data))
 
 
-def test_nothing_behind_the_end_is_read() -> None:
+def test_nothing_after_the_end_is_read() -> None:
     with pytest.raises(DecodeError):
         decode_varint(b"\x80\x01", 0, 1)
     with pytest.raises(DecodeError):

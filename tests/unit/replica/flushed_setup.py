@@ -1,4 +1,4 @@
-"""A broker whose topics have `flush.messages`, and whose syncs end when the test says so, in any order."""
+"""A broker whose topics set `flush.messages`; the test completes its syncs, in any order."""
 
 import random
 from collections.abc import Callable
@@ -16,7 +16,7 @@ Done = Callable[[OSError | None], None]
 
 
 class Syncs:
-    """Stands where helper threads are: keeps work until it is told to run it."""
+    """Fake worker threads that queue work until the test runs it."""
 
     def __init__(self) -> None:
         self.waiting: list[tuple[Work, Done]] = []
@@ -27,7 +27,7 @@ class Syncs:
         self.waiting.append((work, done))
 
     def end(self, number: int = 0, *, error: OSError | None = None) -> None:
-        """Let one sync end, well or with an error."""
+        """Complete one sync, successfully or with an error."""
         work, done = self.waiting.pop(number)
         if error is None:
             try:
@@ -41,7 +41,7 @@ class FlushedBroker(Broker):
     """Its partitions' logs are synced by group commit.
 
     Attributes:
-        syncs: those under way.
+        syncs: the syncs in flight.
         synced: paths of the files that were synced, in order.
     """
 
@@ -73,7 +73,7 @@ class FlushedBroker(Broker):
             self.synced.append(path)
 
     def end_syncs(self, seed: int = 0) -> int:
-        """Let all syncs end that are under way, and those that begin then; return how many there were."""
+        """Complete all syncs in flight and any that they trigger; return how many there were."""
         order, ended = random.Random(seed), 0
         self.settle()
         while self.syncs.waiting:

@@ -17,7 +17,7 @@ def the_one(outcomes: list[AppendOutcome]) -> AppendOutcome:
 
 
 @pytest.mark.parametrize("acks", [0, 1, -1])
-def test_p1_with_one_replica_every_acks_is_answered_after_the_local_append(acks: int) -> None:
+def test_p1_with_one_replica_every_acks_completes_after_the_local_append(acks: int) -> None:
     broker = Broker()
     broker.append()
     outcome = the_one(broker.append(records=batch(3), acks=acks, settle=False))
@@ -55,7 +55,7 @@ def test_p1_acks_all_waits_until_the_high_watermark_has_passed() -> None:
     assert broker.partition().high_watermark == 1
 
 
-def test_p1_acks_all_times_out_with_the_records_in_place() -> None:
+def test_p1_an_acks_all_timeout_leaves_the_records_in_the_log() -> None:
     broker = replicated()
     outcomes = broker.append(acks=-1, timeout_ms=100)
     broker.pass_ms(99)
@@ -67,7 +67,7 @@ def test_p1_acks_all_times_out_with_the_records_in_place() -> None:
     assert broker.partition().log.log_end_offset == 1
 
 
-def test_p1_too_few_in_sync_replicas_refuse_acks_all_before_the_append_and_only_that() -> None:
+def test_p1_too_few_in_sync_replicas_refuse_only_acks_all_and_before_the_append() -> None:
     broker = replicated(min_insync_replicas=2, isr=(1,))
     assert the_one(broker.append(acks=-1)).results[0].error_code == ErrorCode.NOT_ENOUGH_REPLICAS
     assert broker.partition().log.log_end_offset == 0
@@ -76,7 +76,7 @@ def test_p1_too_few_in_sync_replicas_refuse_acks_all_before_the_append_and_only_
     assert broker.manager.statistics().under_min_isr_partition_count == 1
 
 
-def test_p1_an_isr_that_shrinks_after_the_append_is_told() -> None:
+def test_p1_an_isr_shrink_after_the_append_returns_not_enough_replicas_after_append() -> None:
     broker = replicated(min_insync_replicas=2)
     outcomes = broker.append(acks=-1)
     follow(broker, 1)
@@ -95,7 +95,7 @@ def test_p1_min_insync_replicas_above_the_replica_count_does_not_block_a_single_
     assert the_one(broker.append(acks=-1)).results[0].error_code == ErrorCode.NONE
 
 
-def test_a_waiting_produce_hears_of_leadership_lost_and_of_deletion() -> None:
+def test_a_waiting_produce_fails_on_leadership_loss_and_on_deletion() -> None:
     broker = replicated()
     outcomes = broker.append(acks=-1)
     broker.replay(broker.partition_record(0, leader=2, leader_epoch=1, partition_epoch=1, replicas=[1, 2]))
@@ -108,7 +108,7 @@ def test_a_waiting_produce_hears_of_leadership_lost_and_of_deletion() -> None:
     assert the_one(outcomes).results[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_f31_a_producer_that_leaves_while_waiting_hears_nothing() -> None:
+def test_f31_a_disconnect_drops_the_waiting_produce() -> None:
     broker = replicated()
     outcomes = broker.append(acks=-1, owner="connection")
     assert broker.manager.connection_gone("connection") == 1
@@ -167,7 +167,7 @@ def test_only_the_broker_itself_writes_internal_topics() -> None:
         assert the_one(outcomes).results[0].error_code == expected
 
 
-def test_p2_what_validation_refuses_is_told_with_the_records() -> None:
+def test_p2_a_validation_failure_lists_the_invalid_records() -> None:
     broker = Broker(config=LogConfig(cleanup_policy=frozenset({"compact"})))
     result = the_one(broker.append(records=batch(2))).results[0]
     assert result.error_code == ErrorCode.INVALID_RECORD
@@ -176,7 +176,7 @@ def test_p2_what_validation_refuses_is_told_with_the_records() -> None:
     assert broker.partition().log.log_end_offset == 0
 
 
-def test_p2_a_changed_topic_configuration_holds_from_the_next_append_on() -> None:
+def test_p2_a_topic_config_change_applies_to_the_next_append() -> None:
     broker = Broker()
     broker.append()
     broker.configs["events"] = LogConfig(max_message_bytes=20)
@@ -186,14 +186,14 @@ def test_p2_a_changed_topic_configuration_holds_from_the_next_append_on() -> Non
     assert the_one(broker.append()).results[0].error_code == ErrorCode.MESSAGE_TOO_LARGE
 
 
-def test_p3_log_append_time_is_stamped_and_told() -> None:
+def test_p3_log_append_time_is_stamped_and_returned() -> None:
     broker = Broker(config=LogConfig(message_timestamp_type=TimestampType.LOG_APPEND_TIME))
     broker.clock.advance_ms(1_234)
     result = the_one(broker.append()).results[0]
     assert result.log_append_time_ms == broker.clock.wall_ms()
 
 
-def test_p4_a_duplicate_is_answered_with_the_old_offsets_and_waits_like_the_first() -> None:
+def test_p4_a_duplicate_gets_the_original_offsets_and_waits_for_replication() -> None:
     broker = replicated()
     records = batch(2, producer_id=7, producer_epoch=0, base_sequence=0)
     first = broker.append(records=records, acks=-1)
@@ -205,7 +205,7 @@ def test_p4_a_duplicate_is_answered_with_the_old_offsets_and_waits_like_the_firs
     assert broker.partition().log.log_end_offset == 2
 
 
-def test_shutdown_answers_a_waiting_produce() -> None:
+def test_shutdown_completes_a_waiting_produce() -> None:
     broker = replicated()
     outcomes = broker.append(acks=-1)
     broker.manager.shutdown()

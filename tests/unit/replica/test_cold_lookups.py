@@ -1,4 +1,4 @@
-"""F44 in the look-up: no fetch waits for the disk on the loop, whatever of a log is not in memory."""
+"""F44 in offset lookups: a fetch never blocks the event loop on log files outside the page cache."""
 
 from typing import Any
 from unittest.mock import Mock
@@ -22,7 +22,7 @@ def first_offset(outcome: FetchOutcome, number: int = 0) -> int:
 
 
 @pytest.mark.parametrize("offset", [0, 17, 49, 50, 120])
-def test_f44_a_fetch_of_cold_records_is_set_aside_and_then_answered(offset: int) -> None:
+def test_f44_a_fetch_of_cold_records_is_deferred_and_then_completed(offset: int) -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(offset))
     assert answers == []
@@ -36,7 +36,7 @@ def test_f44_a_fetch_of_cold_records_is_set_aside_and_then_answered(offset: int)
     answer.release()
 
 
-def test_f44_a_consumer_at_the_end_asks_nobody() -> None:
+def test_f44_a_fetch_at_the_log_end_needs_no_worker_or_disk_read() -> None:
     broker = ColdBroker()
     (answer,) = broker.fetch(ask(BATCHES - 1))
     assert broker.helpers == []
@@ -44,7 +44,7 @@ def test_f44_a_consumer_at_the_end_asks_nobody() -> None:
     answer.release()
 
 
-def test_f44_each_kind_of_cold_page_costs_one_try(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f44_each_kind_of_cold_page_costs_one_retry(monkeypatch: pytest.MonkeyPatch) -> None:
     broker = ColdBroker()
     tries: list[int] = []
     read = FetchReader.read
@@ -60,7 +60,7 @@ def test_f44_each_kind_of_cold_page_costs_one_try(monkeypatch: pytest.MonkeyPatc
     answers[0].release()
 
 
-def test_f44_all_partitions_of_a_fetch_are_brought_in_together() -> None:
+def test_f44_all_partitions_of_a_fetch_are_loaded_together() -> None:
     broker = ColdBroker(partitions=5)
     answers = broker.fetch(*(ask(60, number) for number in range(5)))
     assert len(broker.helpers) == 10, "two index files of each"
@@ -70,7 +70,7 @@ def test_f44_all_partitions_of_a_fetch_are_brought_in_together() -> None:
     answers[0].release()
 
 
-def test_f44_no_slice_of_a_try_that_failed_keeps_its_lease() -> None:
+def test_f44_a_failed_attempt_releases_its_slices() -> None:
     broker = ColdBroker(partitions=2)
     answers = broker.fetch(ask(BATCHES - 1), ask(60, 1))
     assert answers == []
@@ -81,7 +81,7 @@ def test_f44_no_slice_of_a_try_that_failed_keeps_its_lease() -> None:
     assert active.leased.holders == 1
 
 
-def test_f44_a_connection_that_left_is_not_answered() -> None:
+def test_f44_a_disconnect_drops_the_deferred_fetch() -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60), owner="connection")
     assert broker.manager.connection_gone("connection") == 1
@@ -103,7 +103,7 @@ def test_f31_a_fetch_is_dropped_if_its_connection_closes_right_after_the_disk_re
     assert (broker.parked, answers) == (0, [])
 
 
-def test_f44_a_partition_deleted_meanwhile_is_answered_as_such() -> None:
+def test_f44_a_partition_deleted_during_a_cold_read_returns_unknown_partition() -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60))
     broker.logs.disk.on_operation = None
@@ -112,7 +112,7 @@ def test_f44_a_partition_deleted_meanwhile_is_answered_as_such() -> None:
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
-def test_f44_a_log_truncated_meanwhile_is_read_as_it_is_now() -> None:
+def test_f44_a_truncation_during_a_cold_read_returns_offset_out_of_range() -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60), max_wait_ms=0)
     broker.logs.disk.on_operation = None
@@ -121,7 +121,7 @@ def test_f44_a_log_truncated_meanwhile_is_read_as_it_is_now() -> None:
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.OFFSET_OUT_OF_RANGE]
 
 
-def test_f44_pages_that_never_stay_are_waited_for_in_the_end() -> None:
+def test_f44_pages_that_keep_being_evicted_are_finally_read_blocking() -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60))
     rounds = 0
@@ -140,9 +140,9 @@ def test_f44_pages_that_never_stay_are_waited_for_in_the_end() -> None:
     answers[0].release()
 
 
-def test_f44_a_fetch_set_aside_that_finds_too_little_parks() -> None:
+def test_f44_a_deferred_fetch_below_min_bytes_is_parked() -> None:
     broker = ColdBroker()
-    broker.partition().log.segments.active.remember_from(BATCHES)  # as after a start
+    broker.partition().log.segments.active.remember_from(BATCHES)  # as after startup
     answers = broker.fetch(ask(BATCHES - 5), min_bytes=10 * BATCH_BYTES, max_wait_ms=500)
     assert broker.help_out() > 0
     assert answers == []
@@ -152,7 +152,7 @@ def test_f44_a_fetch_set_aside_that_finds_too_little_parks() -> None:
     answers[0].release()
 
 
-def test_f44_a_stop_answers_what_is_set_aside() -> None:
+def test_f44_a_deferred_fetch_completes_instead_of_parking_after_shutdown() -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60), owner="connection", min_bytes=1 << 20, max_wait_ms=30_000)
     broker.manager.shutdown()
@@ -161,7 +161,9 @@ def test_f44_a_stop_answers_what_is_set_aside() -> None:
     answers[0].release()
 
 
-def test_f44_a_fault_while_trying_again_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f44_an_internal_error_during_a_retry_returns_unknown_server_error(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60))
 
@@ -177,7 +179,7 @@ def test_f44_a_fault_while_trying_again_is_answered(monkeypatch: pytest.MonkeyPa
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.UNKNOWN_SERVER_ERROR]
 
 
-def test_f44_without_helpers_the_loop_waits() -> None:
+def test_f44_without_workers_the_event_loop_blocks() -> None:
     broker = ColdBroker(cold=False)
     (answer,) = broker.fetch(ask(60))
     assert broker.stalls != []

@@ -1,4 +1,4 @@
-"""F44 in ListOffsets: no search by time waits for the disk on the loop, wherever in the log it leads."""
+"""F44 in ListOffsets: a search by timestamp never blocks the event loop on the disk."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def search(broker: ColdBroker, *timestamps: int, owner: object = None) -> Answer
 
 
 def forget_times(broker: ColdBroker) -> None:
-    """As after a start: what the segments' largest timestamps are is on the disk only."""
+    """Drop the sealed segments' cached max timestamps, as after startup."""
     for log in broker.logs.logs.values():
         for segment in log.segments:
             if segment.sealed:
@@ -44,7 +44,7 @@ def times() -> list[int]:
 
 
 @pytest.mark.parametrize("offset", [0, 17, 49, 50, 120])
-def test_f44_a_search_by_time_is_set_aside_and_then_answered(offset: int, times: list[int]) -> None:
+def test_f44_a_search_by_timestamp_is_deferred_and_then_completed(offset: int, times: list[int]) -> None:
     broker = ColdBroker()
     forget_times(broker)
     answers = search(broker, times[offset])
@@ -56,7 +56,7 @@ def test_f44_a_search_by_time_is_set_aside_and_then_answered(offset: int, times:
     assert (result.timestamp, result.offset) == (times[offset], times.index(times[offset]))
 
 
-def test_f44_the_largest_time_is_found_without_waiting(times: list[int]) -> None:
+def test_f44_the_max_timestamp_is_found_without_blocking(times: list[int]) -> None:
     broker = ColdBroker()
     forget_times(broker)
     answers = search(broker, LARGEST_TIMESTAMP)
@@ -65,7 +65,7 @@ def test_f44_the_largest_time_is_found_without_waiting(times: list[int]) -> None
     assert [result.offset for result in answers[0]] == [times.index(max(times))]
 
 
-def test_f44_the_ends_of_a_log_are_told_at_once() -> None:
+def test_f44_earliest_and_latest_offsets_need_no_worker() -> None:
     broker = ColdBroker()
     forget_times(broker)
     ((latest,),) = search(broker, -1)
@@ -74,7 +74,7 @@ def test_f44_the_ends_of_a_log_are_told_at_once() -> None:
     assert broker.helpers == []
 
 
-def test_f44_partitions_of_one_search_are_brought_in_together(times: list[int]) -> None:
+def test_f44_all_partitions_of_one_search_are_loaded_together(times: list[int]) -> None:
     broker = ColdBroker(partitions=3)
     forget_times(broker)
     answers = search(broker, times[0], times[0], times[0])
@@ -83,7 +83,7 @@ def test_f44_partitions_of_one_search_are_brought_in_together(times: list[int]) 
     assert [result.offset for result in answers[0]] == [0, 0, 0]
 
 
-def test_f44_a_search_of_a_connection_that_left_is_not_answered(times: list[int]) -> None:
+def test_f44_a_disconnect_drops_the_deferred_search(times: list[int]) -> None:
     broker = ColdBroker()
     forget_times(broker)
     answers = search(broker, times[0], owner="connection")
@@ -92,7 +92,7 @@ def test_f44_a_search_of_a_connection_that_left_is_not_answered(times: list[int]
     assert answers == []
 
 
-def test_f44_pages_that_never_stay_end_a_search_by_waiting(times: list[int]) -> None:
+def test_f44_a_search_completes_even_if_its_pages_keep_being_evicted(times: list[int]) -> None:
     broker = ColdBroker()
     forget_times(broker)
     answers = search(broker, times[17])
@@ -104,7 +104,7 @@ def test_f44_pages_that_never_stay_end_a_search_by_waiting(times: list[int]) -> 
     assert [result.offset for result in answers[0]] == [times.index(times[17])]
 
 
-def test_f44_without_helpers_a_search_waits(times: list[int]) -> None:
+def test_f44_without_workers_a_search_blocks(times: list[int]) -> None:
     broker = ColdBroker(cold=False)
     forget_times(broker)
     ((result,),) = search(broker, times[17])

@@ -1,4 +1,4 @@
-"""Fetches of a log whose segments a cleaning replaces: gaps, bounds whose place is gone, those that wait."""
+"""Fetches while compaction replaces segments: offset gaps, stale positions and parked fetches."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def filled(records: int, *, keys: int = 2, replicas: tuple[int, ...] = (LOCAL_ID
 
 
 def follow(broker: Broker, offset: int) -> None:
-    """Let the follower fetch, which tells that it has all before."""
+    """Fetch as the follower, which reports that it has everything before `offset`."""
     broker.fetch(ask(offset, current_leader_epoch=0), replica_id=FOLLOWER, max_wait_ms=0)
     broker.settle()
 
@@ -62,7 +62,7 @@ def compact(broker: Broker) -> int:
 
 
 def read_all(broker: Broker, start: int = 0, **params: Any) -> tuple[list[int], int]:
-    """Fetch as a consumer does until nothing comes; return the records' offsets and where it stands."""
+    """Fetch until no records are returned; return their offsets and the final fetch offset."""
     found: list[int] = []
     offset = start
     while True:
@@ -90,7 +90,7 @@ def test_f18_a_reader_across_gaps_reaches_the_high_watermark(isolation: FetchIso
         assert found[0] >= start
 
 
-def test_f14_offsets_within_a_gap_are_within_the_log() -> None:
+def test_f14_an_offset_in_a_gap_is_not_out_of_range() -> None:
     broker = filled(30)
     compact(broker)
     (outcome,) = broker.fetch(ask(3), max_wait_ms=0)
@@ -102,8 +102,8 @@ def test_f14_offsets_within_a_gap_are_within_the_log() -> None:
     assert outcome.results[0].error_code == 1
 
 
-def test_f20_a_bound_whose_segment_was_replaced_is_found_anew() -> None:
-    """The follower had all of the first segment when that was the log's end: the watermark lies there."""
+def test_f20_the_high_watermarks_position_is_recomputed_when_its_segment_is_replaced() -> None:
+    """The high watermark's cached position is the end of the first segment, which compaction shrinks."""
     broker = filled(PER_SEGMENT, replicas=(LOCAL_ID, FOLLOWER))
     follow(broker, PER_SEGMENT)
     partition = broker.partition()
@@ -119,7 +119,7 @@ def test_f20_a_bound_whose_segment_was_replaced_is_found_anew() -> None:
     assert (now.message_offset, now.segment_base_offset, now.position_in_segment) == (4, 4, 0)
 
 
-def test_f22_a_fetch_that_was_answered_before_keeps_its_bytes() -> None:
+def test_f22_a_response_built_before_compaction_keeps_its_bytes() -> None:
     broker = filled(30)
     (outcome,) = broker.fetch(ask(0), max_wait_ms=0)
     records = outcome.results[0].records
@@ -132,8 +132,8 @@ def test_f22_a_fetch_that_was_answered_before_keeps_its_bytes() -> None:
     records.release()
 
 
-def test_f26_a_fetch_that_waits_counts_no_bytes_of_what_was_replaced() -> None:
-    """It waits at the watermark, in a segment that is replaced; what counts is what comes behind."""
+def test_f26_a_parked_fetch_does_not_count_bytes_of_a_replaced_segment() -> None:
+    """The fetch waits at the high watermark, in a segment that is replaced; only later records count."""
     broker = filled(PER_SEGMENT, replicas=(LOCAL_ID, FOLLOWER))
     follow(broker, PER_SEGMENT)
     broker.append(records=keyed(7))
@@ -153,7 +153,7 @@ def test_f26_a_fetch_that_waits_counts_no_bytes_of_what_was_replaced() -> None:
     assert outcome.reason in {FetchReason.CASE_F_OTHER_SEGMENT, FetchReason.CASE_G_ENOUGH_BYTES}
 
 
-def test_aborted_transactions_are_told_of_what_was_replaced() -> None:
+def test_compaction_removes_aborted_records_and_read_committed_reaches_the_end() -> None:
     broker = filled(0)
     partition = broker.partition()
     transaction = {"producer_id": 5, "producer_epoch": 0, "is_transactional": True}
@@ -171,7 +171,7 @@ def test_aborted_transactions_are_told_of_what_was_replaced() -> None:
     assert not {0, 1, 2} & set(found), "records of an aborted transaction are gone"
 
 
-def test_an_explanation_leads_across_the_gap() -> None:
+def test_an_explanation_shows_the_skip_over_a_gap() -> None:
     broker = filled(30)
     compact(broker)
     manager = broker.manager

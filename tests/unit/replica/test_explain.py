@@ -1,4 +1,4 @@
-"""What an explanation tells of a partition is what a fetch gets: compared in hundreds of situations."""
+"""The explanation of a fetch matches the real fetch, in hundreds of random scenarios."""
 
 import random
 from typing import Any
@@ -18,7 +18,7 @@ PARTITIONS = 3
 
 
 def world(seed: int) -> tuple[random.Random, Broker]:
-    """Three partitions: segments, transactions, epochs, a follower behind, records deleted."""
+    """Three partitions with segments, transactions, epochs, a lagging follower and deleted records."""
     rng = random.Random(seed)
     broker = Broker(0, config=LogConfig(segment_bytes=rng.choice([2500, 20_000]), index_interval_bytes=300))
     topic_id = bytes(range(16))
@@ -54,14 +54,14 @@ def _fill(rng: random.Random, broker: Broker, number: int, *, has_follower: bool
         broker.append(number, batch(count, rng.choice([5, 40, 300]), **options))
     partition.maybe_advance_high_watermark()
     if has_follower:
-        # It has fetched up to somewhere: the high watermark is there.
+        # The follower's fetch offset sets the high watermark.
         reached = rng.randint(0, partition.log.log_end_offset)
         broker.fetch(ask(reached, number, current_leader_epoch=epoch), replica_id=FOLLOWER, max_wait_ms=0)
     if rng.random() < 0.3:
         partition.delete_records(rng.randint(0, partition.high_watermark))
     if rng.random() < 0.5:
         for segment in partition.log.segments:
-            segment.remember_from(partition.log.log_end_offset)  # as after a start
+            segment.remember_from(partition.log.log_end_offset)  # as after startup
 
 
 def request(rng: random.Random, broker: Broker, number: int) -> FetchPartition:
@@ -116,7 +116,7 @@ def situation(rng: random.Random, broker: Broker) -> tuple[dict[str, Any], list[
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_an_explanation_is_what_a_fetch_gets(seed: int) -> None:
+def test_an_explanation_matches_the_real_fetch(seed: int) -> None:
     rng, broker = world(seed)
     manager = broker.manager
     seen: set[str] = set()
@@ -138,7 +138,7 @@ def test_an_explanation_is_what_a_fetch_gets(seed: int) -> None:
         else:
             assert [outcome.reason for outcome in outcomes] == [explanation.reason]
         if explanation.reason is None and marks != [p.high_watermark for p in manager.partitions]:
-            continue  # a follower told how far it is, so what it waited for looks different
+            continue  # a follower's fetch moved the high watermark, so the results differ
         assert told(explanation) == facts(outcomes[0].results[focus])
         assert explanation.records_bytes == outcomes[0].records_bytes
         outcomes[0].release()
@@ -158,7 +158,7 @@ def steps_of(broker: Broker, request: FetchPartition, **params: Any) -> dict[str
     return {step.name: (step.rule, step.text) for step in explanation.steps}
 
 
-def test_f7_and_f21_the_limit_that_cut_is_named() -> None:
+def test_f7_and_f21_the_limit_that_truncated_the_read_is_named() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -182,7 +182,7 @@ def test_f23_a_segments_end_is_named() -> None:
     assert "later segment" in steps_of(broker, ask(0))["end"][1]
 
 
-def test_f19_index_entry_and_headers_are_told_when_the_place_is_not_remembered() -> None:
+def test_f19_index_lookup_and_header_scan_are_explained_when_the_position_is_not_cached() -> None:
     broker = Broker(config=LogConfig(index_interval_bytes=200))
     for _ in range(20):
         broker.append()
@@ -195,7 +195,7 @@ def test_f19_index_entry_and_headers_are_told_when_the_place_is_not_remembered()
     assert "is the first to reach 13 (13..13)" in steps["scan"][1]
 
 
-def test_f29_a_followers_progress_is_told() -> None:
+def test_f29_a_followers_progress_is_explained_but_not_recorded() -> None:
     broker = Broker(0)
     broker.create("events", bytes(range(16)), 1, replicas=(LOCAL_ID, FOLLOWER))
     broker.append()
@@ -205,7 +205,7 @@ def test_f29_a_followers_progress_is_told() -> None:
     assert "is not a replica" in steps_of(broker, ask(1), **{**options, "replica_id": 9})["follower"][1]
 
 
-def test_f24_a_fetch_that_waits_says_for_what() -> None:
+def test_f24_a_parked_fetch_is_explained_with_its_wait_condition() -> None:
     broker = Broker()
     broker.append()
     rule, text = steps_of(broker, ask(1))["decision"]
@@ -214,7 +214,7 @@ def test_f24_a_fetch_that_waits_says_for_what() -> None:
     assert broker.parked == 0
 
 
-def test_f17_aborted_transactions_are_told() -> None:
+def test_f17_aborted_transactions_are_listed() -> None:
     broker = Broker()
     broker.append(records=batch(producer_id=7, producer_epoch=0, base_sequence=0, is_transactional=True))
     partition = broker.partition()
@@ -224,7 +224,7 @@ def test_f17_aborted_transactions_are_told() -> None:
     assert "producer 7 from 0" in steps["aborted"][1]
 
 
-def test_errors_end_the_steps() -> None:
+def test_an_error_is_shown_in_the_step_that_caused_it() -> None:
     broker = Broker()
     assert "UNKNOWN_TOPIC_OR_PARTITION (3)" in steps_of(broker, ask(0, topic="nope"))["lookup"][1]
     assert "FENCED" not in steps_of(broker, ask(0, current_leader_epoch=0))["leader_epoch"][1]
@@ -234,7 +234,7 @@ def test_errors_end_the_steps() -> None:
     assert "KAFKA_STORAGE_ERROR (56)" in steps_of(broker, ask(0))["leader_epoch"][1]
 
 
-def test_f43_what_hinders_the_read_is_told() -> None:
+def test_f43_a_failed_read_is_explained_with_its_cause() -> None:
     broker = Broker(config=LogConfig(index_interval_bytes=200))
     for _ in range(20):
         broker.append()
@@ -250,7 +250,7 @@ def test_f43_what_hinders_the_read_is_told() -> None:
     assert "no batch header" in step[1]
 
 
-def test_an_explanation_that_strays_is_refused() -> None:
+def test_an_explanation_that_differs_from_the_read_raises() -> None:
     broker = Broker()
     broker.append()
     manager = broker.manager

@@ -1,4 +1,4 @@
-"""`flush.messages`: nothing is acknowledged or shown before it is synced, and appends share syncs."""
+"""`flush.messages`: nothing is acknowledged or visible before it is synced, and appends share syncs."""
 
 import errno
 from typing import Any
@@ -31,7 +31,7 @@ def shown(broker: FlushedBroker, offset: int = 0, **params: Any) -> int:
     return outcome.records_bytes
 
 
-# Answers
+# Responses
 
 
 @pytest.mark.parametrize("acks", [1, -1])
@@ -63,7 +63,7 @@ def test_without_flush_messages_nothing_is_synced_or_waited_for() -> None:
     assert broker.partition().high_watermark == 1
 
 
-def test_an_answer_waits_for_each_of_its_partitions() -> None:
+def test_a_response_waits_for_the_sync_of_each_partition() -> None:
     broker = FlushedBroker(2)
     outcomes: list[AppendOutcome] = []
     asked = [AppendPartition(TOPIC, NULL_UUID, number, batch()) for number in (1, 0, 7)]
@@ -79,7 +79,7 @@ def test_an_answer_waits_for_each_of_its_partitions() -> None:
     ]  # fmt: skip
 
 
-def test_a_producer_that_leaves_meanwhile_hears_nothing() -> None:
+def test_a_producer_that_disconnects_during_the_sync_gets_no_response() -> None:
     broker = FlushedBroker()
     outcomes = broker.append(owner="connection")
     assert broker.manager.connection_gone("connection") == 1
@@ -91,7 +91,7 @@ def test_a_producer_that_leaves_meanwhile_hears_nothing() -> None:
 # Group commit
 
 
-def test_appends_of_one_turn_share_a_sync() -> None:
+def test_appends_of_one_iteration_share_a_sync() -> None:
     broker = FlushedBroker()
     waiting = [broker.append(settle=False) for _ in range(20)]
     broker.settle()
@@ -104,7 +104,7 @@ def test_appends_of_one_turn_share_a_sync() -> None:
     assert (statistics.appends, statistics.rounds, statistics.syncs) == (20, 1, 1)
 
 
-def test_partitions_of_one_turn_are_synced_side_by_side() -> None:
+def test_partitions_of_one_iteration_are_synced_in_parallel() -> None:
     broker = FlushedBroker(3)
     waiting = [broker.append(number, settle=False) for number in (0, 1, 2, 1, 0)]
     assert broker.syncs.begun == 0, "the turn is not over"
@@ -118,7 +118,7 @@ def test_partitions_of_one_turn_are_synced_side_by_side() -> None:
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 5
 
 
-def test_appends_during_a_sync_gather_for_the_next_one() -> None:
+def test_appends_during_a_sync_share_the_next_one() -> None:
     broker = FlushedBroker()
     first = broker.append()
     later = [broker.append() for _ in range(5)]
@@ -135,7 +135,7 @@ def test_appends_during_a_sync_gather_for_the_next_one() -> None:
     assert broker.syncs.begun == 2
 
 
-def test_a_log_is_synced_once_at_a_time_whatever_others_do() -> None:
+def test_each_log_has_at_most_one_sync_in_flight() -> None:
     broker = FlushedBroker(2)
     waiting = [broker.append(0), broker.append(0), broker.append(1)]
     assert broker.syncs.begun == 2
@@ -162,7 +162,7 @@ def test_of_n_messages_at_most_n_minus_1_are_acknowledged_unsynced() -> None:
 # Visibility
 
 
-def test_f5_nobody_but_followers_sees_what_is_not_synced() -> None:
+def test_f5_only_followers_can_read_unsynced_records() -> None:
     broker = FlushedBroker(replicas=[1, 2], isr=[1])
     broker.append(acks=1)
     assert shown(broker) == 0
@@ -207,7 +207,7 @@ def test_f29_f37_a_parked_fetch_of_a_session_wakes_when_the_sync_has_ended() -> 
     parked[0].release()
 
 
-def test_acks_all_waits_for_sync_and_replicas_and_its_time_begins_behind_the_sync() -> None:
+def test_acks_all_waits_for_sync_and_replicas_and_its_timeout_starts_after_the_sync() -> None:
     broker = FlushedBroker(replicas=[1, 2])
     outcomes = broker.append(acks=-1, timeout_ms=100)
     broker.pass_ms(5_000)
@@ -231,7 +231,7 @@ def test_a_follower_that_is_quicker_than_the_disk_does_not_move_the_high_waterma
     assert code(outcomes) is ErrorCode.NONE
 
 
-def test_f17_a_transactions_end_is_seen_when_its_marker_is_synced() -> None:
+def test_f17_a_transactions_end_is_visible_when_its_marker_is_synced() -> None:
     broker = FlushedBroker()
     producer: dict[str, Any] = {"producer_id": 7, "producer_epoch": 0}
     broker.append(records=batch(is_transactional=True, base_sequence=0, **producer))
@@ -263,7 +263,7 @@ def test_p4_a_duplicate_waits_for_the_sync_of_the_first(acks: int) -> None:
     assert code(broker.append(records=records, acks=acks, settle=False)) is ErrorCode.NONE
 
 
-def test_p4_a_duplicate_of_what_was_never_synced_is_synced_first() -> None:
+def test_p4_a_duplicate_of_an_unsynced_batch_waits_for_a_sync() -> None:
     broker = FlushedBroker(config=LogConfig())
     records = batch(2, producer_id=7, producer_epoch=0, base_sequence=0)
     assert code(broker.append(records=records)) is ErrorCode.NONE
@@ -303,10 +303,10 @@ def test_a_sync_that_cannot_begin_acknowledges_nothing() -> None:
     assert code(outcomes) is ErrorCode.KAFKA_STORAGE_ERROR
 
 
-# Meanwhile
+# Changes during a sync
 
 
-def test_a_partition_deleted_meanwhile_is_told_and_its_files_are_let_go() -> None:
+def test_deleting_a_partition_during_a_sync_fails_the_append_and_releases_its_files() -> None:
     broker = FlushedBroker()
     log = broker.partition().log
     outcomes = broker.append()
@@ -329,7 +329,7 @@ def test_a_partition_deleted_before_its_sync_began_is_not_opened_again() -> None
     assert log.segments.active._leased is None
 
 
-def test_a_roll_meanwhile_has_the_new_name_and_the_old_indexes_synced_before_the_answer() -> None:
+def test_after_a_roll_the_directory_and_old_indexes_are_synced_before_the_response() -> None:
     broker = FlushedBroker(config=LogConfig(flush_messages=1, segment_bytes=BATCH_BYTES * 2))
     waiting = [broker.append()]
     waiting += [broker.append() for _ in range(4)]
@@ -344,7 +344,7 @@ def test_a_roll_meanwhile_has_the_new_name_and_the_old_indexes_synced_before_the
     assert not broker.partition().log.durability.names_unsynced
 
 
-def test_a_cut_meanwhile_releases_nothing_that_was_written_after_it() -> None:
+def test_a_sync_begun_before_a_truncation_does_not_acknowledge_later_appends() -> None:
     broker = FlushedBroker()
     log = broker.partition().log
     broker.append()
@@ -360,7 +360,7 @@ def test_a_cut_meanwhile_releases_nothing_that_was_written_after_it() -> None:
     assert broker.partition().high_watermark == log.log_end_offset == 1
 
 
-def test_leadership_lost_meanwhile_is_told() -> None:
+def test_losing_leadership_during_a_sync_returns_not_leader_or_follower() -> None:
     broker = FlushedBroker(replicas=[1, 2])
     outcomes = broker.append()
     broker.replay(broker.partition_record(0, leader=2, leader_epoch=1, partition_epoch=1, replicas=[1, 2]))
@@ -368,7 +368,7 @@ def test_leadership_lost_meanwhile_is_told() -> None:
     assert code(outcomes) is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_flush_messages_taken_away_meanwhile_frees_what_waits_with_the_sync_under_way() -> None:
+def test_unsetting_flush_messages_lets_the_sync_in_flight_release_all_appends() -> None:
     broker = FlushedBroker()
     first = broker.append()
     broker.partition().log.config = LogConfig()
@@ -378,7 +378,7 @@ def test_flush_messages_taken_away_meanwhile_frees_what_waits_with_the_sync_unde
     assert code(first) is code(second) is ErrorCode.NONE
 
 
-def test_a_log_that_moved_meanwhile_does_not_suffer_from_the_disk_that_it_left() -> None:
+def test_a_log_moved_during_a_sync_is_unaffected_by_a_failure_of_its_old_disk() -> None:
     broker = FlushedBroker()
     log, disk = broker.partition().log, broker.logs.disk
     outcomes = broker.append()
@@ -395,7 +395,7 @@ def test_a_log_that_moved_meanwhile_does_not_suffer_from_the_disk_that_it_left()
     assert broker.partition().high_watermark == 1
 
 
-def test_a_flush_for_another_reason_frees_what_it_covers() -> None:
+def test_an_unrelated_flush_acknowledges_the_appends_that_it_covers() -> None:
     broker = FlushedBroker()
     outcomes = broker.append()
     broker.partition().log.flush()
@@ -405,7 +405,7 @@ def test_a_flush_for_another_reason_frees_what_it_covers() -> None:
     assert broker.partition().high_watermark == 1
 
 
-def test_names_of_a_flush_under_way_are_not_certain_for_another_one() -> None:
+def test_a_sync_does_not_rely_on_the_directory_syncs_of_an_unfinished_flush() -> None:
     broker = FlushedBroker()
     log = broker.partition().log
     broker.append(settle=False)
@@ -420,7 +420,7 @@ def test_names_of_a_flush_under_way_are_not_certain_for_another_one() -> None:
     slow.release()
 
 
-def test_a_stop_answers_what_waits_after_the_last_sync() -> None:
+def test_shutdown_acknowledges_waiting_appends_after_a_final_sync() -> None:
     broker = FlushedBroker(2)
     waiting = [broker.append(0), broker.append(1, settle=False)]
     broker.group_commit.stop()
@@ -434,7 +434,7 @@ def test_a_stop_answers_what_waits_after_the_last_sync() -> None:
     assert [leased.holders for leased in held] == [1, 1]
 
 
-def test_metadata_deltas_change_nothing_of_what_waits() -> None:
+def test_an_empty_metadata_delta_does_not_complete_waiting_appends() -> None:
     broker = FlushedBroker()
     outcomes = broker.append()
     broker.manager.apply_delta(MetadataDelta(), broker.image)

@@ -1,4 +1,4 @@
-"""`flush.messages` and power loss: what was acknowledged or seen is there, whatever came in between."""
+"""`flush.messages` and power loss: acknowledged or visible records survive, in any order of events."""
 
 import random
 
@@ -17,7 +17,7 @@ from tests.unit.replica.flushed_setup import FlushedBroker, code
 
 
 def reopened(broker: FlushedBroker, number: int = 0) -> Log:
-    """The partition's log as a start after a crash finds it."""
+    """Open the partition's log as startup after a crash does."""
     opening = OpeningLog(
         directory=LogDirectory(broker.logs.disk, "/data"), path=f"/data/{TOPIC}-{number}", topic=TOPIC,
         partition=number, config=LogConfig(), clock=broker.clock, cache=SegmentCache(),
@@ -28,7 +28,7 @@ def reopened(broker: FlushedBroker, number: int = 0) -> Log:
 
 @pytest.mark.parametrize("flush_messages", [1, 4])
 @pytest.mark.parametrize("seed", range(40))
-def test_what_was_acknowledged_survives_a_power_loss_at_once(seed: int, flush_messages: int) -> None:
+def test_acknowledged_records_survive_an_immediate_power_loss(seed: int, flush_messages: int) -> None:
     order = random.Random(seed)
     broker = FlushedBroker(2, config=LogConfig(flush_messages=flush_messages, segment_bytes=BATCH_BYTES * 6))
     sent: list[tuple[int, list[AppendOutcome]]] = []
@@ -56,7 +56,7 @@ def test_what_was_acknowledged_survives_a_power_loss_at_once(seed: int, flush_me
             assert promised <= reopened(broker, number).log_end_offset <= ends[number]
 
 
-def test_the_first_append_is_acknowledged_when_the_names_of_its_files_are_certain() -> None:
+def test_the_first_append_is_acknowledged_only_after_its_directory_entries_are_synced() -> None:
     for seed in range(50):
         broker = FlushedBroker()
         outcomes = broker.append()

@@ -45,7 +45,7 @@ def list_one(broker: Broker, timestamp: int, number: int = 0, **params: Any) -> 
 def answered(
     broker: Broker, params: ListOffsetsParams, *asked: ListOffsetsPartition
 ) -> list[ListOffsetsResult]:
-    """Return the answer, which nothing holds up here."""
+    """Return the results, which are never delayed here."""
     answers: list[list[ListOffsetsResult]] = []
     broker.manager.list_offsets(params, asked, answers.append)
     (results,) = answers
@@ -143,7 +143,7 @@ def delete(broker: Broker, offset: int, topic: str = "events") -> list[list[Dele
     return answers
 
 
-def test_delete_records_with_one_replica_answers_at_once() -> None:
+def test_delete_records_with_one_replica_completes_immediately() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -156,14 +156,14 @@ def test_delete_records_with_one_replica_answers_at_once() -> None:
         assert (refused.error_code, refused.low_watermark) == (ErrorCode.OFFSET_OUT_OF_RANGE, -1)
 
 
-def test_delete_records_is_refused_where_records_are_only_compacted_and_in_internal_topics() -> None:
+def test_delete_records_is_refused_for_compacted_and_internal_topics() -> None:
     broker = Broker(config=LogConfig(cleanup_policy=frozenset({"compact"})))
     assert delete(broker, 0)[0][0].error_code == ErrorCode.POLICY_VIOLATION
     broker.create("__consumer_offsets", bytes(15) + b"\xee", 1)
     assert delete(broker, 0, "__consumer_offsets")[0][0].error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
 
 
-def test_f29_delete_records_waits_for_followers_and_is_woken_by_theirs() -> None:
+def test_f29_delete_records_waits_until_followers_advance_their_log_start() -> None:
     broker = replicated()
     broker.append()
     follow(broker, 1)
@@ -174,7 +174,7 @@ def test_f29_delete_records_waits_for_followers_and_is_woken_by_theirs() -> None
     assert (done.error_code, done.low_watermark) == (NONE, 1)
 
 
-def test_delete_records_times_out_when_a_follower_does_not_follow() -> None:
+def test_delete_records_times_out_when_a_follower_lags() -> None:
     broker = replicated()
     broker.append()
     follow(broker, 1)
@@ -207,7 +207,7 @@ def test_followers_outside_the_isr_do_not_hold_the_high_watermark_back() -> None
     assert partition.may_join_isr(partition.replica_set.followers[3])
 
 
-def test_followers_that_fall_behind_are_named_after_the_lag_time() -> None:
+def test_a_follower_is_out_of_sync_after_the_lag_time() -> None:
     broker = replicated()
     partition = broker.partition()
     broker.append()
@@ -219,7 +219,7 @@ def test_followers_that_fall_behind_are_named_after_the_lag_time() -> None:
     assert partition.out_of_sync_replicas(broker.clock.monotonic_ms(), 1_000) == ()
 
 
-def test_fetches_of_strangers_and_of_an_earlier_life_are_refused() -> None:
+def test_fetches_from_non_replicas_and_with_stale_broker_epochs_are_refused() -> None:
     broker = replicated()
     broker.append()
     (outcome,) = follow(broker, 0, epoch=7)
@@ -243,7 +243,7 @@ def test_an_older_partition_epoch_changes_nothing() -> None:
     assert (partition.leader_id, partition.leader_epoch) == (1, 3)
 
 
-def test_partitions_come_and_go_with_the_metadata() -> None:
+def test_hosted_partitions_follow_the_metadata() -> None:
     broker = Broker(2)
     assert len(broker.manager.partitions) == 2
     broker.replay(broker.partition_record(2), broker.partition_record(3, leader=2, replicas=[2]))
@@ -255,7 +255,7 @@ def test_partitions_come_and_go_with_the_metadata() -> None:
     assert sorted(broker.logs.deleted) == [("events", 0), ("events", 1), ("events", 2)]
 
 
-def test_many_new_partitions_are_opened_over_several_turns() -> None:
+def test_many_new_partitions_are_opened_over_several_iterations() -> None:
     setup = Broker(0)
     opened: list[tuple[bytes, int]] = []
     setup.manager.partitions.on_opened = opened.extend
@@ -273,7 +273,7 @@ def test_many_new_partitions_are_opened_over_several_turns() -> None:
     assert hosted.get(*last).is_leader
 
 
-def test_many_deleted_partitions_go_over_several_turns() -> None:
+def test_many_partitions_are_deleted_over_several_iterations() -> None:
     setup = Broker(0)
     count = 2 * DELETED_PER_TURN + 5
     setup.create("many", OTHER_ID, count)
@@ -287,7 +287,7 @@ def test_many_deleted_partitions_go_over_several_turns() -> None:
     assert setup.logs.deleted == [("many", number) for number in range(count)]
 
 
-def test_a_slow_disk_lets_fewer_partitions_come_and_go_in_a_turn() -> None:
+def test_a_slow_disk_reduces_the_partitions_opened_or_deleted_per_iteration() -> None:
     setup = Broker(0)
     hosted = setup.manager.partitions
     setup.logs.takes_ms = 6
@@ -305,7 +305,7 @@ def test_a_slow_disk_lets_fewer_partitions_come_and_go_in_a_turn() -> None:
     assert len(setup.logs.deleted) == 30
 
 
-def test_a_topic_that_is_made_again_finds_no_log_of_the_old_one() -> None:
+def test_a_recreated_topic_does_not_reuse_the_old_logs() -> None:
     setup = Broker(0)
     count = 2 * DELETED_PER_TURN
     setup.create("many", OTHER_ID, count)
@@ -318,7 +318,7 @@ def test_a_topic_that_is_made_again_finds_no_log_of_the_old_one() -> None:
     assert not setup.logs.aside
 
 
-def test_a_stop_takes_away_what_waits_for_it() -> None:
+def test_shutdown_finishes_pending_partition_deletions() -> None:
     setup = Broker(0)
     setup.create("many", OTHER_ID, DELETED_PER_TURN + 1)
     setup.settle()
@@ -327,7 +327,7 @@ def test_a_stop_takes_away_what_waits_for_it() -> None:
     assert len(setup.logs.deleted) == DELETED_PER_TURN + 1
 
 
-def test_what_is_deleted_or_changed_before_its_turn_is_not_opened_then() -> None:
+def test_a_partition_changed_or_deleted_while_queued_is_not_opened_from_the_queue() -> None:
     setup = Broker(0)
     setup.create("many", OTHER_ID, 2 * OPENED_PER_TURN)
     last = 2 * OPENED_PER_TURN - 1
@@ -341,7 +341,7 @@ def test_what_is_deleted_or_changed_before_its_turn_is_not_opened_then() -> None
     assert kept not in setup.manager.partitions.by_name.values()
 
 
-def test_start_opens_what_the_image_holds_and_takes_checkpointed_high_watermarks() -> None:
+def test_startup_opens_the_images_partitions_and_checkpoints_their_high_watermarks() -> None:
     broker = Broker(0)
     delta = MetadataDelta()
     for record in (messages.TopicRecord(name="events", topic_id=TOPIC_ID), broker.partition_record(0)):
@@ -353,7 +353,7 @@ def test_start_opens_what_the_image_holds_and_takes_checkpointed_high_watermarks
     assert broker.logs.checkpointed == [{("events", 0): 1}]
 
 
-def test_start_sets_logs_aside_that_the_metadata_does_not_know() -> None:
+def test_startup_quarantines_logs_that_are_not_in_the_metadata() -> None:
     broker = Broker(0)
     for topic, topic_id in (("events", bytes(15) + b"\xaa"), ("gone", bytes(15) + b"\xbb")):
         broker.logs.get_or_create(topic, 0, topic_id, LogConfig()).append([batch()], leader_epoch=0)
@@ -367,7 +367,7 @@ def test_start_sets_logs_aside_that_the_metadata_does_not_know() -> None:
     )
 
 
-def test_start_goes_on_with_a_deletion_in_which_the_last_run_was_killed() -> None:
+def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
     broker = Broker(0)
     gone, unknown = bytes(15) + b"\xaa", bytes(15) + b"\xbb"
     for topic, topic_id in (("events", gone), ("gone", gone), ("unknown", unknown)):
@@ -398,7 +398,7 @@ def test_a_log_that_cannot_be_deleted_does_not_stop_the_others() -> None:
     assert len(broker.manager.partitions) == 0
 
 
-def test_retention_asks_for_the_high_watermark() -> None:
+def test_the_high_watermark_for_retention_is_none_for_an_unknown_partition() -> None:
     broker = replicated()
     broker.append()
     assert broker.manager.partitions.high_watermark(("events", 0)) == 0
@@ -416,7 +416,7 @@ def test_a_partition_whose_log_cannot_be_opened_is_offline_and_not_unknown() -> 
     assert broker.logs.checkpointed == [{}]
 
 
-def test_a_state_is_left_only_as_the_table_says() -> None:
+def test_only_transitions_in_the_state_table_are_allowed() -> None:
     partition = Broker().partition()
     partition.become(PartitionState.OFFLINE)
     with pytest.raises(AssertionError):

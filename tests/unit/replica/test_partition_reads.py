@@ -1,4 +1,4 @@
-"""Reads of the leader: order of checks, bounds, limits, diverging histories (F4-F7, F10-F17)."""
+"""Reads on the leader: order of checks, bounds, limits and diverging epochs (F4-F7, F10-F17)."""
 
 from typing import Any
 
@@ -45,7 +45,7 @@ def size(result: FetchPartitionResult) -> int:
     return 0 if result.records is None else result.records.length
 
 
-def test_f1_replica_ids_tell_consumers_from_followers() -> None:
+def test_f1_replica_ids_distinguish_consumers_from_followers() -> None:
     assert fetch_params().fetch_only_leader is False
     assert fetch_params(client_metadata=None).fetch_only_leader is True
     assert fetch_params(replica_id=2, client_metadata=None).is_from_follower
@@ -59,7 +59,7 @@ def test_f1_replica_ids_tell_consumers_from_followers() -> None:
         assert fetch_isolation(consumer, 1) is FetchIsolation.TXN_COMMITTED
 
 
-def test_f4_the_broker_and_the_quota_bound_what_a_consumer_asks_for() -> None:
+def test_f4_fetch_max_bytes_and_the_quota_cap_the_requested_limits() -> None:
     assert bounded_limits(100 << 20, 1, 55 << 20) == (55 << 20, 1)
     assert bounded_limits(1 << 20, 2 << 20, 55 << 20) == (1 << 20, 1 << 20)
     assert bounded_limits(1 << 20, 2 << 20, 55 << 20, quota_bytes=4096) == (4096, 4096)
@@ -122,7 +122,7 @@ def test_f7_a_partition_that_cannot_fit_one_batch_returns_nothing() -> None:
     assert outcome.records_bytes == BATCH_BYTES
 
 
-def test_f21_behind_a_whole_batch_the_limit_may_split_one() -> None:
+def test_f21_the_limit_may_split_a_batch_after_the_first() -> None:
     broker = Broker()
     broker.append(0)
     broker.append(0)
@@ -130,7 +130,7 @@ def test_f21_behind_a_whole_batch_the_limit_may_split_one() -> None:
     assert [size(r) for r in outcome.results] == [BATCH_BYTES + 10]  # clients drop the split batch
 
 
-def test_f9_f10_lookup_comes_first_then_the_topic_id_then_the_epoch_then_the_offset() -> None:
+def test_f9_f10_checks_run_in_the_order_lookup_topic_id_epoch_offset() -> None:
     broker = Broker()
     unknown = read_now(broker, ask(99, 7, topic_id=OTHER_ID, current_leader_epoch=9))
     assert unknown.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -147,7 +147,7 @@ def test_f9_f10_lookup_comes_first_then_the_topic_id_then_the_epoch_then_the_off
     assert offline.error_code == ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def test_f10_a_partition_of_other_brokers_is_not_unknown() -> None:
+def test_f10_a_partition_on_other_brokers_returns_not_leader_or_follower() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, leader=2, leader_epoch=5, replicas=[2, 3])
     result = read_now(broker, ask(0))
@@ -155,7 +155,7 @@ def test_f10_a_partition_of_other_brokers_is_not_unknown() -> None:
     assert (result.leader_id, result.leader_epoch) == (2, 5)
 
 
-def test_f10_a_preferred_replica_is_named_before_the_epoch_is_looked_at_and_nothing_is_read() -> None:
+def test_f10_a_preferred_replica_is_returned_without_records_but_a_wrong_epoch_still_fails() -> None:
     broker = Broker(
         1, select_replica=lambda client, partition, offset: 3 if client.rack_id == "far" else None
     )
@@ -172,7 +172,7 @@ def test_f10_a_preferred_replica_is_named_before_the_epoch_is_looked_at_and_noth
     assert fenced.error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
 
 
-def test_f10_f11_leader_epochs_older_newer_and_absent_and_before_leadership() -> None:
+def test_f10_f11_the_leader_epoch_is_checked_before_leadership() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, leader=2, leader_epoch=5, replicas=[1, 2])
     codes = {
@@ -194,7 +194,7 @@ def test_f12_old_consumers_must_hit_the_leader_and_newer_ones_may_read_a_followe
     assert read_now(broker, ask(0), client_metadata=None).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_f13_the_offsets_told_are_those_of_before_the_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f13_the_returned_offsets_are_captured_before_the_read(monkeypatch: pytest.MonkeyPatch) -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -217,7 +217,7 @@ def test_f13_the_offsets_told_are_those_of_before_the_read(monkeypatch: pytest.M
     assert (result.high_watermark, result.last_stable_offset, result.log_start_offset) == (5, 4, 1)
 
 
-def test_f14_out_of_range_is_answered_at_once_with_offsets_of_minus_one() -> None:
+def test_f14_out_of_range_completes_immediately_with_offsets_of_minus_one() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -261,7 +261,9 @@ def test_f14_at_the_bound_and_between_bound_and_log_end_is_empty_without_an_erro
         ((ask(7, last_fetched_epoch=0),), {}, FetchReason.DIVERGING_EPOCH),
     ],
 )
-def test_f15_answered_at_once(asked: tuple[object, ...], params: dict[str, int], reason: FetchReason) -> None:
+def test_f15_conditions_that_complete_a_fetch_immediately(
+    asked: tuple[object, ...], params: dict[str, int], reason: FetchReason
+) -> None:
     broker = Broker(2)
     broker.append(1)
     params.setdefault("max_wait_ms", 500)
@@ -269,7 +271,7 @@ def test_f15_answered_at_once(asked: tuple[object, ...], params: dict[str, int],
     assert broker.parked == 0
 
 
-def test_f15_otherwise_it_waits() -> None:
+def test_f15_a_fetch_below_min_bytes_is_parked() -> None:
     broker = Broker(2)
     broker.append(1)
     assert broker.fetch(ask(0), ask(0, 1), min_bytes=BATCH_BYTES + 1) == []
@@ -291,7 +293,7 @@ def diverged() -> Broker:
     [
         (0, 3, None),
         (0, 4, (0, 3)),  # epoch 0 ended before that
-        (1, 3, (0, 3)),  # we know no epoch 1: the largest below it
+        (1, 3, (0, 3)),  # the log has no epoch 1: the largest below it
         (3, 5, None),
         (3, 6, (3, 5)),
         (4, 5, (3, 5)),
@@ -313,7 +315,7 @@ def test_f16_diverging_epochs(last_epoch: int, offset: int, diverging: tuple[int
         assert result.high_watermark == 6
 
 
-def test_f16_undetermined_ends_and_offsets_below_the_log_start_are_out_of_range() -> None:
+def test_f16_an_unknown_epoch_end_and_an_offset_below_the_log_start_are_out_of_range() -> None:
     broker = diverged()
     assert read_now(broker, ask(3, last_fetched_epoch=9)).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
     broker.partition().delete_records(4)
@@ -326,14 +328,14 @@ def test_f20_a_high_watermark_from_the_checkpoint_gets_its_position_before_readi
     log = broker.logs.get_or_create("events", 0, TOPIC_ID, LogConfig())
     for _ in range(4):
         log.append([batch()], leader_epoch=0)
-    # This broker follows, so nothing but the checkpoint tells the high watermark.
+    # This broker is a follower, so the high watermark comes only from the checkpoint.
     broker.create("events", TOPIC_ID, 1, leader=2, replicas=[1, 2])
     result = read_now(broker, ask(0))
     assert result.high_watermark == 2
     assert size(result) == 2 * BATCH_BYTES
 
 
-def test_a_checkpointed_high_watermark_is_brought_into_the_range_of_the_log() -> None:
+def test_a_checkpointed_high_watermark_is_clamped_to_the_log() -> None:
     for checkpointed, expected in ((99, 4), (0, 1), (3, 3)):
         broker = Broker(0)
         broker.logs.high_watermarks["events", 0] = checkpointed
@@ -345,7 +347,7 @@ def test_a_checkpointed_high_watermark_is_brought_into_the_range_of_the_log() ->
         assert broker.partition().high_watermark == expected
 
 
-def test_f22_an_answer_that_nobody_sends_gives_its_slices_back() -> None:
+def test_f22_releasing_an_unsent_outcome_releases_its_slices_once() -> None:
     broker = Broker(2)
     broker.append(0)
     broker.append(1)
@@ -357,7 +359,7 @@ def test_f22_an_answer_that_nobody_sends_gives_its_slices_back() -> None:
     assert [one.holders for one in leased] == [1, 1]
 
 
-def test_f22_slices_read_before_a_fault_are_given_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f22_slices_read_before_an_internal_error_are_released(monkeypatch: pytest.MonkeyPatch) -> None:
     broker = Broker(2)
     broker.append(0)
     broker.append(1)

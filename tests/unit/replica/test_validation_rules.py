@@ -1,4 +1,4 @@
-"""What a log configuration asks of produced records."""
+"""The validation rules that a log config sets for produced records."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A machine on which a simulated broker comes and goes, and one client that asks it."""
+"""A simulated machine whose broker can be started and stopped, and one client of it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.power_loss.machine import ROOT, Machine, SimulatedBroker, SimulatedCo
 
 
 class SimulatedLife:
-    """Start, ask, stop or kill; within `simulated_parts(life.machine)`.
+    """Start, stop or kill a broker and send it requests; use within `simulated_parts(life.machine)`.
 
     Args:
         settings: of the broker, besides those that a simulation needs.
@@ -39,7 +39,7 @@ class SimulatedLife:
         return broker
 
     def ask(self, broker: SimulatedBroker, request: Any, version: int, *, until_settled: bool = True) -> Any:
-        """Return the answer to a request."""
+        """Send a request and return its response."""
         answers: list[Any] = []
         SimulatedConnection("client").ask(broker.dispatcher, request, version, 1, answers.append)
         if until_settled:

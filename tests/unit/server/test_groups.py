@@ -1,4 +1,4 @@
-"""The configuration of a group: the broker's, with what the group sets itself over it."""
+"""A group's configuration: the broker's defaults with the group's overrides."""
 
 from barnabas.config.settings import load_settings
 from barnabas.metadata.image import MetadataDelta, MetadataImage
@@ -16,7 +16,7 @@ def set_config(image: MetadataImage, configs: GroupConfigs, name: str, value: st
     configs.metadata_changed(delta, image)
 
 
-def test_what_a_group_sets_holds_for_it_alone_and_at_once() -> None:
+def test_an_override_applies_immediately_and_only_to_its_group() -> None:
     image = MetadataImage()
     configs = GroupConfigs(load_settings, image)
     set_config(image, configs, "consumer.session.timeout.ms", "50000")
@@ -32,7 +32,7 @@ def test_what_a_group_sets_holds_for_it_alone_and_at_once() -> None:
     assert configs.of("g").consumer_heartbeat_interval_ms == 7000
 
 
-def test_limits_that_became_narrower_hold_for_what_was_set_before() -> None:
+def test_existing_overrides_are_clamped_to_the_brokers_limits() -> None:
     image = MetadataImage()
     configs = GroupConfigs(
         lambda: load_settings(overrides=["group.consumer.max.session.timeout.ms=47000"]), image

@@ -1,4 +1,4 @@
-"""A broker that is killed while it deletes a topic of many partitions goes on with that when it starts."""
+"""A broker killed while deleting a topic of many partitions resumes the deletion at startup."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.unit.server.simulated_life import SimulatedLife
 PARTITIONS = DELETED_PER_TURN + 50
 
 
-def test_a_deletion_that_was_cut_short_by_a_kill_is_finished_by_the_next_start() -> None:
+def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
     life = SimulatedLife({"log.segment.delete.delay.ms": "0"})
     with simulated_parts(life.machine):
         broker = life.start()
@@ -31,14 +31,14 @@ def test_a_deletion_that_was_cut_short_by_a_kill_is_finished_by_the_next_start()
         assert left == []
 
 
-def test_what_a_deletion_has_left_whose_record_a_snapshot_replaced_is_set_aside_for_good() -> None:
-    """As Apache Kafka does with logs that its image does not know: renamed, and never deleted by itself."""
+def test_a_leftover_log_whose_deletion_record_was_snapshotted_away_becomes_a_stray() -> None:
+    """As in Apache Kafka, a log that is not in the image is renamed and never deleted automatically."""
     life = SimulatedLife({"log.segment.delete.delay.ms": "0"})
     life.machine.metadata_snapshot_bytes = 1
     with simulated_parts(life.machine):
         broker = life.start()
         topic_id = life.create(broker, "t", PARTITIONS)
-        last = PARTITIONS - 1  # the loop has not come to it when the broker is killed
+        last = PARTITIONS - 1  # not yet deleted when the broker is killed
         life.produce(broker, topic_id, last, batch())
         request = m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name="t")])
         assert life.ask(broker, request, 6, until_settled=False).responses[0].error_code == 0

@@ -1,4 +1,4 @@
-"""Whose fault a slice's failure is (F43): reading it again decides."""
+"""After a slice fails to send, reading it again decides whether the disk has failed (F43)."""
 
 import errno
 from collections.abc import Callable
@@ -15,7 +15,7 @@ CONTENT = bytes(3 * PIECE_BYTES)
 
 
 class Scene:
-    """A directory, a slice of a file in it, and a thread that works when told to."""
+    """A directory, a slice of a file in it, and a worker thread that the test runs."""
 
     def __init__(self, path: str = "/logs/t-0/0.log") -> None:
         self.directory = LogDirectory(OsDisk(), "/logs")
@@ -41,7 +41,7 @@ class Scene:
 EIO = OSError(errno.EIO, "Input/output error")
 
 
-def test_f43_a_range_that_reads_well_leaves_the_directory_online() -> None:
+def test_f43_a_readable_range_leaves_the_directory_online() -> None:
     scene = Scene()
     scene.errors.failed(scene.slice, EIO)
     scene.slice.release()
@@ -62,7 +62,7 @@ def test_f43_a_range_that_cannot_be_read_takes_the_directory_offline() -> None:
     assert len(scene.given) == 1, "an offline directory is not asked again"
 
 
-def test_f43_a_file_that_was_cut_is_no_failure_of_the_disk() -> None:
+def test_f43_a_truncated_file_is_not_a_disk_failure() -> None:
     scene = Scene()
     scene.file.content = CONTENT[:1000]
     scene.errors.failed(scene.slice, EIO)
@@ -70,7 +70,7 @@ def test_f43_a_file_that_was_cut_is_no_failure_of_the_disk() -> None:
     assert scene.directory.online
 
 
-def test_many_consumers_of_one_range_have_it_read_once() -> None:
+def test_repeated_failures_of_one_range_cause_one_reread() -> None:
     scene = Scene()
     for _ in range(5):
         scene.errors.failed(scene.slice, EIO)
@@ -78,7 +78,7 @@ def test_many_consumers_of_one_range_have_it_read_once() -> None:
 
 
 @pytest.mark.parametrize("path", ["/elsewhere/t-0/0.log", "/logs-2/t-0/0.log"])
-def test_a_file_of_no_log_directory_is_nobodys_fault(path: str) -> None:
+def test_a_file_outside_the_log_directories_is_not_reread(path: str) -> None:
     scene = Scene(path)
     scene.errors.failed(scene.slice, EIO)
     assert scene.given == []

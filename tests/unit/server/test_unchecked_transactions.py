@@ -1,4 +1,4 @@
-"""A stop right after a start that was not clean: what that start had to look for, the next one looks for."""
+"""If a shutdown interrupts the check for hanging transactions after a crash, the next startup repeats it."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ STATE_LOG = f"{ROOT}/__transaction_state-0/00000000000000000000.log"
 
 
 class Life(SimulatedLife):
-    """A machine whose broker comes and goes."""
+    """A simulated broker with one `__transaction_state` partition."""
 
     def __init__(self) -> None:
         super().__init__({"transaction.state.log.num.partitions": "1"})
 
     def hang_a_transaction(self) -> None:
-        """Leave records of a transaction in a log, and nothing in `__transaction_state`, by a kill."""
+        """Kill the broker, leaving a transaction's records in a log and nothing in `__transaction_state`."""
         broker = self.start()
         topic_id = self.create(broker, "t", 1)
         self.ask(broker, m.FindCoordinatorRequest(key_type=1, coordinator_keys=["id"]), 4)
@@ -56,7 +56,7 @@ def life() -> Any:
         yield life
 
 
-def test_a_hanging_transaction_is_aborted_by_the_start_after_a_stop_that_came_too_early(life: Life) -> None:
+def test_a_hanging_transaction_is_aborted_at_the_startup_after_an_early_shutdown(life: Life) -> None:
     for _ in range(2):
         broker = life.start(until_settled=False)
         assert broker.stop_at_once()
@@ -67,14 +67,16 @@ def test_a_hanging_transaction_is_aborted_by_the_start_after_a_stop_that_came_to
     assert not life.has_note()
 
 
-def test_a_stop_that_comes_later_leaves_no_note(life: Life) -> None:
+def test_a_shutdown_after_the_check_leaves_no_marker_file(life: Life) -> None:
     broker = life.start()
     assert not life.is_hanging(broker)
     assert broker.stop_cleanly()
     assert not life.has_note()
 
 
-def test_the_note_lives_on_while_ids_cannot_be_loaded(life: Life, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_marker_file_is_kept_while_transactional_ids_cannot_be_loaded(
+    life: Life, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(
         "barnabas.coordinator.runtime.runtime.CoordinatorRuntime.has_all", property(lambda _: False)
     )

@@ -21,7 +21,7 @@ def disk_and_root(
     return MemoryDisk(), ""
 
 
-def test_both_disks_do_the_same(disk_and_root: tuple[Disk, str]) -> None:
+def test_the_memory_disk_behaves_like_the_os_disk(disk_and_root: tuple[Disk, str]) -> None:
     disk, root = disk_and_root
     disk.make_dirs(f"{root}/a/b")
     file = disk.open(f"{root}/a/f", create=True)
@@ -111,7 +111,7 @@ def test_a_killed_process_loses_nothing_but_its_open_files() -> None:
     assert disk.lock("/d/.lock") is not None
 
 
-def test_a_volume_is_synced_whole() -> None:
+def test_sync_volume_makes_all_files_durable() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/a/b")
     lock = disk.open("/a/lock", create=True)
@@ -130,7 +130,7 @@ def test_a_volume_is_synced_whole() -> None:
 @pytest.mark.parametrize(
     ("release", "has_call", "is_synced"), [("5.8", True, True), ("5.7", True, False), ("5.8", False, False)]
 )
-def test_the_systems_volume_is_synced_or_says_that_it_cannot(
+def test_sync_volume_uses_syncfs_only_where_it_is_supported(
     tmp_path, monkeypatch, release, has_call, is_synced
 ) -> None:
     file, synced = OsDisk().open(str(tmp_path / "f"), create=True), []
@@ -149,5 +149,5 @@ def test_the_systems_volume_is_synced_or_says_that_it_cannot(
     ("release", "version"),
     [("6.18.44-fc", (6, 18)), ("5.8-rc1", (5, 8)), ("4.4.0", (4, 4)), ("", (0, 0)), ("weird", (0, 0))],
 )
-def test_kernels_are_told_apart_by_their_release(release: str, version: tuple[int, int]) -> None:
+def test_the_kernel_version_is_parsed_from_its_release(release: str, version: tuple[int, int]) -> None:
     assert kernel_version(release) == version

@@ -41,7 +41,7 @@ CODECS = list(Codec)
 
 
 class Validated(NamedTuple):
-    """What validation gives back, with the header's fields named."""
+    """The result of validation, with named header fields."""
 
     header: BatchHeader
     parts: tuple[memoryview, ...]
@@ -81,7 +81,7 @@ def written(validated: Validated, base_offset: int = 0, epoch: int = 0) -> bytes
 
 
 def changed(batch: bytes, **changes: int) -> bytes:
-    """The batch with header fields changed, and its checksum right unless it is one of them."""
+    """The batch with changed header fields, and a recomputed checksum unless `crc` is one of them."""
     header = parse_header(batch)._replace(**changes)
     head = HEADER.pack(*header)
     if "crc" not in changes:
@@ -101,7 +101,7 @@ GOOD = build(golden_records())
 
 
 @pytest.mark.parametrize("codec", CODECS)
-def test_p3_a_good_batch_goes_through_in_place(codec: Codec) -> None:
+def test_p3_a_valid_batch_is_accepted_without_a_copy(codec: Codec) -> None:
     frame = bytearray(
         b"frame" + build(golden_records(), codec, producer_id=5, producer_epoch=1, base_sequence=7)
     )
@@ -155,7 +155,7 @@ def test_p3_log_append_time_is_stamped(codec: Codec) -> None:
     assert {record.timestamp for record in parse_records(stored, 0, header)} == {NOW_MS}
 
 
-def test_p3_the_log_append_time_bit_is_not_for_clients() -> None:
+def test_p3_a_clients_log_append_time_bit_is_refused_or_cleared() -> None:
     batch = build(golden_records(), log_append_time_ms=NOW_MS)
     assert refused(batch, APPEND_TIME) is ErrorCode.INVALID_TIMESTAMP
     _, parts = validate_produced_records(batch, RULES, api_version=9, now_ms=NOW_MS)
@@ -168,11 +168,11 @@ def test_p2_exactly_one_whole_batch(records: bytes | None) -> None:
 
 
 @pytest.mark.parametrize("tail", [b"12345", GOOD[:-1], GOOD[:17]])
-def test_p2_a_cut_batch_behind_the_first_is_dropped(tail: bytes) -> None:
+def test_p2_a_truncated_batch_after_the_first_is_dropped(tail: bytes) -> None:
     assert written(validate(GOOD + tail))[16:] == GOOD[16:]
 
 
-def test_p2_zeros_behind_the_batch_are_corrupt() -> None:
+def test_p2_zeros_after_the_batch_are_corrupt() -> None:
     assert refused(GOOD + bytes(20)) is ErrorCode.CORRUPT_MESSAGE
 
 
@@ -257,7 +257,7 @@ def test_p2_a_bad_timestamp_outranks_a_missing_key() -> None:
     assert [error.batch_index for error in caught.value.record_errors] == [0, 1]
 
 
-def test_records_without_timestamp_pass_and_leave_none() -> None:
+def test_records_without_timestamps_are_accepted_with_max_timestamp_minus_1() -> None:
     rules = ValidationRules(timestamp_before_max_ms=1000)
     validated = validate(build([Record(i, -1, b"k", b"v") for i in range(40)]), rules)
     assert validated.header.max_timestamp == -1
@@ -288,7 +288,7 @@ def test_p2_zstd_needs_version_7(version: int) -> None:
 
 
 @pytest.mark.parametrize("codec", CODECS)
-def test_p2_records_are_checked_inside(codec: Codec) -> None:
+def test_p2_the_records_inside_a_batch_are_validated(codec: Codec) -> None:
     section = b"".join(encode_record(0, i, b"k", b"v") for i in range(5))
     assert validate(with_section(section, 5, codec))
     for wrong in (4, 6):
@@ -324,7 +324,7 @@ def test_p3_the_topics_compression_type_wins(source: Codec, target: Codec) -> No
     assert (len(validated.parts) == 1) == (source is target)
 
 
-def test_p3_what_recompression_makes_too_large_is_refused() -> None:
+def test_p3_a_batch_that_is_too_large_after_recompression_is_refused() -> None:
     batch = build([Record(0, NOW_MS, None, bytes(10_000))], Codec.GZIP)
     rules = ValidationRules(codec=Codec.NONE, max_message_bytes=5000)
     assert refused(batch, rules) is ErrorCode.MESSAGE_TOO_LARGE

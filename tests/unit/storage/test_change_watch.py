@@ -1,4 +1,4 @@
-"""A log tells its watchers of every change that a read may notice, once (F37)."""
+"""A log notifies its watchers once of any change that a read could see (F37)."""
 
 from collections.abc import Callable
 
@@ -41,7 +41,7 @@ CHANGES: dict[str, Callable[[Log], object]] = {
 
 
 @pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
-def test_f37_every_change_of_a_log_is_told_once(change: Callable[[Log], object]) -> None:
+def test_f37_every_kind_of_change_notifies_watchers_once(change: Callable[[Log], object]) -> None:
     log = filled()
     told, other = Told(), Told()
     log.watch.add(told)
@@ -53,7 +53,7 @@ def test_f37_every_change_of_a_log_is_told_once(change: Callable[[Log], object])
     assert told.times == 1
 
 
-def test_what_changes_nothing_is_not_told() -> None:
+def test_a_no_op_does_not_notify_watchers() -> None:
     log, told = filled(), Told()
     log.watch.add(told)
     log.advance_log_start(0)
@@ -63,7 +63,7 @@ def test_what_changes_nothing_is_not_told() -> None:
     assert list(log.watch) == [told]
 
 
-def test_a_watcher_that_left_is_not_told() -> None:
+def test_a_removed_watcher_is_not_notified() -> None:
     watch, told = ChangeWatch(), Told()
     watch.discard(told)
     watch.add(told)

@@ -1,4 +1,4 @@
-"""Files out of the way are unlinked when their time has come, off the loop, few at a time."""
+"""Files scheduled for deletion are unlinked when due, on a worker thread, in bounded batches."""
 
 from collections import deque
 
@@ -26,7 +26,7 @@ class Host:
         done(None)
 
 
-def test_what_is_due_goes_and_the_rest_waits() -> None:
+def test_only_due_files_are_deleted() -> None:
     host = Host()
     host.file("late", 200)
     host.file("early", 100)
@@ -40,7 +40,7 @@ def test_what_is_due_goes_and_the_rest_waits() -> None:
     assert host.deletions.next_deadline_ms() == 200
 
 
-def test_one_batch_is_under_way_and_the_next_follows_by_itself() -> None:
+def test_one_batch_is_in_flight_and_the_next_starts_automatically() -> None:
     host = Host()
     for number in range(2 * PATHS_AT_ONCE + 1):
         host.file(f"{number:03}", number % 2)
@@ -57,7 +57,7 @@ def test_one_batch_is_under_way_and_the_next_follows_by_itself() -> None:
     assert len(host.deletions) == 1
 
 
-def test_thousands_go_inline_without_a_deep_stack() -> None:
+def test_thousands_are_deleted_inline_without_deep_recursion() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/a")
     deletions = PendingDeletions(disk)
@@ -68,7 +68,7 @@ def test_thousands_go_inline_without_a_deep_stack() -> None:
     assert disk.list_dir("/a") == []
 
 
-def test_a_directory_goes_with_all_it_holds() -> None:
+def test_a_directory_is_deleted_recursively() -> None:
     host = Host()
     host.disk.make_dirs("/a/t-0.x-delete/below")
     host.disk.open("/a/t-0.x-delete/file", create=True)
@@ -79,7 +79,7 @@ def test_a_directory_goes_with_all_it_holds() -> None:
     assert host.disk.list_dir("/a") == []
 
 
-def test_what_does_not_go_is_told_and_keeps_nothing_else(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_failed_deletion_is_logged_and_does_not_block_the_others(caplog: pytest.LogCaptureFixture) -> None:
     host = Host()
     for name in ("gone", "stuck", "good"):
         host.file(name, 0)

@@ -1,8 +1,7 @@
-"""F43: a disk that refuses any one operation, of whatever use: its directory goes offline, nothing else
-happens.
+"""F43: when any disk operation fails, its log directory goes offline and nothing else is affected.
 
-A script uses two directories in every way a broker does. It is run once for each operation on the one whose
-disk fails there, with each error a disk may give; what was acknowledged before must be there after a restart.
+A script uses two directories in every way that a broker does. It runs once for each operation on one of them,
+failing that operation with each possible error. Acknowledged records must survive a restart.
 """
 
 import random
@@ -26,7 +25,7 @@ ERRORS = {"EIO": 5, "EACCES": 13, "ENOSPC": 28, "EROFS": 30, "ESTALE": 116}
 
 
 class LookedAtDisk(MemoryDisk):
-    """Tells `on_operation` of look-ups, too."""
+    """Also calls `on_operation` for read-only operations."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> MemoryFile:
         self.operation("open", path)
@@ -65,7 +64,7 @@ class Scene:
     """Logs in /a and /b, and what was acknowledged of each.
 
     Attributes:
-        acknowledged: by log, the offsets behind what was appended.
+        acknowledged: by log, the end offset of the acknowledged appends.
         started: by log, the offset that was acknowledged as its start.
     """
 
@@ -89,7 +88,7 @@ class Scene:
         )  # fmt: skip
 
     def run(self) -> None:
-        """The script. Everything that is refused is refused with KAFKA_STORAGE_ERROR."""
+        """Run the script. The only error allowed is KAFKA_STORAGE_ERROR."""
         manager = self.manager
         manager.registry.retention_high_watermark = lambda key: manager.registry.logs[key].log_end_offset
         for number in range(4):
@@ -145,7 +144,7 @@ class Scene:
         self.manager.registry.delete(topic, number)
 
     def check_after_restart(self) -> None:
-        """Start anew on what a killed broker left; everything acknowledged is there, and goes on."""
+        """Restart after a kill; check that all acknowledged records exist and that appends work."""
         self.disk.crash(random.Random(0), keep_all=True)
         manager = self.make()
         manager.start()
@@ -181,7 +180,7 @@ def operations() -> list[tuple[str, str]]:
 OPERATIONS = operations()
 
 
-def test_the_script_does_all_that_may_fail() -> None:
+def test_the_script_covers_every_kind_of_operation_and_file() -> None:
     wanted = {
         "create",
         "write",
@@ -206,7 +205,7 @@ def test_the_script_does_all_that_may_fail() -> None:
 
 @pytest.mark.parametrize("name", ERRORS)
 @pytest.mark.parametrize("lasting", [True, False], ids=["for-good", "once"])
-def test_f43_whatever_the_disk_refuses_only_its_directory_goes_offline(
+def test_f43_any_failed_operation_takes_only_its_directory_offline(
     name: str, lasting: bool, slow: bool
 ) -> None:
     every = 1 if slow else 8 if name == "EIO" else 40
@@ -243,7 +242,7 @@ def test_f43_whatever_the_disk_refuses_only_its_directory_goes_offline(
 
 
 @pytest.mark.parametrize("replaced", [False, True], ids=["gone", "another"])
-def test_f43_a_directory_that_vanishes_at_any_moment_is_not_made_again(replaced: bool, slow: bool) -> None:
+def test_f43_a_directory_that_vanishes_at_any_moment_is_not_recreated(replaced: bool, slow: bool) -> None:
     for number in range(replaced, len(OPERATIONS), 1 if slow else 11):
         scene = Scene()
         vanish(scene.disk, number, replaced=replaced)
@@ -251,7 +250,7 @@ def test_f43_a_directory_that_vanishes_at_any_moment_is_not_made_again(replaced:
         where = (number, OPERATIONS[number])
         assert [directory.path for directory in scene.failed] == ["/b"], where
         if replaced:
-            # What was being made in that very moment may be there, and nothing else.
+            # Only the entry that was being created at that moment may exist.
             made = OPERATIONS[number][1].removesuffix(".tmp").removeprefix("/b/").partition("/")[0]
             assert set(scene.disk.list_dir("/b")) <= {made}, where
         else:
@@ -275,7 +274,7 @@ def vanish(disk: MemoryDisk, number: int, *, replaced: bool) -> None:
 
 
 @pytest.mark.parametrize("name", ERRORS)
-def test_f43_a_directory_that_fails_while_it_is_loaded_hides_nothing_of_the_other(name: str) -> None:
+def test_f43_a_directory_that_fails_during_loading_does_not_affect_the_other(name: str) -> None:
     loading = 0
 
     def count(what: str, path: str) -> None:

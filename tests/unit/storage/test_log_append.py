@@ -25,7 +25,7 @@ def bases(log: Log) -> list[int]:
 
 
 def lose_power(harness: LogHarness, seed: int) -> None:
-    """Lose, of files only, what was not synced."""
+    """Simulate a power loss that drops unsynced file contents but no directory entries."""
     for path in (harness.path, harness.root, "/"):
         harness.disk.sync_dir(path)
     harness.disk.crash(random.Random(seed))
@@ -71,7 +71,7 @@ def test_the_topic_id_is_durable_before_the_first_record() -> None:
     assert harness.content("partition.metadata") == b"version: 0\ntopic_id: AAECAwQFBgcICQoLDA0ODw"
 
 
-def test_log_append_time_comes_back() -> None:
+def test_an_append_returns_the_log_append_time() -> None:
     log = LogHarness().open()
     info = log.append([batch(2, log_append_time_ms=4711)], leader_epoch=0)
     assert info.log_append_time_ms == 4711
@@ -84,7 +84,7 @@ def test_rolls_when_a_batch_does_not_fit() -> None:
     assert bases(log) == [0, 3, 6]
 
 
-def test_a_preallocated_segment_loses_what_is_left_of_it_when_it_rolls() -> None:
+def test_a_preallocated_segment_is_trimmed_when_it_rolls() -> None:
     harness = LogHarness(config=config(segment_bytes=5 * SIZE - 1, preallocate=True))
     log = harness.open()
     assert harness.content(f"{0:020d}.log") == bytes(5 * SIZE - 1)
@@ -100,7 +100,7 @@ def test_a_preallocated_segment_loses_what_is_left_of_it_when_it_rolls() -> None
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("batches", [0, 1])
-def test_a_clean_stop_cuts_a_preallocated_segment_for_certain(batches: int, seed: int) -> None:
+def test_a_clean_shutdown_durably_trims_a_preallocated_segment(batches: int, seed: int) -> None:
     harness = LogHarness(config=config(segment_bytes=5 * SIZE, preallocate=True))
     log = harness.open()
     for _ in range(batches):
@@ -115,7 +115,7 @@ def test_a_clean_stop_cuts_a_preallocated_segment_for_certain(batches: int, seed
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_segment_that_a_start_would_trust_is_cut_for_certain(seed: int) -> None:
+def test_a_segment_below_the_checkpointed_recovery_point_is_durably_trimmed_on_roll(seed: int) -> None:
     harness = LogHarness(config=config(segment_bytes=5 * SIZE, preallocate=True))
     log = harness.open()
     log.append([batch()], leader_epoch=0)
@@ -173,7 +173,7 @@ def test_rolls_when_the_relative_offset_would_not_fit() -> None:
     assert bases(log) == [0, 2**31]
 
 
-def test_too_large_for_a_segment() -> None:
+def test_a_batch_larger_than_a_segment_is_refused() -> None:
     log = LogHarness(config=config(segment_bytes=SIZE - 1)).open()
     with pytest.raises(ApiError) as raised:
         log.append([batch()], leader_epoch=0)
@@ -181,7 +181,7 @@ def test_too_large_for_a_segment() -> None:
     assert log.log_end_offset == 0
 
 
-def test_a_follower_keeps_offsets_and_epochs_and_refuses_damage() -> None:
+def test_a_follower_append_keeps_offsets_and_epochs_and_refuses_corrupt_batches() -> None:
     log = LogHarness().open()
     first = batch(2, base_offset=0, partition_leader_epoch=1)
     second = batch(1, base_offset=2, partition_leader_epoch=3)
@@ -203,7 +203,7 @@ def test_a_follower_keeps_offsets_and_epochs_and_refuses_damage() -> None:
 
 
 @pytest.mark.parametrize("message", ["no space left", "input/output error"])
-def test_a_disk_that_refuses_takes_the_directory_offline_and_leaves_no_half_batch(message: str) -> None:
+def test_a_failed_write_takes_the_directory_offline_and_leaves_no_partial_batch(message: str) -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)
@@ -224,7 +224,7 @@ def test_a_disk_that_refuses_takes_the_directory_offline_and_leaves_no_half_batc
     assert len(harness.content(f"{0:020d}.log")) == SIZE
 
 
-def test_flush_messages_is_kept() -> None:
+def test_flush_messages_syncs_after_every_n_records() -> None:
     harness = LogHarness(config=config(flush_messages=3))
     log = harness.open()
     points = []
@@ -257,7 +257,7 @@ def test_the_recovery_point_never_exceeds_what_was_synced() -> None:
     assert log.recovery_point == 7
 
 
-def test_a_flush_that_was_overtaken_by_a_truncation_moves_nothing() -> None:
+def test_a_flush_begun_before_a_truncation_does_not_advance_the_recovery_point() -> None:
     log = LogHarness().open()
     for _ in range(5):
         log.append([batch()], leader_epoch=0)
@@ -271,7 +271,7 @@ def test_a_flush_that_was_overtaken_by_a_truncation_moves_nothing() -> None:
     assert log.recovery_point == 0
 
 
-def test_truncation_drops_a_batch_that_reaches_across_and_lowers_the_recovery_point() -> None:
+def test_truncation_drops_a_straddling_batch_and_lowers_the_recovery_point() -> None:
     log = LogHarness(config=config(segment_bytes=2 * len(batch(4)))).open()
     lowered: list[int] = []
     log.durability.on_lowered = lambda: lowered.append(log.recovery_point)
@@ -287,7 +287,7 @@ def test_truncation_drops_a_batch_that_reaches_across_and_lowers_the_recovery_po
     assert log.log_end_offset == 16
 
 
-def test_truncate_fully_starts_over_where_it_is_told() -> None:
+def test_truncate_fully_restarts_the_log_at_the_given_offset() -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch(4)], leader_epoch=0)
@@ -297,7 +297,7 @@ def test_truncate_fully_starts_over_where_it_is_told() -> None:
     assert log.leader_epochs.entries == [(3, 100)]
 
 
-def test_delete_records_moves_the_start_and_takes_whole_segments() -> None:
+def test_delete_records_advances_the_log_start_and_deletes_whole_segments() -> None:
     harness = LogHarness(config=config(segment_bytes=2 * SIZE))
     log = harness.open()
     for _ in range(7):
@@ -326,7 +326,7 @@ def transactional(producer_id: int, sequence: int = 0, count: int = 1) -> bytes:
     )
 
 
-def test_an_abort_is_written_to_the_index_with_the_stable_offset_behind_it() -> None:
+def test_an_abort_is_indexed_with_the_last_stable_offset_after_it() -> None:
     harness = LogHarness()
     log = harness.open()
     for producer_id in (1, 2):

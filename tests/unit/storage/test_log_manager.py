@@ -63,7 +63,7 @@ class Machine:
         self.disk.on_operation = refuse
 
 
-def test_a_clean_stop_leaves_what_kafka_leaves() -> None:
+def test_a_clean_shutdown_writes_the_same_files_as_kafka() -> None:
     machine = Machine()
     manager = machine.start()
     log = machine.log(manager, batches=7)
@@ -79,7 +79,7 @@ def test_a_clean_stop_leaves_what_kafka_leaves() -> None:
     assert machine.text("/a/replication-offset-checkpoint") == "0\n1\nt 0 6\n"
 
 
-def test_the_marker_is_gone_before_anything_is_loaded_and_the_state_is_back() -> None:
+def test_startup_removes_the_clean_shutdown_marker_and_restores_the_state() -> None:
     machine = Machine()
     manager = machine.start()
     machine.log(manager, batches=7).delete_records(4, 7)
@@ -101,7 +101,7 @@ def test_a_directory_is_used_by_one_process_only() -> None:
     machine.start()
 
 
-def test_new_logs_go_where_the_fewest_are() -> None:
+def test_new_logs_go_to_the_directory_with_the_fewest() -> None:
     machine = Machine("/a", "/b", "/c")
     manager = machine.start()
     for partition in range(7):
@@ -130,7 +130,7 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
     assert not [name for name in machine.disk.list_dir("/a") if name.endswith("-delete")]
 
 
-def test_few_deleted_logs_are_remembered_and_none_passes_on_its_checkpoint(monkeypatch) -> None:
+def test_stale_log_names_are_bounded_and_a_recreated_log_inherits_no_checkpoint(monkeypatch) -> None:
     monkeypatch.setattr("barnabas.storage.log_registry.STALE_NAMES_MAX", 3)
     machine = Machine()
     manager = machine.start()
@@ -145,7 +145,7 @@ def test_few_deleted_logs_are_remembered_and_none_passes_on_its_checkpoint(monke
     assert "t 9 7" not in machine.text("/a/recovery-point-offset-checkpoint")
 
 
-def test_what_is_no_partition_is_left_alone_and_half_deleted_logs_go() -> None:
+def test_startup_keeps_unrelated_directories_and_removes_half_deleted_logs() -> None:
     machine = Machine()
     for name in ("lost+found", "t-0.ffff-delete", "x-1.ffff-stray", "__cluster_metadata-0"):
         machine.disk.make_dirs(f"/a/{name}")
@@ -208,7 +208,7 @@ def test_a_failed_directory_goes_offline_alone_and_gets_no_marker() -> None:
     assert not machine.disk.exists("/a/.kafka_cleanshutdown")
 
 
-def test_a_broken_directory_at_start_is_passed_over_and_none_left_is_an_error() -> None:
+def test_startup_skips_a_failed_directory_and_fails_if_none_is_left() -> None:
     machine = Machine("/a", "/b")
     machine.break_directory("/a")
     manager = machine.start()
@@ -227,7 +227,7 @@ def test_a_broken_directory_at_start_is_passed_over_and_none_left_is_an_error() 
         (errno.EROFS, ""),
     ],
 )
-def test_who_starts_a_broker_is_told_where_what_failed_and_what_to_do(
+def test_a_startup_error_names_the_path_the_cause_and_the_remedy(
     monkeypatch: pytest.MonkeyPatch, code: int, advice: str
 ) -> None:
     def refuse(path: str) -> None:
@@ -241,7 +241,7 @@ def test_who_starts_a_broker_is_told_where_what_failed_and_what_to_do(
     assert str(raised.value).endswith(advice or os.strerror(code))
 
 
-def test_a_log_that_cannot_be_opened_is_offline_alone_and_untouched() -> None:
+def test_a_log_that_cannot_be_opened_is_offline_without_affecting_others() -> None:
     machine = Machine()
     manager = machine.start()
     machine.log(manager, "good", batches=1)
@@ -258,7 +258,7 @@ def test_a_log_that_cannot_be_opened_is_offline_alone_and_untouched() -> None:
     assert not machine.disk.exists("/a/.kafka_cleanshutdown")
 
 
-def test_a_stop_that_runs_out_of_time_leaves_no_marker() -> None:
+def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -> None:
     machine = Machine()
     manager = machine.start()
     machine.log(manager, batches=2)
@@ -269,7 +269,7 @@ def test_a_stop_that_runs_out_of_time_leaves_no_marker() -> None:
     assert restarted.log_end_offset == 2
 
 
-def test_chores_checkpoint_and_flush_rolled_segments() -> None:
+def test_periodic_tasks_flush_rolled_segments_and_write_checkpoints() -> None:
     machine = Machine()
     manager = machine.start()
     log = machine.log(manager, batches=7)
@@ -304,7 +304,7 @@ def expire(manager: LogManager) -> int:
     return manager.retention.dropped_segments - before
 
 
-def test_retention_by_time_and_size_spares_what_is_not_below_the_high_watermark() -> None:
+def test_retention_by_time_and_size_deletes_only_below_the_high_watermark() -> None:
     machine = Machine(retention_ms=10_000)
     manager = machine.start()
     log = machine.log(manager, batches=3)
@@ -342,7 +342,7 @@ def test_retention_leaves_a_log_alone_that_is_only_compacted() -> None:
     assert (log.log_start_offset, log.log_end_offset) == (0, 7)
 
 
-def test_retention_goes_by_the_files_time_when_records_have_none() -> None:
+def test_retention_uses_the_files_mtime_when_records_have_no_timestamp() -> None:
     machine = Machine(retention_ms=10_000)
     manager = machine.start()
     log = machine.log(manager)
@@ -386,7 +386,7 @@ def end_of(machine: Machine) -> int:
     return log.log_end_offset
 
 
-def test_a_compacted_log_ends_before_what_a_power_failure_took() -> None:
+def test_a_compacted_log_is_truncated_at_a_gap_caused_by_power_loss() -> None:
     machine, _ = compacted()
     assert end_of(machine) == 2
 
@@ -400,7 +400,7 @@ def test_a_compacted_log_ends_before_what_a_power_failure_took() -> None:
         (f"t-0/{1:020d}.log.deleted", b""),
     ],
 )
-def test_gaps_stay_where_compaction_may_have_made_them(path: str, content: bytes) -> None:
+def test_gaps_are_kept_where_compaction_may_have_caused_them(path: str, content: bytes) -> None:
     machine, _ = compacted()
     file = machine.disk.open(f"/a/{path}", create=True)
     file.truncate(0)
@@ -408,7 +408,7 @@ def test_gaps_stay_where_compaction_may_have_made_them(path: str, content: bytes
     assert end_of(machine) == 7
 
 
-def test_gaps_stay_in_logs_that_no_checkpoint_knows_and_are_no_losses_later() -> None:
+def test_gaps_are_kept_in_a_log_without_a_checkpoint_also_on_the_next_startup() -> None:
     machine, _ = compacted()
     machine.disk.unlink("/a/recovery-point-offset-checkpoint")
     assert end_of(machine) == 7
@@ -421,12 +421,12 @@ def test_gaps_stay_in_a_log_that_may_have_come_from_another_directory() -> None:
     assert end_of(machine) == 7
 
 
-def test_what_an_empty_log_left_unsynced_at_a_stop_is_synced_with_its_first_record() -> None:
+def test_an_empty_logs_unsynced_files_are_synced_with_its_first_record() -> None:
     for seed in range(60):
         machine = Machine(flush_messages=1)
         manager = machine.start()
         machine.log(manager)
-        manager.shutdown()  # an empty log costs a stop no sync
+        manager.shutdown()  # shutdown does not sync an empty log
         manager = machine.start()
         machine.log(manager, batches=1)
         machine.disk.crash(Random(seed))
@@ -435,7 +435,7 @@ def test_what_an_empty_log_left_unsynced_at_a_stop_is_synced_with_its_first_reco
         assert (log.log_end_offset, log.topic_id) == (1, TOPIC_ID), f"seed {seed}"
 
 
-def test_a_damaged_checkpoint_of_the_cleaner_is_told_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_corrupt_cleaner_checkpoint_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     machine = Machine()
     manager = machine.start()
     machine.log(manager, batches=1)
@@ -450,7 +450,7 @@ def test_a_damaged_checkpoint_of_the_cleaner_is_told_once(caplog: pytest.LogCapt
 
 
 @pytest.mark.parametrize("flush_messages", [1, 2**63 - 1])
-def test_why_a_directory_is_offline_is_told_once(
+def test_the_cause_of_an_offline_directory_is_logged_once(
     flush_messages: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     machine = Machine("/a", "/b", flush_messages=flush_messages, flush_ms=0)

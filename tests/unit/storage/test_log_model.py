@@ -1,4 +1,4 @@
-"""A log against a list: random appends, rolls, truncations, deletions, restarts and reads give the same."""
+"""A log compared with a list model under random appends, rolls, truncations, deletions and restarts."""
 
 import random
 
@@ -81,7 +81,7 @@ def append(log: Log, model: Model, source: random.Random) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_log_is_a_list_of_batches(seed: int) -> None:
+def test_a_log_matches_the_list_model(seed: int) -> None:
     source = random.Random(seed)
     config = LogConfig(
         segment_bytes=source.choice((1500, 4000)),

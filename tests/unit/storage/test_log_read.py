@@ -81,7 +81,7 @@ def test_f14_between_bound_and_end_is_empty_and_no_error() -> None:
 def test_f18_a_gap_at_a_segments_end_leads_to_the_next_segment() -> None:
     harness = LogHarness()
     harness.disk.make_dirs(harness.path)
-    # As compaction leaves it: offsets 3 to 9 are gone, and the next segment begins behind them.
+    # As compaction leaves it: offsets 3 to 9 are gone, and the next segment begins after them.
     for base_offset in (0, 10):
         with closing(harness.disk.open(f"{harness.path}/{base_offset:020}.log", create=True)) as file:
             file.write_at(0, [_at(base_offset, 3)])
@@ -100,7 +100,7 @@ def _at(base_offset: int, count: int) -> bytes:
 
 @pytest.mark.parametrize("interval", [0, 2 * SIZE, 10**6])
 @pytest.mark.parametrize("remembered", [True, False])
-def test_f19_every_offset_is_found_whatever_the_index_knows(interval: int, remembered: bool) -> None:
+def test_f19_every_offset_is_found_at_any_index_interval(interval: int, remembered: bool) -> None:
     log = filled(interval=interval)
     if not remembered:
         log.segments.active._forget_recent()
@@ -109,14 +109,14 @@ def test_f19_every_offset_is_found_whatever_the_index_knows(interval: int, remem
         assert first_offsets(content) == [offset - offset % 3]
 
 
-def test_f19_the_interval_is_checked_before_it_grows() -> None:
-    """An entry comes with the batch that has more than the interval before it, never with the first."""
+def test_f19_the_index_interval_is_checked_before_the_batch_is_counted() -> None:
+    """A batch is indexed if more than the interval precedes it, so the first batch never is."""
     log = filled(8, interval=2 * SIZE)
     index = log.segments.active.offset_index
     assert [index.entry(n) for n in range(len(index))] == [(3 * 4 - 1, 3 * SIZE), (3 * 7 - 1, 6 * SIZE)]
 
 
-def test_f19_more_batches_than_are_remembered() -> None:
+def test_f19_offsets_older_than_the_recent_batch_list_are_found() -> None:
     log = filled(3 * RECENT_BATCHES_MAX, per_segment=10**6)
     for offset in range(0, log.log_end_offset, 3):
         assert first_offsets(read(log, offset, SIZE)) == [offset]
@@ -140,7 +140,7 @@ def test_f20_a_bound_in_this_segment_cuts_at_its_position() -> None:
     assert len(read(log, 0, 10**6, log.offset_metadata(12))) == 4 * SIZE
 
 
-def test_f20_a_bound_without_a_place_gives_nothing() -> None:
+def test_f20_a_bound_without_a_position_returns_no_records() -> None:
     log = filled()
     data = log.read(0, LogOffsetMetadata(75), 10**6, min_one_message=True)
     assert data.records is None
@@ -156,11 +156,11 @@ def test_f21_the_limit_may_split_the_last_batch_the_bound_never_does() -> None:
 
 
 @pytest.mark.parametrize(("limit", "length"), [(0, SIZE), (1, SIZE), (SIZE - 1, SIZE), (SIZE + 1, SIZE + 1)])
-def test_f21_the_first_batch_is_whole_when_asked_for(limit: int, length: int) -> None:
+def test_f21_the_first_batch_is_whole_with_min_one_message(limit: int, length: int) -> None:
     assert len(read(filled(), 4, limit, min_one_message=True)) == length
 
 
-def test_f21_without_it_a_part_of_the_first_batch_comes() -> None:
+def test_f21_without_min_one_message_the_first_batch_may_be_partial() -> None:
     log = filled()
     data = log.read(0, log.log_end_offset_metadata, 10)
     assert data.size == 10
@@ -244,7 +244,7 @@ def test_f17_aborted_transactions_reach_to_the_next_index_entry() -> None:
     assert everything is not None
     assert [(entry.producer_id, entry.first_offset) for entry in everything] == [(21, 3), (23, 9), (25, 15)]
     data = log.read(3, end, 1, min_one_message=True, include_aborted=True)
-    # The next index entry behind the slice is what bounds the list, so later ones may be in it.
+    # The list is bounded by the next index entry after the slice, so it may include later aborts.
     upper = log.segments.active.offset_index.offset_at_or_after(
         data.offset_metadata.position_in_segment + data.size
     )
@@ -257,7 +257,7 @@ def test_f17_aborted_transactions_reach_to_the_next_index_entry() -> None:
     assert log.read(18, end, 10, include_aborted=True).aborted_transactions == []
 
 
-def test_f17_an_abort_whose_marker_lies_in_a_later_segment_is_told() -> None:
+def test_f17_an_abort_whose_marker_is_in_a_later_segment_is_returned() -> None:
     log = LogHarness().open()
     options = {"producer_id": 7, "producer_epoch": 0, "is_transactional": True}
     log.append([batch(2, base_sequence=0, **options)], leader_epoch=0)
@@ -271,7 +271,7 @@ def test_f17_an_abort_whose_marker_lies_in_a_later_segment_is_told() -> None:
         assert [(e.producer_id, e.first_offset) for e in data.aborted_transactions] == [(7, 0)]
 
 
-def test_a_lying_index_is_found_and_made_anew() -> None:
+def test_a_corrupt_index_does_not_cause_wrong_reads() -> None:
     harness = LogHarness(
         config=LogConfig(segment_bytes=10 * SIZE, index_interval_bytes=SIZE, retention_ms=-1)
     )
@@ -291,7 +291,7 @@ def test_a_lying_index_is_found_and_made_anew() -> None:
         log.close()
 
 
-def test_a_damaged_header_is_refused_and_the_rest_goes_on() -> None:
+def test_a_corrupt_header_fails_only_the_reads_that_reach_it() -> None:
     log = filled()
     log.segments.first.leased.file.write_at(4 * SIZE + 8, [b"\xff\xff"])
     log.segments.first._forget_recent()

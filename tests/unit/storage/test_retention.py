@@ -1,4 +1,4 @@
-"""Which segments expire, and that looking for them holds nobody up."""
+"""Which segments expire, and that the retention check does not block the event loop."""
 
 import random
 from collections import deque
@@ -30,7 +30,7 @@ class Zeros:
 
 
 class Machine:
-    """Logs whose helpers run when the test says so."""
+    """Logs whose worker threads the test runs."""
 
     def __init__(self, **config: Any) -> None:
         self.clock = ManualClock(FIRST_TIMESTAMP)
@@ -64,7 +64,7 @@ class Machine:
         return log
 
     def help(self) -> int:
-        """Let the helpers do one piece of work; return how many pieces there were."""
+        """Run one worker job; return how many were queued."""
         count = len(self.given)
         if self.given:
             work, done = self.given.popleft()
@@ -73,14 +73,14 @@ class Machine:
         return count
 
     def search(self) -> None:
-        """Search through all logs."""
+        """Run a retention check of all logs."""
         self.manager.retention.begin()
         while self.manager.retention.wants_turn or self.given:
             self.manager.retention.take_turn()
             self.help()
 
 
-def test_segments_go_when_their_youngest_record_is_older_than_retention_ms() -> None:
+def test_a_segment_is_deleted_when_its_newest_record_is_older_than_retention_ms() -> None:
     machine = Machine(retention_ms=9 * DAY_MS, segment_ms=100 * DAY_MS)
     log = machine.log(batches=10, step_ms=DAY_MS)
     assert log.segments.base_offsets == [0, 2, 4, 6, 8]
@@ -91,7 +91,7 @@ def test_segments_go_when_their_youngest_record_is_older_than_retention_ms() -> 
     assert (log.log_start_offset, log.segments.base_offsets) == (2, [2, 4, 6, 8])
 
 
-def test_a_search_reads_what_it_must_know_of_sealed_segments_off_the_loop() -> None:
+def test_time_indexes_of_sealed_segments_are_read_off_the_event_loop() -> None:
     machine = Machine()
     machine.log(batches=9)
     manager = machine.restart()
@@ -110,7 +110,7 @@ def test_a_search_reads_what_it_must_know_of_sealed_segments_off_the_loop() -> N
     assert len(whole) <= 5
 
 
-def test_a_segment_that_is_young_enough_ends_the_look_at_its_log() -> None:
+def test_the_check_of_a_log_stops_at_its_first_unexpired_segment() -> None:
     machine = Machine()
     machine.log(batches=101)
     manager = machine.restart()
@@ -121,7 +121,9 @@ def test_a_segment_that_is_young_enough_ends_the_look_at_its_log() -> None:
     assert manager.registry.logs
 
 
-def test_turns_are_bounded_in_logs_and_in_segments(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_iteration_handles_a_bounded_number_of_logs_and_segments(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(retention, "LOGS_PER_TURN", 3)
     monkeypatch.setattr(retention, "SEGMENTS_PER_TURN", 4)
     machine = Machine()
@@ -139,7 +141,7 @@ def test_turns_are_bounded_in_logs_and_in_segments(monkeypatch: pytest.MonkeyPat
     assert all(log.size == 0 for log in logs)
 
 
-def test_the_timer_takes_a_turn_each_time_and_asks_for_the_next() -> None:
+def test_the_timer_runs_retention_after_the_initial_delay() -> None:
     machine = Machine()
     log = machine.log(batches=9)
     manager = machine.restart(initial_task_delay_ms=30_000)
@@ -156,7 +158,7 @@ def test_the_timer_takes_a_turn_each_time_and_asks_for_the_next() -> None:
     assert log.size == 0
 
 
-def test_nothing_goes_at_or_beyond_the_high_watermark() -> None:
+def test_nothing_at_or_beyond_the_high_watermark_is_deleted() -> None:
     machine = Machine()
     log = machine.log(batches=8)
     machine.manager.registry.retention_high_watermark = lambda _: 5
@@ -177,19 +179,19 @@ def test_retention_bytes_stops_at_the_high_watermark() -> None:
     assert log.log_start_offset == 4
 
 
-def test_a_padded_time_index_deletes_nothing_alive() -> None:
+def test_a_padded_time_index_does_not_expire_live_records() -> None:
     machine = Machine()
     machine.log(batches=6)
     machine.manager.shutdown()
     path = f"/a/t-0/{0:020d}.timeindex"
-    machine.disk.open(path).truncate(1200)  # zeros behind the entries, as a killed Kafka leaves it
+    machine.disk.open(path).truncate(1200)  # zeros after the entries, as a killed Kafka leaves them
     machine.start()
     machine.search()
     assert machine.log().log_start_offset == 0
 
 
 @pytest.mark.parametrize("damage", ["missing", "short", "old", "torn", "empty"])
-def test_a_time_index_that_cannot_be_true_is_not_believed(damage: str) -> None:
+def test_an_implausible_time_index_is_ignored(damage: str) -> None:
     machine = Machine()
     machine.log(batches=6)
     machine.manager.shutdown()
@@ -213,7 +215,7 @@ def test_a_time_index_that_cannot_be_true_is_not_believed(damage: str) -> None:
     assert machine.log().log_start_offset == 0
 
 
-def test_a_damaged_segment_without_an_index_is_as_old_as_its_file() -> None:
+def test_a_corrupt_segment_without_an_index_has_no_max_timestamp() -> None:
     machine = Machine()
     machine.log(batches=6)
     machine.manager.shutdown()
@@ -223,7 +225,7 @@ def test_a_damaged_segment_without_an_index_is_as_old_as_its_file() -> None:
 
 
 @pytest.mark.parametrize(("trusts", "start"), [(True, 0), (False, 5)])
-def test_a_timestamp_of_the_future_keeps_its_segment_unless_the_files_time_is_to_count(
+def test_a_future_timestamp_retains_its_segment_only_if_such_timestamps_are_trusted(
     caplog: pytest.LogCaptureFixture, trusts: bool, start: int
 ) -> None:
     machine = Machine()
@@ -242,7 +244,7 @@ def test_a_timestamp_of_the_future_keeps_its_segment_unless_the_files_time_is_to
     assert ("in the future" in caplog.text) is trusts
 
 
-def test_a_disk_that_refuses_takes_its_directory_offline() -> None:
+def test_a_failed_read_takes_the_directory_offline() -> None:
     machine = Machine()
     machine.log(batches=6)
     manager = machine.restart()
@@ -260,7 +262,7 @@ def test_a_disk_that_refuses_takes_its_directory_offline() -> None:
 
 
 @pytest.mark.parametrize("meanwhile", ["dropped", "deleted"])
-def test_what_goes_while_its_age_is_read_is_no_fault(meanwhile: str) -> None:
+def test_deleting_a_segment_while_its_age_is_read_is_not_a_disk_failure(meanwhile: str) -> None:
     machine = Machine()
     machine.log(batches=6)
     manager = machine.restart()
@@ -275,7 +277,7 @@ def test_what_goes_while_its_age_is_read_is_no_fault(meanwhile: str) -> None:
     assert manager.directories[0].online
 
 
-def test_retention_bytes_spares_what_the_log_needs_to_have_that_much() -> None:
+def test_retention_bytes_keeps_at_least_that_many_bytes() -> None:
     machine = Machine(retention_ms=-1)
     log = machine.log(batches=10)
     for retention_bytes, start in ((10 * SIZE, 0), (8 * SIZE + 1, 0), (8 * SIZE, 2), (3 * SIZE, 6), (0, 10)):
@@ -284,7 +286,7 @@ def test_retention_bytes_spares_what_the_log_needs_to_have_that_much() -> None:
         assert log.log_start_offset == start, retention_bytes
 
 
-def test_both_policies_delete_and_a_log_without_any_keeps_all() -> None:
+def test_compact_delete_expires_segments_and_an_empty_policy_keeps_all() -> None:
     machine = Machine()
     both, none = machine.log(0, batches=6), machine.log(1, batches=6)
     for log, policies in ((both, {"compact", "delete"}), (none, set[str]())):
@@ -296,7 +298,7 @@ def test_both_policies_delete_and_a_log_without_any_keeps_all() -> None:
     assert (both.log_start_offset, none.log_start_offset) == (6, 0)
 
 
-def test_a_reader_goes_on_while_segments_before_it_and_under_it_go() -> None:
+def test_reads_continue_while_retention_deletes_earlier_and_leased_segments() -> None:
     machine = Machine(retention_ms=-1)
     log = machine.log(batches=120)
     dice = random.Random(3)

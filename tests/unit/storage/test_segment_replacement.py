@@ -1,4 +1,4 @@
-"""Cleaned segments replace those of a live log: reads go on, a crash at any step leaves a log that opens."""
+"""Swapping cleaned segments into a live log: reads continue, and the log opens after a crash at any step."""
 
 import random
 from collections.abc import Callable, Iterator, Sequence
@@ -21,7 +21,7 @@ from tests.support.storage_setup import FIRST_TIMESTAMP, LogHarness
 
 CONFIG = LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=500, index_interval_bytes=100)
 MERGING = LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=1300, index_interval_bytes=100)
-"""With it two or three segments of the other become one."""
+"""With this config, two or three segments written under CONFIG merge into one."""
 
 
 def keyed(key: int, value: int) -> bytes:
@@ -48,7 +48,7 @@ def offsets(log: Log, start: int | None = None) -> list[int]:
 
 
 def clean(harness: LogHarness, log: Log) -> tuple[CleanedGroup, ...]:
-    """Make the `.cleaned` files of all that is sealed."""
+    """Write the `.cleaned` files for all sealed segments."""
     log.flush()
     found = measure(log, None, log.log_end_offset, harness.clock.wall_ms())
     task = make_task(log, found, CleanerConfig(), now_ms=harness.clock.wall_ms(), hash_seed=1)
@@ -102,9 +102,7 @@ LAST_OF_EACH = 3
 """Records that stay: one of each key."""
 
 
-def test_what_was_superseded_is_gone_and_the_rest_is_read_across_the_gaps(
-    harness: LogHarness, log: Log
-) -> None:
+def test_superseded_records_are_removed_and_reads_skip_the_gaps(harness: LogHarness, log: Log) -> None:
     active = log.segments.active.base_offset
     groups = clean(harness, log)
     swap(log, groups)
@@ -118,7 +116,7 @@ def test_what_was_superseded_is_gone_and_the_rest_is_read_across_the_gaps(
     assert offsets(log)[-1] == 40
 
 
-def test_only_the_files_of_what_is_there_are_left(harness: LogHarness, log: Log) -> None:
+def test_only_the_files_of_current_segments_remain(harness: LogHarness, log: Log) -> None:
     swap(log, clean(harness, log))
     names = [name for name in harness.names() if not name.endswith(".deleted")]
     logs = [int(name[:20]) for name in names if name.endswith(".log")]
@@ -128,7 +126,7 @@ def test_only_the_files_of_what_is_there_are_left(harness: LogHarness, log: Log)
         assert harness.disk.size(segment.path(".log")) == segment.size
 
 
-def test_snapshots_of_segments_that_are_gone_go_with_them(harness: LogHarness, log: Log) -> None:
+def test_snapshots_of_replaced_segments_are_deleted(harness: LogHarness, log: Log) -> None:
     before = log.producers.snapshot_offsets
     bases = list(log.segments.base_offsets)
     assert before == set(bases[1:])
@@ -147,7 +145,7 @@ def test_f22_a_slice_in_flight_survives_the_swap(harness: LogHarness, log: Log) 
     taken.release()
 
 
-def test_places_of_replaced_segments_are_not_trusted_any_more(harness: LogHarness, log: Log) -> None:
+def test_cached_positions_in_replaced_segments_are_invalidated(harness: LogHarness, log: Log) -> None:
     assert log.places_from == 0
     active = log.segments.active.base_offset
     groups = clean(harness, log)
@@ -155,7 +153,7 @@ def test_places_of_replaced_segments_are_not_trusted_any_more(harness: LogHarnes
     assert log.places_from == active
 
 
-def test_readers_are_told_of_the_swap(harness: LogHarness, log: Log) -> None:
+def test_watchers_are_notified_of_the_swap(harness: LogHarness, log: Log) -> None:
     told = []
 
     class Watcher:
@@ -168,7 +166,7 @@ def test_readers_are_told_of_the_swap(harness: LogHarness, log: Log) -> None:
     assert told
 
 
-def test_a_replaced_log_opens_after_a_crash_and_after_a_clean_stop(harness: LogHarness, log: Log) -> None:
+def test_a_replaced_log_opens_after_a_crash_and_after_a_clean_shutdown(harness: LogHarness, log: Log) -> None:
     swap(log, clean(harness, log))
     left, bases = offsets(log), list(log.segments.base_offsets)
     again = harness.open(recovery_point=log.recovery_point)
@@ -178,8 +176,10 @@ def test_a_replaced_log_opens_after_a_crash_and_after_a_clean_stop(harness: LogH
     assert (offsets(cleanly), cleanly.log_end_offset) == (left, 40)
 
 
-def test_a_change_of_policy_after_compaction_makes_no_hole_of_a_gap(harness: LogHarness, log: Log) -> None:
-    """What is cleaned is synced, so a start does not look for losses there."""
+def test_compaction_gaps_are_not_treated_as_data_loss_after_a_policy_change(
+    harness: LogHarness, log: Log
+) -> None:
+    """Cleaned segments are synced, so startup does not check them for lost data."""
     swap(log, clean(harness, log))
     left = offsets(log)
     harness.config = LogConfig(segment_bytes=500)
@@ -187,7 +187,7 @@ def test_a_change_of_policy_after_compaction_makes_no_hole_of_a_gap(harness: Log
     assert offsets(again) == left
 
 
-def test_an_empty_new_segment_keeps_its_place(harness: LogHarness) -> None:
+def test_an_empty_new_segment_keeps_its_base_offset(harness: LogHarness) -> None:
     log = harness.open()
     append(log, [(0, number) for number in range(40)])
     swap(log, clean(harness, log))
@@ -199,7 +199,7 @@ def test_an_empty_new_segment_keeps_its_place(harness: LogHarness) -> None:
     assert offsets(again) == offsets(log)
 
 
-def test_retention_goes_on_behind_an_empty_new_segment(harness: LogHarness) -> None:
+def test_retention_continues_past_an_empty_new_segment(harness: LogHarness) -> None:
     log = harness.open()
     append(log, [(0, number) for number in range(40)])
     swap(log, clean(harness, log))
@@ -211,7 +211,7 @@ def test_retention_goes_on_behind_an_empty_new_segment(harness: LogHarness) -> N
     assert log.log_start_offset == active
 
 
-# Others change the log meanwhile ---------------------------------------------------------------
+# Concurrent changes to the log -----------------------------------------------------------------
 
 
 CUTS: list[Callable[[Log], object]] = [
@@ -223,7 +223,7 @@ CUTS: list[Callable[[Log], object]] = [
 
 @pytest.mark.parametrize("cut", CUTS)
 @pytest.mark.parametrize("taken", [0, 1, 2])
-def test_whoever_cuts_or_moves_the_log_ends_the_cleaning(
+def test_truncating_or_moving_the_log_aborts_the_cleaning(
     harness: LogHarness, log: Log, cut: Callable[[Log], object], taken: int
 ) -> None:
     groups = clean(harness, log)
@@ -240,7 +240,7 @@ def test_whoever_cuts_or_moves_the_log_ends_the_cleaning(
     assert [int(name[:20]) for name in names if name.endswith(".log")] == log.segments.base_offsets
 
 
-def test_a_truncation_is_not_undone_by_a_swap_that_a_start_completes(harness: LogHarness, log: Log) -> None:
+def test_a_truncation_is_not_undone_by_a_swap_completed_at_startup(harness: LogHarness, log: Log) -> None:
     for seed in range(30):
         harness = LogHarness(config=CONFIG)
         log = filled(harness)
@@ -271,14 +271,14 @@ def test_segments_below_the_start_stay_until_the_cleaning_is_over(harness: LogHa
     assert log.segments.first.base_offset <= 20 == log.log_start_offset
 
 
-def test_what_is_not_there_side_by_side_is_not_replaced(harness: LogHarness, log: Log) -> None:
+def test_only_adjacent_sealed_segments_can_be_replaced(harness: LogHarness, log: Log) -> None:
     bases = log.segments.base_offsets
     for replaced in ([1], [bases[0], bases[2]], [bases[-1]], []):
         with pytest.raises(ValueError, match="no sealed segments"):
             log.replacer.begin([CleanedGroup(replaced[0] if replaced else 0, 0, tuple(replaced), -1, 0, 0)])
 
 
-def test_a_disk_that_refuses_takes_the_directory_offline(harness: LogHarness, log: Log) -> None:
+def test_a_failed_rename_takes_the_directory_offline(harness: LogHarness, log: Log) -> None:
     groups = clean(harness, log)
     log.replacer.begin(groups)
 
@@ -297,19 +297,19 @@ def test_a_disk_that_refuses_takes_the_directory_offline(harness: LogHarness, lo
 
 
 class _PowerLossError(Exception):
-    """The power went."""
+    """Simulates a power loss."""
 
 
 def ways_in_between(
     groups: Sequence[CleanedGroup], whole: list[int], compacted: list[int]
 ) -> list[list[int]]:
-    """Return what may be read: new segments up to some old one's base, and the old ones from there on."""
+    """Return the valid outcomes: new segments up to some old one's base offset, and old ones after it."""
     ends = [base_offset for group in groups for base_offset in group.replaced]
     return [compacted, *([o for o in whole if o in compacted or o >= end] for end in ends)]
 
 
 def crash_at(operation: int, seed: int, *, keep_all: bool) -> tuple[list[int], list[int], bool]:
-    """Let the power go before the n-th operation of a replacement; return what may and what must be read."""
+    """Crash before the n-th operation of a swap; return the offsets read, the compacted ones, and if done."""
     harness = LogHarness(config=CONFIG)
     log = filled(harness)
     active = log.segments.active.base_offset
@@ -340,12 +340,12 @@ def crash_at(operation: int, seed: int, *, keep_all: bool) -> tuple[list[int], l
     assert found in ways_in_between(groups, whole, compacted), (operation, seed)
     assert again.log_end_offset == 40
     assert again.log_start_offset == 0
-    harness.deletions.run(harness.clock.monotonic_ms() + 10**9)  # what a start unlinks behind itself
+    harness.deletions.run(harness.clock.monotonic_ms() + 10**9)  # startup defers some deletions
     leftover = [n for n in harness.names() if n.endswith((".cleaned", ".swap", ".deleted"))]
     assert not leftover, (operation, seed)
     append(again, [(5, 200)])
     assert offsets(again) == [*found, 40]
-    # A second start finds what the first one left.
+    # A second startup finds the same records.
     again.flush()
     twice = harness.open(recovery_point=0)
     assert offsets(twice) == [*found, 40], (operation, seed)

@@ -1,4 +1,4 @@
-"""What fetch.verify.crc lets through: whole batches in their places, compared again as they go out."""
+"""fetch.verify.crc passes only whole batches at the right offsets, and checks them again while sending."""
 
 import errno
 import struct
@@ -44,7 +44,7 @@ def check(file: MemoryFile, start: int, end: int, **more: object) -> CheckedSlic
 
 
 @pytest.mark.parametrize("value_bytes", [10, 70_000])
-def test_all_of_a_sound_slice_is_good_wherever_it_begins_and_ends(value_bytes: int) -> None:
+def test_a_valid_slice_passes_wherever_it_begins_and_ends(value_bytes: int) -> None:
     file, positions, content = sound(value_bytes)
     for first, start in enumerate(positions[:-1]):
         for end in (*positions[first + 1 :], len(content) - 3):
@@ -55,7 +55,7 @@ def test_all_of_a_sound_slice_is_good_wherever_it_begins_and_ends(value_bytes: i
             assert (found.good_end, found.damage) == (whole, None)
 
 
-def test_the_batches_before_damage_are_good() -> None:
+def test_the_batches_before_a_corrupt_one_pass() -> None:
     _, positions, content = sound()
     for number in range(len(COUNTS)):
         for byte in (8, 11, 16, 18, 24, 60, 65):
@@ -69,7 +69,7 @@ def test_the_batches_before_damage_are_good() -> None:
 
 
 @pytest.mark.parametrize(("number", "base"), [(1, 4), (1, 1), (2, 4), (3, 90), (4, 9), (4, 11)])
-def test_a_batch_that_moved_is_not_good(number: int, base: int) -> None:
+def test_a_batch_with_a_wrong_base_offset_fails(number: int, base: int) -> None:
     _, positions, content = sound()
     moved = bytearray(content)
     struct.pack_into(">q", moved, positions[number], base)
@@ -80,7 +80,7 @@ def test_a_batch_that_moved_is_not_good(number: int, base: int) -> None:
     assert check(file, positions[number], len(content)).good_end == positions[number]
 
 
-def test_epochs_are_those_that_the_log_knows() -> None:
+def test_batch_epochs_must_match_the_leader_epoch_cache() -> None:
     file, positions, content = sound()
     assert check(file, 0, len(content), epochs=(EpochEntry(2, 0),)).damage is None
     found = check(file, 0, len(content), epochs=(EpochEntry(2, 0), EpochEntry(3, 5)))
@@ -88,19 +88,19 @@ def test_epochs_are_those_that_the_log_knows() -> None:
     assert "leader epoch 2" in (found.damage or "")
 
 
-def test_a_slice_behind_the_offset_that_was_asked_for() -> None:
+def test_a_slice_that_starts_after_the_fetch_offset_is_detected() -> None:
     file, positions, content = sound()
     assert check(file, positions[2], len(content), fetch_offset=4).misled
     assert not check(file, positions[2], len(content), fetch_offset=5).misled
     lost = bytearray(content)
-    struct.pack_into(">i", lost, positions[1] + 23, 0)  # says that it ends one offset sooner than it does
+    struct.pack_into(">i", lost, positions[1] + 23, 0)  # claims to end one offset earlier than it does
     file, _, _ = make_file(bytes(lost))
     found = check(file, positions[2], len(content), fetch_offset=4)
     assert found.good_end == positions[2]
     assert found.damage is not None
 
 
-def test_the_end_of_a_segment_is_sound_or_not() -> None:
+def test_a_corrupt_segment_tail_is_detected() -> None:
     file, positions, content = sound()
     assert ends_soundly(file, positions[3], len(content))
     assert ends_soundly(file, len(content), len(content))
@@ -108,11 +108,11 @@ def test_the_end_of_a_segment_is_sound_or_not() -> None:
     assert not ends_soundly(file, 0, len(content))
 
 
-def test_bytes_that_change_after_the_check_are_not_given() -> None:
+def test_bytes_that_change_after_the_check_are_not_returned() -> None:
     file, positions, content = sound(50_000)
     leased = LeasedFile(file)
     found = check(file, 0, len(content))
-    records = FileSlice(leased, 0, positions[3])  # cut: the last piece reaches behind it
+    records = FileSlice(leased, 0, positions[3])  # ends inside the last guarded piece
     records.guard = found.guard
     assert records.read() == content[: positions[3]]
     buffer = memoryview(bytearray(100))

@@ -1,4 +1,4 @@
-"""Leader epochs, checkpoints, partition.metadata, directory names: exact text, nothing else is taken."""
+"""The exact formats of leader epochs, checkpoints, partition.metadata and directory names."""
 
 from contextlib import suppress
 
@@ -51,7 +51,7 @@ def test_leader_epochs_are_kept_in_kafkas_format(disk: MemoryDisk) -> None:
     assert not read.dirty
 
 
-def test_an_epoch_without_records_is_not_worth_a_sync(disk: MemoryDisk) -> None:
+def test_an_epoch_without_records_is_not_persisted(disk: MemoryDisk) -> None:
     made = epochs((2, 10))
     made.persist(disk, 10)
     assert not disk.exists("/d/leader-epoch-checkpoint")
@@ -59,7 +59,7 @@ def test_an_epoch_without_records_is_not_worth_a_sync(disk: MemoryDisk) -> None:
     assert get(disk, "/d/leader-epoch-checkpoint") == b"0\n1\n2 10\n"
 
 
-def test_a_new_epoch_drops_what_it_contradicts() -> None:
+def test_a_new_epoch_removes_conflicting_entries() -> None:
     assert epochs((0, 0), (1, 10), (2, 20), (3, 15)).entries == [(0, 0), (1, 10), (3, 15)]
     assert epochs((0, 0), (5, 10), (4, 12)).entries == [(0, 0), (4, 12)]
     assert epochs((0, 0), (1, 10), (1, 30)).entries == [(0, 0), (1, 10)]
@@ -100,7 +100,7 @@ def test_truncating_epochs_at_either_end() -> None:
     "content",
     [b"0\n", b"1\n0\n", b"0\n1\n", b"0\n0\n1 2\n", b"0\n1\n1\n", b"0\n1\na b\n", b"\xff\n0\n", b"0\nx\n"]
 )  # fmt: skip
-def test_what_is_no_checkpoint_is_refused_whole(disk: MemoryDisk, content: bytes) -> None:
+def test_a_malformed_checkpoint_is_refused_whole(disk: MemoryDisk, content: bytes) -> None:
     put(disk, "/d/c", content)
     with pytest.raises(CheckpointError):
         checkpoint_file.read_offsets(disk, "/d/c")
@@ -109,8 +109,8 @@ def test_what_is_no_checkpoint_is_refused_whole(disk: MemoryDisk, content: bytes
         LeaderEpochs("/d/leader-epoch-checkpoint").load(disk)
 
 
-def test_an_offset_that_no_log_can_have_is_none(disk: MemoryDisk) -> None:
-    """As a log start it would empty the log, and what is appended then could not be read."""
+def test_an_offset_beyond_int64_is_refused(disk: MemoryDisk) -> None:
+    """As a log start offset it would empty the log, and later appends could not be read."""
     put(disk, "/d/c", b"0\n1\nt 0 9223372036854775808\n")
     with pytest.raises(CheckpointError, match="whose offset is too large"):
         checkpoint_file.read_offsets(disk, "/d/c")
@@ -119,14 +119,14 @@ def test_an_offset_that_no_log_can_have_is_none(disk: MemoryDisk) -> None:
 
 
 @pytest.mark.parametrize("line", [b"2147483648 0", b"1 9223372036854775808", b"1 -5", b"-1 0"])
-def test_a_leader_epoch_that_no_response_can_hold_is_none(disk: MemoryDisk, line: bytes) -> None:
+def test_an_out_of_range_leader_epoch_entry_is_refused(disk: MemoryDisk, line: bytes) -> None:
     put(disk, "/d/leader-epoch-checkpoint", b"0\n1\n" + line + b"\n")
     with pytest.raises(CheckpointError, match="which is not an epoch"):
         LeaderEpochs("/d/leader-epoch-checkpoint").load(disk)
 
 
-def test_an_empty_checkpoint_says_nothing_yet(disk: MemoryDisk) -> None:
-    put(disk, "/d/c", b"")  # Apache Kafka makes the files before it has anything to say
+def test_an_empty_checkpoint_has_no_offsets(disk: MemoryDisk) -> None:
+    put(disk, "/d/c", b"")  # Apache Kafka creates the files before it has any entries
     assert checkpoint_file.read_offsets(disk, "/d/c") == {}
 
 

@@ -1,4 +1,4 @@
-"""Cold reads (F44): what is asked, what helpers are sent for, and that every file is let go of."""
+"""Cold reads (F44): residency checks, worker jobs, read-ahead, and the release of every file."""
 
 from collections.abc import Callable
 from functools import partial
@@ -17,18 +17,18 @@ RANGE_BYTES = 64 * KIB
 
 
 class Helpers:
-    """Threads whose every step the test takes."""
+    """Worker threads whose jobs the test runs one by one."""
 
     def __init__(self) -> None:
         self.given: list[tuple[Callable[[], None], Callable[[OSError | None], None]]] = []
-        self.lengths: list[int] = []  # of all ranges they were sent for
+        self.lengths: list[int] = []  # of all submitted ranges
 
     def run(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
         self.given.append((work, done))
         self.lengths.append(work.__self__.length)  # type: ignore[attr-defined]
 
     def step(self, at: int = 0) -> None:
-        """Let one helper do its work and come back."""
+        """Run one job and its completion callback."""
         work, done = self.given.pop(at)
         error: OSError | None = None
         try:
@@ -43,7 +43,7 @@ class Helpers:
 
 
 class Setting:
-    """A cold file of `size` bytes, and who reads it."""
+    """A cold file of `size` bytes, and its ColdReads."""
 
     def __init__(self, size: int = 64 * 1024 * KIB, *, ahead_bytes_max: int = 1024 * KIB) -> None:
         self.clock = ManualClock()
@@ -66,7 +66,7 @@ class Setting:
         self.reads.read(self.leased, position, length, self.ready.append)
 
     def read_in_order(self, ranges: int, start: int = 0) -> int:
-        """Read ranges one behind the other as a connection does; return how often it had to wait."""
+        """Read consecutive ranges as a connection does; return how often it had to wait."""
         waits = 0
         for number in range(ranges):
             position = start + number * RANGE_BYTES
@@ -77,7 +77,7 @@ class Setting:
         return waits
 
 
-def test_f44_what_is_cold_is_told_without_waiting() -> None:
+def test_f44_a_cold_range_is_detected_without_blocking() -> None:
     setting = Setting()
     assert not setting.reads.is_ready(setting.leased, 0, RANGE_BYTES)
     assert "read" not in setting.operations
@@ -111,7 +111,7 @@ def test_f44_a_single_read_reads_nothing_ahead() -> None:
     assert setting.reads.statistics().ahead_bytes == 0
 
 
-def test_f44_a_sequential_reader_is_read_ahead_of_and_waits_no_more() -> None:
+def test_f44_a_sequential_reader_stops_waiting_once_read_ahead_starts() -> None:
     setting = Setting()
     waits = setting.read_in_order(200)
     assert waits == 2, "the first range, and the second which makes it a stream"
@@ -134,7 +134,7 @@ def test_f44_nothing_is_read_ahead_when_that_is_switched_off() -> None:
     assert setting.reads.statistics().ahead_bytes == 0
 
 
-def test_f44_slices_that_end_inside_a_batch_still_make_a_stream() -> None:
+def test_f44_slices_that_end_inside_a_batch_still_count_as_sequential() -> None:
     setting = Setting()
     position, waits = 0, 0
     for _ in range(50):
@@ -146,7 +146,7 @@ def test_f44_slices_that_end_inside_a_batch_still_make_a_stream() -> None:
     assert waits == 2
 
 
-def test_f44_read_ahead_leaves_helpers_to_those_who_wait() -> None:
+def test_f44_read_ahead_leaves_workers_free_for_waiting_readers() -> None:
     setting = Setting()
     files = [setting.cold_file(f"/{number}") for number in range(5)]
     for leased in files:
@@ -177,7 +177,7 @@ def test_f44_the_end_of_the_file_ends_a_stream() -> None:
     assert setting.leased.holders == 1
 
 
-def test_f44_a_helper_holds_the_file_open_until_it_is_back() -> None:
+def test_f44_a_worker_holds_the_file_open_until_it_finishes() -> None:
     setting = Setting()
     setting.read(0)
     setting.leased.release()  # the segment is deleted
@@ -187,7 +187,7 @@ def test_f44_a_helper_holds_the_file_open_until_it_is_back() -> None:
     assert setting.ready == [None]
 
 
-def test_f44_a_file_that_was_cut_meanwhile_is_no_error() -> None:
+def test_f44_a_file_truncated_during_the_read_is_not_an_error() -> None:
     setting = Setting()
     setting.read(32 * 1024 * KIB)
     setting.leased.file.truncate(KIB)
@@ -196,7 +196,7 @@ def test_f44_a_file_that_was_cut_meanwhile_is_no_error() -> None:
     assert setting.reads.statistics().read_bytes == 0
 
 
-def test_f44_an_error_of_the_disk_comes_back_to_who_waits() -> None:
+def test_f44_a_disk_error_is_passed_to_the_waiting_reader() -> None:
     setting = Setting()
 
     def fail(what: str, _path: str) -> None:
@@ -213,7 +213,7 @@ def test_f44_an_error_of_the_disk_comes_back_to_who_waits() -> None:
     assert setting.leased.holders == 1
 
 
-def test_f44_close_lets_go_of_what_no_helper_brings_back() -> None:
+def test_f44_close_releases_pending_cold_reads() -> None:
     setting = Setting()
     setting.read(0)
     setting.read(RANGE_BYTES)
@@ -226,7 +226,7 @@ def test_f44_close_lets_go_of_what_no_helper_brings_back() -> None:
     assert setting.ready == [], "nobody is there any more to go on"
 
 
-def test_f44_all_ranges_of_a_look_up_are_brought_in_before_it_is_tried_again() -> None:
+def test_f44_all_ranges_of_a_lookup_are_loaded_before_it_is_retried() -> None:
     setting = Setting()
     cold = ColdReadError(setting.leased, 0, KIB)
     assert cold.joined(ColdReadError(setting.leased, 10 * RANGE_BYTES, KIB)) is cold
@@ -243,7 +243,7 @@ def test_f44_all_ranges_of_a_look_up_are_brought_in_before_it_is_tried_again() -
     assert setting.reads.statistics().streams == 0
 
 
-def test_a_pool_runs_work_and_ends() -> None:
+def test_a_pool_starts_threads_up_to_its_limit_and_closes() -> None:
     delivered: list[Callable[[], None]] = []
     pool = WorkerPool(delivered.append, threads_max=3)
     outcomes: list[OSError | None] = []
@@ -266,7 +266,7 @@ def test_a_pool_runs_work_and_ends() -> None:
 
 
 @pytest.mark.parametrize("free_first", [True, False])
-def test_a_pool_makes_a_thread_only_when_no_other_is_free(free_first: bool) -> None:
+def test_a_pool_starts_a_thread_only_when_none_is_free(free_first: bool) -> None:
     delivered: list[Callable[[], None]] = []
     pool = WorkerPool(delivered.append, threads_max=3)
     try:

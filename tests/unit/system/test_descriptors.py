@@ -1,4 +1,4 @@
-"""Files keep their content when their descriptors are taken away."""
+"""Open files keep their content when their descriptors are reclaimed."""
 
 import errno
 import os
@@ -46,7 +46,7 @@ def test_open_files_survive_renames_deletions_and_reused_names(tmp_path, seed):
         file.close()
 
 
-def test_deleted_files_beyond_their_share_read_as_empty(tmp_path, monkeypatch):
+def test_deleted_files_beyond_their_descriptor_budget_read_as_empty(tmp_path, monkeypatch):
     file = make(tmp_path / "a", b"old")
     monkeypatch.setattr(descriptors, "limit", lambda: 15)
     DISK.unlink(file.path)
@@ -56,7 +56,7 @@ def test_deleted_files_beyond_their_share_read_as_empty(tmp_path, monkeypatch):
     file.close()
 
 
-def test_no_thread_reads_through_a_reused_number(tmp_path):
+def test_no_thread_reads_through_a_reused_descriptor(tmp_path):
     def read(number):
         file, seen = make(tmp_path / str(number), bytes([number])), set()
         for _ in range(500):

@@ -1,4 +1,4 @@
-"""Two threads write one file: in turns, and the newest stays."""
+"""Writes of one file from two threads are serialised, and the newest content wins."""
 
 import errno
 import threading
@@ -16,7 +16,7 @@ def test_an_older_content_is_not_written_over_a_newer_one() -> None:
     assert written == ["newer"]
 
 
-def test_a_write_under_way_is_waited_for() -> None:
+def test_a_write_waits_for_the_one_in_progress() -> None:
     turns, written = FileTurns(), []
     older, newer = turns.take_number(), turns.take_number()
     begun, go_on = threading.Event(), threading.Event()
@@ -41,7 +41,7 @@ def test_a_write_under_way_is_waited_for() -> None:
     assert written == ["older", "newer"]
 
 
-def test_what_could_not_be_written_counts_for_nothing() -> None:
+def test_a_failed_newer_write_does_not_suppress_an_older_one() -> None:
     turns, written = FileTurns(), []
     older, newer = turns.take_number(), turns.take_number()
 

@@ -1,4 +1,4 @@
-"""A disk whose changes nobody else sees: it behaves as a disk, and the one below stays as it is."""
+"""The overlay disk keeps its changes in memory and leaves the underlying disk unchanged."""
 
 import random
 
@@ -36,7 +36,7 @@ def filled() -> MemoryDisk:
 
 
 def change(rng: random.Random, disk: Disk, step: int) -> None:
-    """Do one random thing; equal generators do equal things to every disk."""
+    """Apply one random operation; generators in the same state apply the same one to any disk."""
     what, path = rng.randrange(6), rng.choice(NAMES)
     size, position, data = rng.randrange(60), rng.randrange(40), bytes([step % 256]) * rng.randrange(1, 30)
     target = rng.choice([name for name in NAMES if name != path])
@@ -61,7 +61,7 @@ def change(rng: random.Random, disk: Disk, step: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_it_behaves_as_a_disk_and_leaves_the_one_below_alone(seed: int) -> None:
+def test_the_overlay_behaves_as_a_disk_and_leaves_the_underlying_one_unchanged(seed: int) -> None:
     below, twin = filled(), filled()
     overlay = OverlayDisk(below)
     one, other = random.Random(seed), random.Random(seed)
@@ -72,7 +72,7 @@ def test_it_behaves_as_a_disk_and_leaves_the_one_below_alone(seed: int) -> None:
     assert everything(below) == everything(filled())
 
 
-def test_what_is_not_changed_is_seen_as_it_comes() -> None:
+def test_underlying_changes_are_visible_until_the_overlay_modifies_the_file() -> None:
     below = filled()
     overlay = OverlayDisk(below)
     looked = overlay.open("/d/a")
@@ -101,7 +101,7 @@ def test_directories_and_locks_are_in_memory() -> None:
         overlay.rename("/d", "/e")
 
 
-def test_what_is_not_there_is_told() -> None:
+def test_missing_and_existing_files_raise_the_usual_errors() -> None:
     overlay = OverlayDisk(filled())
     overlay.unlink("/d/a")
     for call in (overlay.open, overlay.open_readonly, overlay.unlink, overlay.size, overlay.mtime_ms):

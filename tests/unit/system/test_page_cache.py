@@ -1,4 +1,4 @@
-"""What a real file system says of a file in memory; what it cannot say is not asked twice."""
+"""Page cache residency checks on a real file system; an unsupported check is not repeated."""
 
 import errno
 import os
@@ -23,18 +23,18 @@ def file(tmp_path: Path) -> OsFile:
     return made
 
 
-def test_f44_what_was_just_written_is_in_memory(file: OsFile) -> None:
+def test_f44_freshly_written_data_is_cached(file: OsFile) -> None:
     assert file.is_cached(0, SIZE)
     assert file.is_cached(SIZE - 1, 1)
     assert file.try_read_at(100, 1000) == file.read_at(100, 1000)
 
 
-def test_f44_a_try_at_the_end_of_the_file_is_short_and_no_miss(file: OsFile) -> None:
+def test_f44_a_nonblocking_read_at_the_end_of_the_file_is_short_and_not_a_miss(file: OsFile) -> None:
     assert file.try_read_at(SIZE - 10, 100) == file.read_at(SIZE - 10, 100)
     assert file.try_read_at(SIZE + 10, 100) == b""
 
 
-def test_f44_bringing_in_ends_with_the_file(file: OsFile) -> None:
+def test_f44_bring_in_stops_at_the_end_of_the_file(file: OsFile) -> None:
     assert file.bring_in(0, 10 * SIZE) == SIZE
     assert file.bring_in(2 * SIZE, 100) == 0
 
@@ -48,14 +48,14 @@ def refuse(code: int, calls: list[int]) -> Callable[..., int]:
 
 
 @needs_nowait
-def test_f44_a_refused_byte_means_cold(file: OsFile, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f44_eagain_means_not_cached(file: OsFile, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "preadv", refuse(errno.EAGAIN, []))
     assert not file.is_cached(0, SIZE)
     assert file.try_read_at(0, 100) is None
 
 
 @needs_nowait
-def test_f44_a_file_system_that_cannot_be_asked_counts_as_warm(
+def test_f44_a_file_system_without_rwf_nowait_counts_as_cached(
     file: OsFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     content = file.read_at(0, 100)
@@ -65,18 +65,18 @@ def test_f44_a_file_system_that_cannot_be_asked_counts_as_warm(
         assert file.is_cached(0, SIZE)
         calls.clear()
         with pytest.raises(OSError, match="not supported"):
-            file.try_read_at(0, 100)  # asked once, then read plainly, which this double refuses, too
+            file.try_read_at(0, 100)  # one probe, then a plain read, which this double also refuses
         assert len(calls) == 2
     assert file.try_read_at(0, 100) == content
 
 
 @needs_nowait
-def test_f44_without_cachestat_a_byte_of_each_stretch_is_asked_for(
+def test_f44_without_cachestat_one_byte_of_each_stretch_is_probed(
     file: OsFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cache = PageCache()
     assert cache.holds(file.fileno(), 0, SIZE)
-    cache._call = lambda *_: -1  # a kernel, or a sandbox, that knows no such call
+    cache._call = lambda *_: -1  # a kernel or sandbox without this system call
     calls: list[int] = []
     plain = os.preadv
 
@@ -90,7 +90,7 @@ def test_f44_without_cachestat_a_byte_of_each_stretch_is_asked_for(
     assert not cache.has_cachestat, "asked once"
 
 
-def test_f44_a_file_system_that_cannot_splice_is_read_through(
+def test_f44_bring_in_falls_back_to_reading_without_splice(
     file: OsFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def no_splice(*_: int) -> int:

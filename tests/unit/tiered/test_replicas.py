@@ -185,7 +185,7 @@ def test_deposed_leaders_and_failed_requests_lose_nothing(world, seed):
         return node
 
     for epoch in range(8):
-        leader = catch_up(rng.choice(nodes)).become(epoch)  # its predecessors go on as leaders
+        leader = catch_up(rng.choice(nodes)).become(epoch)  # earlier leaders still believe that they lead
         for _ in range(rng.randrange(25)):
             history.append((epoch, batch(timestamp=len(history))))
             leader.append(history[-1][1])
@@ -352,7 +352,7 @@ def test_startup_keeps_temporary_files_that_no_restore_writes(world):
     assert {name for name in storage.names() if ".tmp" in name} == others
 
 
-def test_a_restore_gives_way_to_a_new_leader_at_any_step(world):
+def test_a_new_leader_epoch_cancels_a_restore_at_any_step(world):
     for steps in count(1):
         world.objects.clear()
         follower = restoring_follower(world)

@@ -1,4 +1,4 @@
-"""The simplest of operations, a purgatory, and a loop whose turns a test takes."""
+"""A minimal delayed operation, a purgatory, and an event loop that the test drives."""
 
 from collections import deque
 from collections.abc import Callable
@@ -15,7 +15,7 @@ class Reason(Enum):
 
 
 class Turns:
-    """A loop's call_soon: what is called while a turn runs waits for the next one."""
+    """A fake call_soon: callbacks scheduled during an iteration wait for the next one."""
 
     def __init__(self) -> None:
         self.soon: deque[Callable[[], None]] = deque()

@@ -22,7 +22,7 @@ def test_f25_no_wakeup_is_lost_between_the_first_try_and_the_watching() -> None:
     wait = Wait()
 
     def change_after_first_try(operation: Wait) -> None:
-        # The append lands after the condition was looked at and before anybody watches.
+        # The append happens after the condition is checked and before the watchers are added.
         if operation.tries == 1:
             setup.purgatory.check_later("a")
         else:
@@ -34,7 +34,7 @@ def test_f25_no_wakeup_is_lost_between_the_first_try_and_the_watching() -> None:
     setup.assert_empty()
 
 
-def test_f25_every_key_wakes_and_completion_leaves_all_of_them() -> None:
+def test_f25_any_key_wakes_the_operation_and_completion_unwatches_all() -> None:
     for woken in ("a", "b", "c"):
         setup = Setup()
         wait = setup.park("a", "b", "c")
@@ -82,7 +82,7 @@ def test_f28_completion_expiry_and_cancellation_exclude_each_other() -> None:
             setup.assert_empty()
 
 
-def test_f30_expiry_answers_with_no_reason_and_counts() -> None:
+def test_f30_expiry_completes_with_no_reason_and_is_counted() -> None:
     setup = Setup()
     wait = setup.park("a", deadline_ms=500)
     setup.wheel.advance(499)
@@ -93,7 +93,7 @@ def test_f30_expiry_answers_with_no_reason_and_counts() -> None:
     setup.assert_empty()
 
 
-def test_f31_an_owner_that_leaves_takes_only_its_own_operations() -> None:
+def test_f31_cancel_owner_cancels_only_that_owners_operations() -> None:
     setup = Setup()
     mine = [setup.park("a", "b", owner="gone") for _ in range(3)]
     other = setup.park("a", owner="stays")
@@ -107,7 +107,7 @@ def test_f31_an_owner_that_leaves_takes_only_its_own_operations() -> None:
     assert other.ended == []
 
 
-def test_f31_leaving_among_ten_thousand_is_constant_work() -> None:
+def test_f31_cancelling_one_of_ten_thousand_is_constant_work() -> None:
     setup = Setup()
     for number in range(10_000):
         setup.park("a", owner=f"connection {number}")
@@ -126,7 +126,7 @@ def test_f32_gauges_are_exact_with_equal_keys_given_twice() -> None:
     setup.assert_empty()
 
 
-def test_f33_an_owner_can_be_answered_at_once() -> None:
+def test_f33_complete_owner_completes_its_operations_immediately() -> None:
     setup = Setup()
     wait = setup.park("a", owner="connection")
     assert setup.purgatory.complete_owner("connection", Reason.ASKED) == 1
@@ -135,7 +135,7 @@ def test_f33_an_owner_can_be_answered_at_once() -> None:
     setup.assert_empty()
 
 
-def test_shutdown_answers_everybody_and_lets_nobody_wait_again() -> None:
+def test_shutdown_completes_waiting_and_later_operations() -> None:
     setup = Setup()
     waits = [setup.park("a", "b"), setup.park("b", owner="connection"), setup.park("c")]
     assert setup.purgatory.shutdown(Reason.STOPPED) == 3
@@ -201,6 +201,6 @@ def test_f25_a_waiting_operation_may_watch_more_keys() -> None:
     setup.purgatory.check_later("c")
     setup.turns.run()
     assert wait.ended == [Reason.CONDITION]
-    # One that does not wait watches nothing.
+    # A completed operation does not watch new keys.
     setup.purgatory.watch_also(wait, ("d",))
     setup.assert_empty()

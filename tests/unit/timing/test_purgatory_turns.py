@@ -7,7 +7,7 @@ import pytest
 from tests.unit.timing.purgatory_setup import Reason, Setup, Wait
 
 
-def test_many_changes_in_one_turn_cost_one_try() -> None:
+def test_many_changes_in_one_iteration_cause_one_try() -> None:
     setup = Setup()
     wait = setup.park("a", "b")
     tries = wait.tries
@@ -19,7 +19,7 @@ def test_many_changes_in_one_turn_cost_one_try() -> None:
     assert wait.tries == tries + 1
 
 
-def test_wakes_are_capped_per_turn_and_all_wake_in_order_of_arrival() -> None:
+def test_wakeups_are_capped_per_iteration_and_happen_in_arrival_order() -> None:
     setup = Setup(tries_max=10)
     order: list[int] = []
 
@@ -62,7 +62,7 @@ def test_each_iteration_uses_all_its_tries() -> None:
     setup.assert_empty()
 
 
-def test_the_cap_is_shared_by_all_keys_of_a_turn() -> None:
+def test_the_cap_is_shared_by_all_keys_of_an_iteration() -> None:
     setup = Setup(tries_max=10)
     waits = [setup.park(f"key {number}") for number in range(35)]
     for number, wait in enumerate(waits):
@@ -76,7 +76,7 @@ def test_the_cap_is_shared_by_all_keys_of_a_turn() -> None:
     assert setup.purgatory.statistics().keys_to_check == 0
 
 
-def test_check_now_is_capped_too_and_goes_on_later() -> None:
+def test_an_immediate_check_is_capped_too_and_continues_later() -> None:
     setup = Setup(tries_max=10)
     waits = [setup.park("a") for _ in range(25)]
     for wait in waits:
@@ -90,7 +90,7 @@ def test_no_wakeup_is_lost_when_a_change_comes_amid_a_capped_pass() -> None:
     setup = Setup(tries_max=10)
     waits = [setup.park("a") for _ in range(30)]
     setup.purgatory.check_later("a")
-    setup.turns.turn()  # the first ones were tried, in vain
+    setup.turns.turn()  # the first ones were tried and were not ready
     for wait in waits:
         wait.ready = True
     setup.purgatory.check_later("a")
@@ -99,7 +99,7 @@ def test_no_wakeup_is_lost_when_a_change_comes_amid_a_capped_pass() -> None:
     setup.assert_empty()
 
 
-def test_operations_that_leave_amid_a_pass_are_passed_over() -> None:
+def test_operations_cancelled_during_a_pass_are_skipped() -> None:
     setup = Setup(tries_max=2)
     waits = [setup.park("a", owner=f"connection {n}") for n in range(6)]
     for wait in waits:
@@ -112,7 +112,7 @@ def test_operations_that_leave_amid_a_pass_are_passed_over() -> None:
     assert [wait.ended for wait in waits] == [[Reason.CONDITION]] * 2 + [["cancelled"]] * 4
 
 
-def test_an_answer_that_parks_again_or_ends_others_does_not_disturb_the_pass() -> None:
+def test_a_completion_that_parks_again_or_cancels_others_does_not_disturb_the_pass() -> None:
     setup = Setup(tries_max=4)
     parked_again: list[Wait] = []
 
@@ -164,7 +164,7 @@ def test_an_operation_that_raises_is_reported_and_the_others_still_wake() -> Non
     assert all(wait.ended == [Reason.CONDITION] for wait in waits)
 
 
-def test_who_was_tried_in_vain_comes_last_and_only_once_in_a_pass() -> None:
+def test_an_operation_that_is_not_ready_is_tried_only_once_per_pass() -> None:
     setup = Setup(tries_max=4)
     waits = [setup.park("p") for _ in range(10)]
     for wait in waits[::3]:

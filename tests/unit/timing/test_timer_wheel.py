@@ -36,7 +36,7 @@ def test_f30_overflow_wheels_are_made_on_demand_twenty_times_as_wide_each() -> N
     assert wheel.statistics().wheels == 6
 
 
-def test_an_idle_wheel_has_no_next_deadline_and_a_lone_timer_is_woken_for_once() -> None:
+def test_an_idle_wheel_has_no_deadline_and_a_single_timer_needs_one_wakeup() -> None:
     wheel = TimerWheel(1_000)
     assert wheel.next_deadline_ms() is None
     fired: list[int] = []
@@ -99,7 +99,7 @@ def test_timers_fire_earliest_first_even_when_the_clock_jumps_over_many() -> Non
     assert fired == sorted(deadlines)
 
 
-def test_fires_can_be_capped_per_turn_and_the_rest_stays_due_and_cancellable() -> None:
+def test_fires_can_be_capped_per_advance_and_the_rest_stay_due_and_cancellable() -> None:
     wheel = TimerWheel(0)
     fired: list[int] = []
     timers = [wheel.add(5, lambda n=n: fired.append(n)) for n in range(10)]  # type: ignore[misc]
@@ -127,7 +127,7 @@ def test_a_callback_that_rearms_itself_does_not_hold_the_loop() -> None:
     assert len(calls) == 2
 
 
-def test_a_callback_may_cancel_a_timer_due_in_the_same_turn() -> None:
+def test_a_callback_may_cancel_a_timer_due_in_the_same_advance() -> None:
     wheel = TimerWheel(0)
     fired: list[str] = []
     later: list[Timer] = []

@@ -1,4 +1,4 @@
-"""Connections of the metrics process end, whatever their peers leave undone."""
+"""Connections to the metrics process time out if their peers stall."""
 
 import uvicorn
 from uvicorn.server import ServerState
@@ -15,7 +15,7 @@ class Timer:
 
 
 class Loop:
-    """Keeps timers and runs none."""
+    """Records timers without running them."""
 
     def __init__(self):
         self.timers = []
@@ -37,10 +37,10 @@ class Transport:
         return None
 
     def is_closing(self):
-        return True  # nothing more is done after an answer
+        return True  # so that nothing more is done after a response
 
     def close(self):
-        """Gone already."""
+        """Do nothing: the transport is already closing."""
 
     def abort(self):
         self.is_aborted = True
@@ -67,7 +67,7 @@ def test_half_a_request_does_not_hold_a_connection_for_ever():
     assert transport.is_aborted
 
 
-def test_an_answer_gives_the_connection_time_for_another():
+def test_a_response_restarts_the_request_timeout():
     protocol, loop, transport = opened()
     [first] = loop.waiting
     protocol.on_response_complete()
@@ -76,7 +76,7 @@ def test_an_answer_gives_the_connection_time_for_another():
     assert not transport.is_aborted
 
 
-def test_nothing_is_left_of_a_connection_that_is_gone():
+def test_a_lost_connection_cancels_its_timer():
     protocol, loop, _ = opened()
     protocol.connection_lost(None)
     assert not loop.waiting

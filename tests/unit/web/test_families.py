@@ -1,4 +1,4 @@
-"""Metrics from statistics: names, labels, values, and the page that tells of them."""
+"""Metrics built from statistics: names, labels, values, and their reference page."""
 
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
@@ -220,7 +220,7 @@ def samples(statistics):
     }
 
 
-def test_topics_are_summed_and_the_broker_keeps_what_is_gone(statistics):
+def test_topic_metrics_sum_partitions_and_the_broker_total_includes_deleted_ones(statistics):
     told = samples(statistics)
     name = "kafka_server_brokertopicmetrics_messagesin_total"
     assert told[name, 'odd "topic"\\'] == 15
@@ -274,7 +274,7 @@ def test_transactions_are_counted_by_state(statistics):
     assert all("latetransactions" in name for name in names)
 
 
-def test_lag_is_from_what_was_committed_to_the_high_watermark(statistics):
+def test_lag_is_the_high_watermark_minus_the_committed_offset(statistics):
     told = samples(statistics)
     group = 'odd "group"'
     # Labels in their order: consumergroup, partition, topic.
@@ -285,13 +285,13 @@ def test_lag_is_from_what_was_committed_to_the_high_watermark(statistics):
     assert ("kafka_consumergroup_lag", group, "0", "gone") not in told
 
 
-def test_a_broker_without_groups_tells_of_none(statistics):
+def test_a_broker_without_groups_exports_no_group_metrics(statistics):
     statistics["groups"] = statistics["shares"] = None
     names = [name for name, *_ in samples(statistics) if "group" in name]
     assert all("group_commit" in name for name in names)
 
 
-def test_times_are_told_over_all_versions(statistics):
+def test_request_times_are_aggregated_over_all_versions(statistics):
     told = samples(statistics)
     prefix = "kafka_network_requestmetrics"
     assert told[f"{prefix}_requests_total", "Fetch", "17"] == 1
@@ -317,7 +317,7 @@ def test_f41_f44_bytes_by_mode_and_cold_reads(statistics):
     assert ("barnabas_cold_read_hits_total",) not in samples(statistics)
 
 
-def test_failed_handshakes_are_told(statistics):
+def test_failed_handshakes_are_exported(statistics):
     name = "kafka_server_socket_server_metrics_failed_authentication_total"
     assert samples(statistics)[name, "INSIDE", "0"] == 3
 
@@ -331,20 +331,20 @@ def test_f32_purgatory_gauges(statistics):
     assert told["kafka_server_delayedfetchmetrics_expires_total", "consumer"] == 11
 
 
-def test_a_lost_directory_shows(statistics):
+def test_an_offline_directory_is_exported(statistics):
     told = samples(statistics)
     assert told["kafka_log_logmanager_offlinelogdirectorycount",] == 1
     assert told["kafka_log_logmanager_logdirectoryoffline", "/b"] == 1
 
 
-def test_every_metric_of_the_catalogue_is_told_and_no_other(statistics):
+def test_exactly_the_catalogues_metrics_are_exported(statistics):
     times = times_of(statistics["requests"])
     flushes = times_of(flushes_as_requests(statistics["flushes"]["times"]))
     told = families(statistics, times, times, (flushes, flushes))
     assert sorted(family.name for family in told) == sorted(METRICS)
 
 
-def test_the_cleaner_is_told_with_what_it_is_at_and_what_it_gave_up(statistics):
+def test_cleaner_progress_and_uncleanable_partitions_are_exported(statistics):
     told = samples(statistics)
     assert told["kafka_log_logcleaner_cleaner_recopy_percent",] == 12
     assert told["kafka_log_logcleaner_deadthreadcount",] == 1
@@ -355,7 +355,7 @@ def test_the_cleaner_is_told_with_what_it_is_at_and_what_it_gave_up(statistics):
     assert told["barnabas_log_cleaning_progress_ratio", "3", "a-b"] == 0.25
 
 
-def test_a_broker_that_never_cleaned_tells_so(statistics):
+def test_a_broker_that_never_cleaned_exports_zeros(statistics):
     statistics["log_cleaner"] = None
     told = samples(statistics)
     assert told["kafka_log_logcleaner_cleaner_recopy_percent",] == 0
@@ -366,7 +366,7 @@ def test_the_reference_page_is_current():
     assert reference.PAGE.read_text() == reference.render(), "run python -m tools.generate.metrics"
 
 
-def test_syncs_of_logs_are_told_with_what_shared_them(statistics):
+def test_flush_times_and_group_commit_counts_are_exported(statistics):
     told = samples(statistics)
     name = "kafka_log_logflushstats_logflushrateandtimems"
     assert told[f"{name}_count",] == 3

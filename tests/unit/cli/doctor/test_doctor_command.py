@@ -1,4 +1,4 @@
-"""The doctor as a command: what it refuses, what it says, what it mends, and that it keeps copies."""
+"""The doctor command: refusals, findings, repairs and backups."""
 
 import json
 import os
@@ -28,7 +28,7 @@ BATCHES = 60
 
 @pytest.fixture
 def data(tmp_path: Path) -> Path:
-    """A directory as a clean stop leaves it: one log of several segments, its checkpoints, the marker."""
+    """A cleanly shut down log directory: one log of several segments, its checkpoints and the marker."""
     path = tmp_path / "data"
     harness = LogHarness(OsDisk(), root=str(path), config=CONFIG)
     log = harness.open(topic_id=TOPIC_ID)
@@ -69,7 +69,7 @@ def content(path: Path) -> dict[str, bytes]:
 
 
 def wreck(data: Path, number: int, *, segment: int = 0) -> tuple[int, int]:
-    """Wreck one batch of a segment beyond restoring; return its offsets."""
+    """Corrupt one batch of a segment beyond repair; return its first and last offset."""
     path = sorted((data / "t-0").glob("*.log"))[segment]
     whole = bytearray(path.read_bytes())
     position, header = list(iter_batches(bytes(whole)))[number]
@@ -90,7 +90,7 @@ def offsets(data: Path) -> list[int]:
     return read
 
 
-def test_a_sound_directory_is_left_as_it_is(data: Path) -> None:
+def test_a_healthy_directory_is_unchanged(data: Path) -> None:
     before = content(data)
     code, rows = doctor(data)
     assert (code, found(rows)) == (0, []), rows
@@ -127,7 +127,7 @@ def test_a_directory_that_is_in_use_is_refused(data: Path) -> None:
     assert doctor(data / "not-there")[0] == 2
 
 
-def test_a_finding_tells_what_would_be_lost(data: Path) -> None:
+def test_a_finding_reports_the_records_that_a_repair_would_lose(data: Path) -> None:
     first, last = wreck(data, 5)
     code, rows = doctor(data)
     assert code == 1
@@ -140,7 +140,7 @@ def test_a_finding_tells_what_would_be_lost(data: Path) -> None:
     assert partition["truncate_would_lose"]["records"] == 2 * BATCHES - first
 
 
-def test_lossless_leaves_damage_that_costs_records(data: Path) -> None:
+def test_lossless_repair_skips_fixes_that_would_lose_records(data: Path) -> None:
     wreck(data, 5)
     before = content(data / "t-0")
     code, _ = doctor(data, "--repair", "lossless")
@@ -149,7 +149,7 @@ def test_lossless_leaves_damage_that_costs_records(data: Path) -> None:
 
 
 @pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
-def test_damage_is_mended_once_and_what_was_there_is_kept(data: Path, mode: str) -> None:
+def test_repair_is_idempotent_and_backs_up_changed_files(data: Path, mode: str) -> None:
     first, last = wreck(data, 5)
     before = content(data)
     code, rows = doctor(data, "--repair", mode)
@@ -216,7 +216,7 @@ def test_a_repair_that_was_interrupted_is_finished_by_the_next(
     assert offsets(data) == [offset for offset in range(2 * BATCHES) if not first <= offset <= last]
 
 
-def test_names_and_small_files_are_mended(data: Path) -> None:
+def test_unknown_names_checkpoints_and_snapshots_are_repaired(data: Path) -> None:
     (data / "lost+found").mkdir()
     (data / checkpoint_file.HIGH_WATERMARK_FILE).write_text("0\n1\nt 0 x\n")
     (data / CLEAN_SHUTDOWN_FILE).write_text("{nothing")
@@ -235,7 +235,7 @@ def test_names_and_small_files_are_mended(data: Path) -> None:
     }
 
 
-def test_a_missing_end_of_a_synced_log_is_damage(data: Path) -> None:
+def test_a_missing_tail_of_a_synced_log_is_reported_as_data_loss(data: Path) -> None:
     last = max((data / "t-0").glob("*.log"))
     whole = last.read_bytes()
     position, _ = list(iter_batches(whole))[-1]
@@ -246,7 +246,7 @@ def test_a_missing_end_of_a_synced_log_is_damage(data: Path) -> None:
     assert finding["loss"]["records"] == 2
 
 
-def test_a_torn_end_behind_the_recovery_point_is_a_note(data: Path) -> None:
+def test_a_torn_tail_after_the_recovery_point_is_only_a_note(data: Path) -> None:
     (data / CLEAN_SHUTDOWN_FILE).unlink()
     last = max((data / "t-0").glob("*.log"))
     whole = last.read_bytes()
@@ -267,14 +267,14 @@ def test_a_torn_end_behind_the_recovery_point_is_a_note(data: Path) -> None:
     assert position
 
 
-def test_copies_never_lie_within_the_directory(data: Path) -> None:
+def test_a_backup_path_inside_the_log_directory_is_refused(data: Path) -> None:
     wreck(data, 5)
     before = content(data)
     assert doctor(data, "--repair", "truncate", "--backup-to", str(data))[0] == 2
     assert {name: body for name, body in content(data).items() if name != ".lock"} == before
 
 
-def test_the_batch_in_place_of_damage_is_one() -> None:
+def test_the_empty_replacement_batch_is_valid() -> None:
     made = empty_batch(100, 140, 3)
     header = parse_header(made)
     assert crc_matches(made, 0, header)
@@ -283,7 +283,7 @@ def test_the_batch_in_place_of_damage_is_one() -> None:
 
 
 @pytest.mark.parametrize("what", ["pipe", "directory", "link to nothing"])
-def test_what_is_no_file_is_named_and_keeps_what_is_known_of_its_log(data: Path, what: str) -> None:
+def test_a_non_regular_file_is_reported_and_its_logs_checkpoints_are_kept(data: Path, what: str) -> None:
     points = {KEY: 2 * BATCHES}
     starts = {KEY: 11}
     checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.LOG_START_OFFSET_FILE}", starts)
@@ -299,7 +299,7 @@ def test_what_is_no_file_is_named_and_keeps_what_is_known_of_its_log(data: Path,
     code, rows = doctor(data)
     assert (code, found(rows)) == (1, ["unreadable"])
     assert next(row["file"] for row in rows if row["kind"] == "finding") == str(index)
-    (data / "odd.name").mkdir()  # something to repair beside it
+    (data / "odd.name").mkdir()  # another finding, so that a repair runs
     code, _ = doctor(data, "--repair", "truncate")
     assert code == 1
     assert not (data / "odd.name").exists()
@@ -311,7 +311,7 @@ def test_what_is_no_file_is_named_and_keeps_what_is_known_of_its_log(data: Path,
         assert checkpoint_file.read_offsets(OsDisk(), f"{data}/{name}") == offsets_before
 
 
-def test_a_pipe_in_the_place_of_a_directorys_own_file_is_refused(
+def test_a_pipe_in_place_of_meta_properties_is_refused(
     data: Path,
 ) -> None:
     path = data / "meta.properties"
@@ -321,7 +321,7 @@ def test_a_pipe_in_the_place_of_a_directorys_own_file_is_refused(
 
 
 @pytest.mark.parametrize("has_other_damage", [False, True])
-def test_a_start_beyond_the_logs_end_is_taken_back_before_it_costs_the_records(
+def test_a_log_start_checkpoint_beyond_the_log_end_is_removed_without_losing_records(
     data: Path, has_other_damage: bool
 ) -> None:
     path = str(data / checkpoint_file.LOG_START_OFFSET_FILE)
@@ -338,8 +338,8 @@ def test_a_start_beyond_the_logs_end_is_taken_back_before_it_costs_the_records(
     assert offsets(data) == list(range(2 * BATCHES))
 
 
-def test_a_start_that_the_log_had_come_to_stays(data: Path) -> None:
-    """It has lost its end, and what was deleted must not be back."""
+def test_a_valid_log_start_checkpoint_survives_a_lost_tail(data: Path) -> None:
+    """The log lost its last segments; records that were deleted earlier must not reappear."""
     path = str(data / checkpoint_file.LOG_START_OFFSET_FILE)
     checkpoint_file.write_offsets(OsDisk(), path, {KEY: 2 * BATCHES - 2})
     for last in sorted((data / "t-0").glob("*.log"))[2:]:

@@ -1,4 +1,4 @@
-"""The leader epoch file of a log whose first records were deleted: it begins where the log does."""
+"""Checks of the leader epoch checkpoint, which begins at the log start offset after records are deleted."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ from barnabas.system.disk import write_file_durably
 
 PATH = "/t-0/leader-epoch-checkpoint"
 SEEN = [(0, 0), (3, 40), (5, 80)]
-"""Of batches up to offset 100."""
+"""(epoch, start offset) found in the batches up to offset 100."""
 
 
 def cause(
@@ -45,7 +45,7 @@ def cause(
         ("0\n3\n0 0\n3 40\n5 80\n", 95),
     ],
 )
-def test_what_a_broker_leaves_is_right(content: str, log_start_offset: int) -> None:
+def test_checkpoints_that_a_broker_writes_are_accepted(content: str, log_start_offset: int) -> None:
     assert cause(content, log_start_offset) == ""
 
 
@@ -57,16 +57,16 @@ def test_what_a_broker_leaves_is_right(content: str, log_start_offset: int) -> N
         ("0\n2\n0 0\n5 80\n", 20, "leader epoch 3 of offset 40 is missing"),
     ],
 )
-def test_what_is_missing_is_told(content: str, log_start_offset: int, words: str) -> None:
+def test_a_missing_epoch_is_reported(content: str, log_start_offset: int, words: str) -> None:
     assert words in cause(content, log_start_offset)
 
 
-def test_a_log_without_batches_has_epochs_at_its_end_at_most() -> None:
+def test_an_empty_log_may_have_no_epoch_or_one_at_its_end() -> None:
     assert cause("0\n1\n5 100\n", 100, seen=()) == ""
     assert cause("0\n0\n", 0, seen=()) == ""
 
 
-def test_after_a_kill_the_file_may_begin_behind_the_checkpointed_start() -> None:
+def test_after_a_kill_the_file_may_begin_after_the_checkpointed_log_start() -> None:
     content = "0\n1\n5 95\n"
     assert cause(content, 0, may_lack_from=100) == ""
     assert "leader epoch 0 of offset 0 is missing" in cause(content, 0)

@@ -4,7 +4,7 @@ One log has everything: codecs, transactions, several segments and leader epochs
 copy, chosen by seed from a class of bytes: each field of a batch's header, its records, each kind of index,
 snapshots, the small files. Then
 - the doctor must find something that is more than a note;
-- a recovery that checks everything must cut or mend what the CRC covers: what is left is what was written;
+- a full recovery must truncate or fix what the CRC covers: what is left is what was written;
 - what a fetch gives with fetch.verify.crc on must be what was written, or an error.
 """
 
@@ -47,7 +47,7 @@ FIELDS = {
     "records": (61, None),
 }
 NOT_COVERED = ("base offset", "leader epoch")
-"""A recovery cannot always tell: the doctor, who looks at what follows, can."""
+"""Fields outside the CRC. Recovery may miss a flip in them; the doctor compares with later batches."""
 FILES = (".index", ".timeindex", ".txnindex", ".snapshot", "leader-epoch-checkpoint", "partition.metadata")
 CLASSES = (*FIELDS, *FILES)
 CONFIG = LogConfig(segment_bytes=6000, index_interval_bytes=300, retention_ms=-1)
@@ -107,10 +107,10 @@ def question(end: int) -> PartitionQuestion:
 
 
 def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
-    """Return what a consumer gets that asks from every offset it comes to, and steps over what is refused.
+    """Return the records that a consumer gets when it fetches in sequence and skips offsets that fail.
 
     Args:
-        end: where it gives up; a flipped base offset may make a log's end whatever it likes.
+        end: where to stop; a flipped base offset can make the log end offset arbitrary.
     """
     verifier = FetchVerifier()
     params = FetchParams(0, 1, 2**20, FetchIsolation.LOG_END)
@@ -150,7 +150,7 @@ def read_all(log: Log, *, verified: bool, end: int = 2**62) -> Records:
 
 
 def flips(files: Files, seed: int, cases: int) -> Iterator[tuple[str, str, int, int]]:
-    """Yield (class, file, byte, bit): as many of each class, more or less."""
+    """Yield (class, file, byte, bit), with about equal numbers of each class."""
     source = random.Random(seed)
     logs = [name for name in files if name.endswith(".log") and files[name]]
     for number in range(cases):
@@ -171,7 +171,7 @@ def sound() -> tuple[Files, Records, int]:
     return make_log()
 
 
-def test_a_sound_log_has_no_findings(sound: tuple[Files, Records, int]) -> None:
+def test_a_healthy_log_has_no_findings(sound: tuple[Files, Records, int]) -> None:
     files, records, end = sound
     report = examine_partition(disk_with(files), question(end))
     assert report.findings == []

@@ -1,4 +1,4 @@
-"""meta.properties of a single directory: any bit of it that flips is named, unless it says the same then."""
+"""The doctor reports every flipped bit in meta.properties that changes its meaning."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PATH = f"{ROOT}/{META_PROPERTIES}"
 
 @pytest.fixture(scope="module")
 def disk() -> MemoryDisk:
-    """A disk that a broker was stopped on."""
+    """The disk of a cleanly stopped broker."""
     life = SimulatedLife()
     with simulated_parts(life.machine):
         assert life.start().stop_cleanly()
@@ -23,7 +23,7 @@ def disk() -> MemoryDisk:
 
 
 def said(disk: MemoryDisk, content: bytes) -> list[str]:
-    """What the doctor finds when the file says something else."""
+    """Return the doctor's findings when the file has this content."""
     file = disk.open(PATH)
     kept = file.read_at(0, file.size())
     try:
@@ -44,7 +44,7 @@ def content_of(disk: MemoryDisk) -> bytes:
         file.close()
 
 
-def test_as_written_it_is_right(disk: MemoryDisk) -> None:
+def test_an_unmodified_file_has_no_findings(disk: MemoryDisk) -> None:
     assert said(disk, content_of(disk)) == []
 
 
@@ -62,7 +62,7 @@ def test_every_flipped_bit_is_found(disk: MemoryDisk) -> None:
             assert read_meta_properties(copy, ROOT) == right, bytes(flipped)
 
 
-def test_the_clusters_id_is_held_against_that_of_the_last_start(disk: MemoryDisk) -> None:
+def test_the_cluster_id_is_compared_with_that_of_the_last_startup(disk: MemoryDisk) -> None:
     whole = content_of(disk)
     right = read_meta_properties(disk, ROOT)
     assert right is not None
@@ -72,7 +72,7 @@ def test_the_clusters_id_is_held_against_that_of_the_last_start(disk: MemoryDisk
     assert right.cluster_id in cause
 
 
-def test_another_brokers_lock_file_tells_nothing(disk: MemoryDisk) -> None:
+def test_a_lock_file_without_a_cluster_id_causes_no_finding(disk: MemoryDisk) -> None:
     lock = disk.open(f"{ROOT}/.lock")
     kept = lock.read_at(0, lock.size())
     try:
@@ -87,7 +87,7 @@ def test_another_brokers_lock_file_tells_nothing(disk: MemoryDisk) -> None:
 
 
 @pytest.mark.parametrize("line", ["version=1", "cluster.id", "node.id"])
-def test_what_is_missing_is_named(disk: MemoryDisk, line: str) -> None:
+def test_a_missing_property_is_reported(disk: MemoryDisk, line: str) -> None:
     kept = [each for each in content_of(disk).decode().splitlines() if not each.startswith(line)]
     (cause,) = said(disk, "\n".join(kept).encode())
     assert line.partition("=")[0] in cause

@@ -1,4 +1,4 @@
-"""dump-log finds what is wrong, names where, and says nothing about what is right."""
+"""dump-log reports corruption with its position, and reports none in valid files."""
 
 import json
 import os
@@ -27,7 +27,7 @@ def batch(base_offset: int, count: int, timestamp: int) -> bytes:
 
 @pytest.fixture
 def partition(tmp_path: Path) -> Path:
-    """A sound partition directory: three batches, an entry in each index for the third."""
+    """A valid partition directory: three batches, and an entry in each index for the third."""
     directory = tmp_path / "orders-0"
     directory.mkdir()
     batches = [batch(100, 3, 1000), batch(103, 2, 2000), batch(105, 5, 3000)]
@@ -59,11 +59,11 @@ def patch(path: Path, position: int, content: bytes) -> None:
     path.write_bytes(data)
 
 
-def test_a_sound_directory_passes(partition: Path) -> None:
+def test_a_valid_directory_passes(partition: Path) -> None:
     assert damage(partition) == []
 
 
-def test_everything_is_shown(partition: Path) -> None:
+def test_batches_records_index_entries_and_producers_are_printed(partition: Path) -> None:
     result = dump(partition, "--print-data", "-o", "json")
     rows = [json.loads(line) for line in result.output.splitlines()]
     kinds = [row["kind"] for row in rows if row["kind"] != "problem"]
@@ -82,7 +82,7 @@ def test_everything_is_shown(partition: Path) -> None:
 def test_every_flipped_bit_of_a_segment_is_found(partition: Path) -> None:
     path = partition / f"{NAME}.log"
     sound = path.read_bytes()
-    uncovered = set(range(12, 16)) | set(range(8))  # epoch and base offset lie outside the CRC
+    uncovered = set(range(12, 16)) | set(range(8))  # the CRC covers neither epoch nor base offset
     for position in range(parse_header(sound).size_bytes):
         if position not in uncovered:
             patch(path, position, bytes([sound[position] ^ 0x10]))
@@ -103,12 +103,14 @@ def test_every_flipped_bit_of_a_segment_is_found(partition: Path) -> None:
         ("leader-epoch-checkpoint", 2, b"2", "1 lines where 2 are announced"),
     ],
 )
-def test_damage_is_named(partition: Path, name: str, position: int, content: bytes, words: str) -> None:
+def test_each_kind_of_corruption_is_reported(
+    partition: Path, name: str, position: int, content: bytes, words: str
+) -> None:
     patch(partition / name, position, content)
     assert any(words in text for text in damage(partition)), damage(partition)
 
 
-def test_a_cut_segment_is_damage_and_a_gap_is_none(partition: Path) -> None:
+def test_a_truncated_segment_is_corrupt_but_an_offset_gap_is_not(partition: Path) -> None:
     path = partition / f"{NAME}.log"
     whole = path.read_bytes()
     for name in (f"{NAME}.index", f"{NAME}.timeindex"):
@@ -137,7 +139,7 @@ def test_metadata_records_are_decoded(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("ending", [".deleted", ".cleaned", ".swap"])
-def test_files_on_their_way_are_read_like_others(partition: Path, ending: str) -> None:
+def test_deleted_cleaned_and_swap_files_are_checked(partition: Path, ending: str) -> None:
     for path in list(partition.iterdir()):
         if path.suffix in (".log", ".index", ".timeindex"):
             path.rename(path.with_name(path.name + ending))
@@ -146,7 +148,7 @@ def test_files_on_their_way_are_read_like_others(partition: Path, ending: str) -
     assert any("no batch of the log begins" in text for text in damage(partition))
 
 
-def test_moving_partitions_and_kafkas_way_to_name_files(partition: Path) -> None:
+def test_future_directories_and_kafkas_files_option_are_supported(partition: Path) -> None:
     moving = partition.rename(partition.with_name(f"orders-0.{'0' * 32}-future"))
     assert damage(moving.parent) == []
     logs = f"{moving / NAME}.log,{moving / NAME}.index"
@@ -178,7 +180,7 @@ def test_other_files_are_refused(tmp_path: Path) -> None:
     assert "not a file of a log directory" in result.output
 
 
-def test_a_directory_without_anything_to_check_is_not_called_undamaged(tmp_path: Path) -> None:
+def test_a_directory_without_log_files_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "somewhere-else").mkdir()
     (tmp_path / "letter.txt").write_text("dear")
     result = dump(tmp_path)
@@ -186,7 +188,7 @@ def test_a_directory_without_anything_to_check_is_not_called_undamaged(tmp_path:
     assert "contains no log files" in result.output
 
 
-def test_a_pipe_in_a_files_place_is_damage_and_not_waited_for(partition: Path) -> None:
+def test_a_pipe_in_place_of_a_file_is_reported_without_blocking(partition: Path) -> None:
     index = partition / f"{NAME}.index"
     index.unlink()
     os.mkfifo(index)

@@ -1,4 +1,4 @@
-"""An explanation as people see it: the lines below the steps, and the table for a terminal."""
+"""The text output of `explain`: the response summary and the terminal table."""
 
 import io
 from pathlib import Path
@@ -44,7 +44,7 @@ def test_records_and_offsets() -> None:
     ]
 
 
-def test_a_fetch_that_waits_and_what_is_not_in_the_answer() -> None:
+def test_a_delayed_fetch_and_an_omitted_partition() -> None:
     lines = answer_lines({**ANSWER, "answer": "park", "reason": None, "records": None, "in_response": False})
     assert lines[0] == "Response: delayed; unless something changes, at the timeout with:"
     assert lines[-2:] == [
@@ -53,7 +53,7 @@ def test_a_fetch_that_waits_and_what_is_not_in_the_answer() -> None:
     ]
 
 
-def test_errors_aborted_transactions_and_diverging_histories() -> None:
+def test_errors_aborted_transactions_and_diverging_epochs() -> None:
     failed = answer_lines(
         {"answer": "now", "reason": "x", "error_code": 70, "error": "FETCH_SESSION_ID_NOT_FOUND"}
     )
@@ -65,7 +65,7 @@ def test_errors_aborted_transactions_and_diverging_histories() -> None:
 
 
 @pytest.mark.parametrize("is_terminal", [False, True])
-def test_the_whole_of_it(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_full_explanation_is_printed(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     class Output(io.StringIO):
         def isatty(self) -> bool:
             return is_terminal
@@ -86,14 +86,14 @@ def test_the_whole_of_it(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.parametrize("text", ["7", "x:1", "1:y", ":", ""])
-def test_a_session_is_two_numbers(text: str) -> None:
+def test_a_session_must_be_id_colon_epoch(text: str) -> None:
     kind = SessionName()
     with pytest.raises(click.BadParameter, match="is not ID:EPOCH"):
         kind.convert(text, None, None)
     assert kind.convert("7:-1", None, None) == (7, -1)
 
 
-def test_files_that_a_broker_takes_away_meanwhile_are_looked_at_again(
+def test_reading_is_retried_when_a_broker_deletes_files_concurrently(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks = []

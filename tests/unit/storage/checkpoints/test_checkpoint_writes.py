@@ -1,4 +1,4 @@
-"""Checkpoints are written by somebody else than the loop, the newest ones, and no more than is of use."""
+"""Checkpoints are written off the event loop; writes are coalesced and the newest content wins."""
 
 import errno
 from collections.abc import Callable
@@ -16,7 +16,7 @@ DIRECTORY = LogDirectory(None, "/logs")  # type: ignore[arg-type]
 
 
 class Thread:
-    """Works when told to."""
+    """A worker thread that the test runs."""
 
     def __init__(self) -> None:
         self.given: list[tuple[Callable[[], None], Callable[[OSError | None], None]]] = []
@@ -41,7 +41,7 @@ def written(monkeypatch: pytest.MonkeyPatch) -> list[dict[TopicPartition, int]]:
     return found
 
 
-def test_nothing_is_written_on_the_loop_and_the_newest_in_the_end(
+def test_writes_run_on_a_worker_and_end_with_the_newest_offsets(
     written: list[dict[TopicPartition, int]],
 ) -> None:
     thread = Thread()
@@ -71,7 +71,7 @@ def test_a_write_that_comes_late_does_not_undo_a_newer_one(written: list[dict[To
     assert written[-1] == {KEY: 1}, "files do not wait for each other"
 
 
-def test_a_stop_writes_at_once(written: list[dict[TopicPartition, int]]) -> None:
+def test_writes_are_synchronous_during_shutdown(written: list[dict[TopicPartition, int]]) -> None:
     thread = Thread()
     writes = CheckpointWrites(thread.run)
     writes.write_later(DIRECTORY, NAME, {KEY: 1})

@@ -1,4 +1,4 @@
-"""What stays of a log, rule by rule, as Apache Kafka's log cleaner has them."""
+"""What compaction retains, for each rule of Apache Kafka's log cleaner."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def pairs(log: CompactedLog) -> list[tuple[int, str | None, str | None]]:
 # Records -------------------------------------------------------------------------------------------
 
 
-def test_the_latest_record_of_each_key_stays_where_it_was() -> None:
+def test_the_latest_record_of_each_key_keeps_its_offset() -> None:
     log = log_of(key_batch(0, ("a", "1"), ("b", "1")), key_batch(2, ("a", "2"), ("c", "1"), ("c", "2")))
     result = log.clean()
     assert pairs(log) == [(1, "b", "1"), (2, "a", "2"), (4, "c", "2")]
@@ -52,7 +52,7 @@ def test_a_record_keeps_timestamp_and_headers() -> None:
     assert (header.base_timestamp, header.max_timestamp) == (FIRST_TIMESTAMP + 1, FIRST_TIMESTAMP + 2)
 
 
-def test_a_record_without_a_key_goes_and_is_counted() -> None:
+def test_a_record_without_a_key_is_removed_and_counted() -> None:
     log = log_of(key_batch(0, ("a", "1"), (None, "lost")), key_batch(2, (None, "lost")))
     result = log.clean()
     assert pairs(log) == [(0, "a", "1")]
@@ -65,20 +65,20 @@ def test_an_empty_key_is_a_key() -> None:
     assert pairs(log) == [(1, "", "2"), (2, "a", "1")]
 
 
-def test_an_empty_value_is_no_tombstone() -> None:
+def test_an_empty_value_is_not_a_tombstone() -> None:
     log = log_of(key_batch(0, ("a", "1"), ("b", "")))
     log.clean()
     assert pairs(log) == [(0, "a", "1"), (1, "b", "")]
     assert log.batches()[0][0].delete_horizon_ms is None
 
 
-def test_what_the_active_segment_holds_supersedes_nothing_yet() -> None:
+def test_records_in_the_active_segment_supersede_nothing() -> None:
     log = CompactedLog([(0, key_batch(0, ("a", "1"))), (1, key_batch(1, ("a", "2")))])
     log.clean()
     assert pairs(log) == [(0, "a", "1"), (1, "a", "2")]
 
 
-def test_offsets_and_producer_fields_of_a_batch_stay_when_its_ends_go() -> None:
+def test_a_batch_keeps_its_offsets_and_producer_fields_without_its_first_and_last_record() -> None:
     batch = key_batch(
         10, ("a", "1"), ("b", "1"), ("a", "1"), producer_id=7, producer_epoch=3, base_sequence=40,
         partition_leader_epoch=9,
@@ -95,7 +95,7 @@ def test_offsets_and_producer_fields_of_a_batch_stay_when_its_ends_go() -> None:
         assert getattr(after, name) == getattr(before, name), name
 
 
-def test_a_batch_of_which_nothing_goes_stays_byte_for_byte() -> None:
+def test_a_fully_retained_batch_is_copied_byte_for_byte() -> None:
     kept = key_batch(0, ("a", "1"), ("b", "1"), codec=Codec.ZSTD, compression_level=19)
     log = log_of(kept, key_batch(2, ("c", "1"), ("c", "2")))
     log.clean()
@@ -110,7 +110,7 @@ def test_a_rewritten_batch_keeps_its_codec(codec: Codec) -> None:
     assert log.batches()[0][0].codec is codec
 
 
-def test_append_time_stays_that_of_the_batch() -> None:
+def test_a_rewritten_batch_keeps_its_log_append_time() -> None:
     log = log_of(
         key_batch(0, ("a", "1"), ("b", "1"), log_append_time_ms=FIRST_TIMESTAMP + 50),
         key_batch(2, ("a", "2")),
@@ -124,7 +124,7 @@ def test_append_time_stays_that_of_the_batch() -> None:
 # Tombstones ----------------------------------------------------------------------------------------
 
 
-def test_a_tombstone_gets_a_horizon_and_goes_when_it_has_passed() -> None:
+def test_a_tombstone_gets_a_delete_horizon_and_is_removed_after_it() -> None:
     log = log_of(key_batch(0, ("a", "1"), ("b", "1")), key_batch(2, ("a", None), ("c", "1")))
     log.clean()
     header, records = log.batches()[1]
@@ -143,7 +143,7 @@ def test_a_tombstone_gets_a_horizon_and_goes_when_it_has_passed() -> None:
     assert log.batches()[1][0].delete_horizon_ms == NOW_MS + DELETE_RETENTION_MS, "it stays with the batch"
 
 
-def test_a_superseded_tombstone_goes_at_once() -> None:
+def test_a_superseded_tombstone_is_removed_immediately() -> None:
     log = log_of(key_batch(0, ("a", None), ("b", "1")), key_batch(2, ("a", "2")))
     log.clean()
     assert pairs(log) == [(1, "b", "1"), (2, "a", "2")]
@@ -159,7 +159,7 @@ def transactional(base_offset: int, *values: tuple[str | None, str | None], prod
     )
 
 
-def test_records_of_an_aborted_transaction_go_and_supersede_nothing() -> None:
+def test_aborted_records_are_removed_and_supersede_nothing() -> None:
     log = log_of(
         key_batch(0, ("a", "old")),
         transactional(1, ("a", "aborted"), ("b", "aborted")),
@@ -169,7 +169,7 @@ def test_records_of_an_aborted_transaction_go_and_supersede_nothing() -> None:
     assert pairs(log) == [(0, "a", "old")]
 
 
-def test_a_producer_writes_on_after_an_aborted_transaction() -> None:
+def test_a_transaction_committed_after_an_aborted_one_is_retained() -> None:
     log = log_of(
         transactional(0, ("a", "aborted")), end_marker(1, 7, commit=False), transactional(2, ("a", "good")),
         end_marker(3, 7, commit=True),
@@ -178,7 +178,7 @@ def test_a_producer_writes_on_after_an_aborted_transaction() -> None:
     assert pairs(log) == [(2, "a", "good")]
 
 
-def test_an_abort_whose_marker_is_not_yet_cleanable_is_known() -> None:
+def test_aborted_records_are_removed_even_if_the_marker_is_not_yet_cleanable() -> None:
     log = CompactedLog(
         [
             (0, key_batch(0, ("a", "old")) + transactional(1, ("a", "aborted"))),
@@ -197,12 +197,12 @@ def test_a_marker_stays_as_long_as_a_batch_of_its_transaction_does() -> None:
         assert log.content(0) == content
 
 
-def test_a_marker_without_records_gets_a_horizon_and_goes_when_it_has_passed() -> None:
+def test_a_marker_without_records_gets_a_delete_horizon_and_is_removed_after_it() -> None:
     log = log_of(
         transactional(0, ("a", "1")), end_marker(1, 7, commit=True), key_batch(2, ("a", "2")),
     )  # fmt: skip
     log.clean(active_producers=())
-    # The first time a batch of the transaction was still met, if only to lose its records.
+    # The first pass still saw a batch of the transaction, although it removed its records.
     assert [header.base_offset for header, _ in log.batches()] == [1, 2]
     assert log.batches()[0][0].delete_horizon_ms is None
     log.clean(active_producers=())
@@ -216,7 +216,7 @@ def test_a_marker_without_records_gets_a_horizon_and_goes_when_it_has_passed() -
     assert [header.base_offset for header, _ in log.batches()] == [2]
 
 
-def test_an_aborted_transaction_stays_in_the_index_with_its_marker_while_a_reader_may_need_it() -> None:
+def test_an_aborted_transaction_stays_in_the_index_for_one_pass_after_its_records() -> None:
     log = log_of(
         key_batch(0, ("a", "1")), transactional(1, ("a", "aborted")), end_marker(2, 7, commit=False)
     )  # fmt: skip
@@ -228,7 +228,7 @@ def test_an_aborted_transaction_stays_in_the_index_with_its_marker_while_a_reade
     assert [header.is_control for header, _ in log.batches()] == [False, True]
 
 
-def test_a_marker_goes_although_its_producer_aborted_another_transaction_before() -> None:
+def test_an_empty_transactions_marker_gets_a_horizon_despite_an_earlier_abort() -> None:
     log = log_of(
         transactional(0, ("a", "aborted")),
         end_marker(1, 7, commit=False),
@@ -258,7 +258,7 @@ def test_the_last_batch_of_an_active_producer_stays_without_records() -> None:
     assert [header.base_offset for header, _ in log.batches()] == [2], "the producer has gone"
 
 
-def test_an_earlier_batch_of_an_active_producer_goes() -> None:
+def test_an_earlier_batch_of_an_active_producer_is_removed() -> None:
     log = log_of(
         key_batch(0, ("a", "1"), producer_id=7, producer_epoch=3, base_sequence=40),
         key_batch(1, ("a", "2"), producer_id=7, producer_epoch=3, base_sequence=41),
@@ -267,7 +267,7 @@ def test_an_earlier_batch_of_an_active_producer_goes() -> None:
     assert [header.base_offset for header, _ in log.batches()] == [1]
 
 
-def test_the_marker_stays_that_alone_tells_an_active_producers_epoch() -> None:
+def test_a_marker_is_retained_if_it_is_the_only_batch_with_an_active_producers_epoch() -> None:
     log = log_of(end_marker(0, 7, commit=True, epoch=4), key_batch(1, ("a", "1")))
     producers = (ActiveProducer(7, 4, -1),)
     log.clean(active_producers=producers)
@@ -290,7 +290,7 @@ def test_the_last_batch_below_the_high_watermark_stays_without_records() -> None
     assert [header.last_offset for header, _ in log.batches([0])] == [0, 2]
 
 
-# A map that gets full ------------------------------------------------------------------------------
+# A full offset map ---------------------------------------------------------------------------------
 
 
 def test_a_full_map_ends_the_cleaning_and_leaves_the_rest_as_it_is() -> None:
@@ -298,7 +298,7 @@ def test_a_full_map_ends_the_cleaning_and_leaves_the_rest_as_it_is() -> None:
         key_batch(0, ("a", "1"), ("b", "1"), ("a", "2"), ("c", "1"), ("a", "3")), key_batch(5, (None, "x"))
     )
     result = log.clean(dedupe_buffer_bytes=24 * 2, dedupe_load_factor=1.0)
-    # Two keys are in; the next record ends it even though its key is one of them, as in Kafka.
+    # The map is full with two keys; as in Kafka, the next record ends the pass even if its key is known.
     assert result.cleaned_to_offset == 2
     assert pairs(log) == [
         (0, "a", "1"),
@@ -321,7 +321,7 @@ def test_a_tombstone_beyond_the_map_gets_its_horizon_too() -> None:
     assert log.batches()[1][0].delete_horizon_ms == NOW_MS + DELETE_RETENTION_MS
 
 
-def test_statistics_tell_what_was_read_and_written() -> None:
+def test_statistics_report_what_was_read_and_written() -> None:
     log = log_of(key_batch(0, ("a", "1"), ("b", "1")), key_batch(2, ("a", "2")), key_batch(3, ("a", "3")))
     size = len(log.content(0))
     statistics = log.clean().statistics

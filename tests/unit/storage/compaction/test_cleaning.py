@@ -1,4 +1,4 @@
-"""The cleaning as a whole: its files, what damage, a failing disk, an abort and a crash do to it."""
+"""A whole cleaning: its files, and the effects of corruption, a failing disk, an abort and a crash."""
 
 from collections.abc import Callable
 from random import Random
@@ -50,14 +50,14 @@ def test_a_cleaning_writes_cleaned_files_and_changes_nothing_else() -> None:
     assert len(after[f"{group.base_offset:020d}.log.cleaned"]) == group.size_bytes
 
 
-def test_the_new_segment_is_as_old_as_the_last_it_replaces() -> None:
+def test_the_new_segment_has_the_mtime_of_the_last_it_replaces() -> None:
     log = CompactedLog(LogMaker(1, segments=4).make())
     (group,) = log.cleaning().run().groups
     assert group.last_modified_ms == FIRST_TIMESTAMP + 2
     assert log.disk.mtime_ms(file_stem(PATH, group.base_offset) + ".log.cleaned") == FIRST_TIMESTAMP + 2
 
 
-def test_the_result_tells_the_largest_timestamp() -> None:
+def test_the_result_has_the_max_timestamp_and_its_offset() -> None:
     log = CompactedLog(
         [(0, key_batch(0, ("a", "1"), ("b", "1")) + key_batch(2, ("b", "2"), timestamp=5)), (3, b"")]
     )
@@ -76,7 +76,7 @@ def test_everything_is_durable_before_the_result() -> None:
     assert group.size_bytes == len(before[f"{group.base_offset:020d}.log.cleaned"])
 
 
-def test_a_segment_of_which_nothing_goes_is_not_written_anew() -> None:
+def test_a_fully_retained_segment_is_not_rewritten() -> None:
     log = CompactedLog([(0, key_batch(0, ("a", "1"))), (1, key_batch(1, ("b", "1"))), (2, b"")])
     before = snapshot(log)
     result = log.cleaning(segment_bytes=10).run()
@@ -87,7 +87,7 @@ def test_a_segment_of_which_nothing_goes_is_not_written_anew() -> None:
     assert snapshot(log) == before
 
 
-def test_what_an_earlier_cleaning_left_goes_first() -> None:
+def test_leftover_cleaned_files_are_removed() -> None:
     log = CompactedLog(LogMaker(1).make())
     for name in ("00000000000000000000.log.cleaned", "00000000000000000777.index.cleaned"):
         log.disk.open(f"{PATH}/{name}", create=True).write_at(0, [b"rubbish"])
@@ -101,7 +101,7 @@ def test_a_segment_that_loses_everything_stays_as_an_empty_one() -> None:
     result = log.clean(segment_bytes=10)
     assert [(group.base_offset, group.size_bytes) for group in result.groups] == [(0, 0)]
     assert (result.groups[0].max_timestamp, result.groups[0].max_timestamp_offset) == (-1, 0)
-    # The next cleaning puts it together with its neighbour.
+    # The next cleaning merges it with its neighbour.
     log.clean(segment_bytes=1000)
     assert log.bases == [0, 2]
 
@@ -116,7 +116,7 @@ def test_a_batch_larger_than_the_buffer_is_read_whole(io_buffer_bytes: int) -> N
     assert [record.offset for record in log.records()] == [1]
 
 
-# Damage --------------------------------------------------------------------------------------------
+# Corruption ----------------------------------------------------------------------------------------
 
 
 def damage(log: CompactedLog, position: int, content: bytes) -> None:
@@ -128,7 +128,7 @@ def damage(log: CompactedLog, position: int, content: bytes) -> None:
     [(70, b"\xff"), (8, b"\x7f"), (8, b"\x00\x00\x00\x05"), (16, b"\x01"), (0, b"\xff"), (23, b"\xff")],
     ids=["record", "long length", "short length", "magic", "offset", "last offset delta"],
 )
-def test_damage_ends_the_cleaning_and_leaves_everything_as_it_was(position: int, content: bytes) -> None:
+def test_corruption_fails_the_cleaning_and_changes_nothing(position: int, content: bytes) -> None:
     log = CompactedLog(LogMaker(1).make())
     cleaning = log.cleaning()
     damage(log, position, content)
@@ -137,7 +137,7 @@ def test_damage_ends_the_cleaning_and_leaves_everything_as_it_was(position: int,
 
 
 @pytest.mark.parametrize("cut_bytes", [1, 9, HEADER_BYTES])
-def test_a_segment_that_ends_within_a_batch_is_damaged(cut_bytes: int) -> None:
+def test_a_segment_that_ends_within_a_batch_is_corrupt(cut_bytes: int) -> None:
     content = key_batch(0, ("a", "1")) + key_batch(1, ("a", "2"))
     log = CompactedLog([(0, content), (2, b"")])
     cleaning = log.cleaning()
@@ -146,13 +146,13 @@ def test_a_segment_that_ends_within_a_batch_is_damaged(cut_bytes: int) -> None:
     assert_failed(log, before, cleaning.run(), FailureKind.CORRUPT)
 
 
-def test_batches_out_of_order_are_damage() -> None:
+def test_batches_out_of_order_are_corrupt() -> None:
     log = CompactedLog([(0, key_batch(5, ("a", "1")) + key_batch(3, ("b", "2"))), (7, b"")])
     before = snapshot(log)
     assert_failed(log, before, log.cleaning().run(), FailureKind.CORRUPT)
 
 
-def test_offsets_of_the_next_segment_are_damage() -> None:
+def test_offsets_that_overlap_the_next_segment_are_corrupt() -> None:
     log = CompactedLog([(0, key_batch(0, ("a", "1"), ("b", "1"))), (1, key_batch(1, ("a", "2"))), (2, b"")])
     before = snapshot(log)
     assert_failed(log, before, log.cleaning().run(), FailureKind.CORRUPT)
@@ -160,7 +160,7 @@ def test_offsets_of_the_next_segment_are_damage() -> None:
 
 @pytest.mark.parametrize("seed", range(60))
 def test_flipped_bits_never_pass_as_good_records(seed: int) -> None:
-    """It fails, or every record is as good as before: no checksum covers offset and leader epoch."""
+    """The cleaning fails or retains the same keys and values; the CRC omits offset and leader epoch."""
     random = Random(seed)
     log = CompactedLog(LogMaker(seed, segments=3, codecs=list(Codec)).make())
     undamaged = CompactedLog(LogMaker(seed, segments=3, codecs=list(Codec)).make())
@@ -186,7 +186,7 @@ def with_right_crc(batch: bytearray) -> bytes:
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_nonsense_with_a_good_checksum_is_damage_or_is_cleaned(codec: Codec) -> None:
+def test_garbage_with_a_valid_checksum_is_cleaned_or_reported_as_corrupt(codec: Codec) -> None:
     random = Random(codec)
     pairs = [(f"k{number % 5}", None if number % 3 else "v" * number) for number in range(30)]
     original = key_batch(0, *pairs, codec=codec)
@@ -204,7 +204,7 @@ def test_nonsense_with_a_good_checksum_is_damage_or_is_cleaned(codec: Codec) -> 
     assert ends == {None, FailureKind.CORRUPT}
 
 
-def test_a_damaged_transaction_index_is_damage() -> None:
+def test_a_corrupt_transaction_index_fails_the_cleaning() -> None:
     log = CompactedLog(LogMaker(1).make())
     log.disk.open(file_stem(PATH, log.bases[0]) + ".txnindex", create=True).write_at(0, [b"\x07" * 34])
     before = snapshot(log)
@@ -233,7 +233,7 @@ def fail_at(number: int, errno: int) -> Callable[[str, str], None]:
     return on_operation
 
 
-def test_a_refusal_at_any_operation_leaves_everything_as_it_was() -> None:
+def test_an_io_error_at_any_operation_changes_nothing() -> None:
     segments = LogMaker(1, batches_per_segment=3).make()
     number = 0
     while True:
@@ -254,7 +254,7 @@ def test_a_refusal_at_any_operation_leaves_everything_as_it_was() -> None:
 # Aborting ------------------------------------------------------------------------------------------
 
 
-def test_an_abort_ends_it_wherever_it_is() -> None:
+def test_an_abort_at_any_point_changes_nothing() -> None:
     segments = LogMaker(1).make()
     asked = 0
     while True:
@@ -280,7 +280,7 @@ def test_an_abort_ends_it_wherever_it_is() -> None:
     assert asked > 5
 
 
-def test_an_abort_before_the_start_holds() -> None:
+def test_an_abort_before_the_run_takes_effect() -> None:
     log = CompactedLog(LogMaker(1).make())
     before = snapshot(log)
     cleaning = log.cleaning()
@@ -288,7 +288,7 @@ def test_an_abort_before_the_start_holds() -> None:
     assert_failed(log, before, cleaning.run(), FailureKind.ABORTED)
 
 
-def test_progress_reaches_what_was_expected() -> None:
+def test_progress_reaches_the_expected_bytes() -> None:
     log = CompactedLog(LogMaker(1).make())
     cleaning = log.cleaning()
     begun = cleaning.progress

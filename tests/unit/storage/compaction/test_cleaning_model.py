@@ -31,9 +31,9 @@ class Fate(NamedTuple):
 
 
 def fates(batches: Batches) -> list[Fate]:
-    """Each record, with whether its transaction was aborted: the end of a transaction is read first."""
+    """Each record, with whether its transaction was aborted; read backwards to see markers first."""
     found: list[Fate] = []
-    ends: dict[int, bool] = {}  # producer -> whether the next end, looking forward, is an abort
+    ends: dict[int, bool] = {}  # producer -> whether its next marker is an abort
     for header, records in reversed(batches):
         if header.is_control:
             for record in records:
@@ -46,7 +46,7 @@ def fates(batches: Batches) -> list[Fate]:
 
 
 def expected_records(batches: Batches, first_dirty: int, cleaned_to: int, now_ms: int) -> list[Record]:
-    """What must be left of a log."""
+    """The records that compaction must retain."""
     latest: dict[bytes, int] = {}
     for record, _, is_aborted in fates(batches):
         if first_dirty <= record.offset < cleaned_to and record.key is not None and not is_aborted:
@@ -66,7 +66,7 @@ def expected_records(batches: Batches, first_dirty: int, cleaned_to: int, now_ms
 
 
 def final_state(batches: Batches) -> dict[bytes, bytes]:
-    """What a read_committed consumer that reads all has by key."""
+    """The last value of each key, as seen by a read_committed consumer of the whole log."""
     state: dict[bytes, bytes] = {}
     for record, _, is_aborted in fates(batches):
         if is_aborted or record.key is None:
@@ -122,7 +122,7 @@ def assert_records(found: Iterable[Record], expected: Iterable[Record]) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_cleaned_log_is_what_the_model_says(seed: int) -> None:
+def test_a_cleaned_log_matches_the_model(seed: int) -> None:
     random = Random(seed)
     maker = LogMaker(
         seed, keys=random.choice((3, 12, 60)), codecs=random.choice(((Codec.NONE,), ALL_CODECS)),
@@ -147,7 +147,7 @@ def test_a_cleaned_log_is_what_the_model_says(seed: int) -> None:
         )  # fmt: skip
         assert result.cleaned_to_offset == end or result.statistics.map_entries == entries_max
         cleaned_to = result.cleaned_to_offset
-        # Batches of an aborted transaction go in the whole of every segment that is touched.
+        # Aborted batches are removed from the whole of every segment that is cleaned.
         touched = max((base for base in log.bases[:-1] if base < cleaned_to), default=0)
         upper = min((base for base in log.bases if base > touched), default=end)
         expected = [
@@ -171,7 +171,7 @@ def aborted_offsets(batches: Batches) -> set[int]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_reader_by_key_sees_the_same_before_and_after(seed: int) -> None:
+def test_compaction_preserves_the_last_value_of_each_key(seed: int) -> None:
     log = CompactedLog(LogMaker(seed, codecs=ALL_CODECS).make())
     before = final_state(log.batches())
     for round_ in range(3):
@@ -180,7 +180,7 @@ def test_a_reader_by_key_sees_the_same_before_and_after(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS[:12])
-def test_a_second_cleaning_of_the_same_time_changes_nothing_once_markers_have_their_horizon(
+def test_cleaning_again_at_the_same_time_changes_nothing_once_markers_have_horizons(
     seed: int,
 ) -> None:
     log = CompactedLog(LogMaker(seed).make())

@@ -1,4 +1,4 @@
-"""Which segments are put together."""
+"""Which segments compaction merges."""
 
 from barnabas.storage.compaction.grouping import SizedSegment, group_segments
 from barnabas.storage.compaction.task import SegmentToClean
@@ -14,7 +14,7 @@ def grouped(
     return [[segment.base_offset for segment in group] for group in groups]
 
 
-def test_neighbours_share_a_segment_while_their_bytes_fit() -> None:
+def test_adjacent_segments_are_merged_while_their_bytes_fit() -> None:
     assert grouped((0, 50), (10, 50), (20, 1), (30, 99), (40, 1)) == [[0, 10], [20, 30], [40]]
 
 
@@ -22,7 +22,7 @@ def test_a_segment_above_the_bound_stays_alone() -> None:
     assert grouped((0, 500), (10, 10), (20, 500)) == [[0], [10], [20]]
 
 
-def test_the_indexes_bound_a_group_too() -> None:
+def test_index_sizes_also_limit_a_group() -> None:
     sizes = [(0, 1), (10, 1), (20, 1)]
     assert grouped(*sizes, index_bytes_max=25) == [[0, 10], [20]]
     assert grouped(*sizes, time_bytes=0, index_bytes_max=23) == [[0, 10], [20]]

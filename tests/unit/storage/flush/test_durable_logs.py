@@ -1,4 +1,4 @@
-"""Many logs made durable at once: how many syncs it takes, and that nothing less is durable then."""
+"""Flushing many logs at once: the number of syncs, and that everything is still durable."""
 
 import random
 from collections import Counter
@@ -69,7 +69,7 @@ def test_many_logs_share_the_syncs_of_their_volume(closing: bool) -> None:
     assert [again.logs["t", number].leader_epochs.latest_epoch for number in range(MANY)] == list(range(MANY))  # type: ignore[index]
 
 
-def test_a_few_logs_do_not_wait_for_what_others_wrote_to_the_volume() -> None:
+def test_a_few_logs_are_synced_individually_instead_of_their_volume() -> None:
     machine = Machine()
     manager = machine.start()
     machine.fill(manager, TOGETHER_FROM - 1)
@@ -89,7 +89,7 @@ def test_without_a_sync_of_volumes_each_log_is_synced() -> None:
     assert {log.log_end_offset for log in machine.start().logs.values()} == {3}
 
 
-def test_logs_that_hold_nothing_new_cost_a_stop_no_sync() -> None:
+def test_flushing_unchanged_logs_needs_no_sync() -> None:
     machine = Machine()
     manager = machine.start()
     machine.fill(manager, MANY, batches=0)
@@ -114,7 +114,7 @@ def test_a_volume_that_reports_lost_writes_takes_the_directory_offline(failing: 
     assert not machine.disk.exists("/a/.kafka_cleanshutdown")
 
 
-def test_a_stop_of_many_logs_that_runs_out_of_time_leaves_no_marker() -> None:
+def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -> None:
     machine = Machine()
     manager = machine.start()
     machine.fill(manager, MANY)

@@ -1,4 +1,4 @@
-"""Group commit in the log manager: what syncs where, what a start does, what a roll costs the loop."""
+"""Group commit in the log manager: which thread syncs, syncs at startup, and the cost of a roll."""
 
 import random
 from collections.abc import Callable
@@ -26,7 +26,7 @@ class Zeros:
 
 
 class Machine:
-    """A log manager whose helper threads are in the test's hand.
+    """A log manager whose worker threads the test runs.
 
     Attributes:
         others: work that nobody waits for.
@@ -80,7 +80,7 @@ def end_all(given: Given) -> None:
         end(given)
 
 
-def test_an_append_leaves_syncs_to_others_even_when_it_rolls() -> None:
+def test_an_append_does_not_sync_on_the_event_loop_even_when_it_rolls() -> None:
     machine = Machine()
     log = machine.log(batches=1)  # its partition.metadata is synced at once
     for number in range(10):
@@ -95,7 +95,7 @@ def test_an_append_leaves_syncs_to_others_even_when_it_rolls() -> None:
     assert log.durability.held is None
 
 
-def test_a_roll_at_an_end_that_a_checkpoint_may_tell_syncs_the_indexes_first() -> None:
+def test_a_roll_at_a_checkpointed_recovery_point_syncs_the_indexes_first() -> None:
     machine = Machine()
     log = machine.log(batches=3)
     end_all(machine.syncs)
@@ -106,7 +106,7 @@ def test_a_roll_at_an_end_that_a_checkpoint_may_tell_syncs_the_indexes_first() -
     assert log.recovery_point == 3
 
 
-def test_a_roll_at_an_end_that_no_checkpoint_tells_takes_the_point_back_into_the_segment() -> None:
+def test_a_roll_at_an_uncheckpointed_recovery_point_moves_it_back_instead_of_syncing() -> None:
     machine = Machine()
     log = machine.log(batches=3)
     end_all(machine.syncs)
@@ -118,7 +118,7 @@ def test_a_roll_at_an_end_that_no_checkpoint_tells_takes_the_point_back_into_the
     assert log.recovery_point == 4
 
 
-def test_syncs_that_appends_wait_for_do_not_stand_behind_others() -> None:
+def test_group_commit_syncs_do_not_queue_behind_background_flushes() -> None:
     machine = Machine(flush_messages=4)
     log = machine.log(batches=3)
     log.roll()
@@ -133,7 +133,7 @@ def test_syncs_that_appends_wait_for_do_not_stand_behind_others() -> None:
     assert log.recovery_point == 4
 
 
-def test_the_scheduler_leaves_a_log_alone_that_is_being_synced() -> None:
+def test_the_scheduler_skips_a_log_that_is_being_synced() -> None:
     machine = Machine(flush_ms=0)
     machine.log(batches=4)
     machine.chores()
@@ -155,7 +155,7 @@ def test_a_scheduled_flush_releases_what_it_covers() -> None:
 
 
 @pytest.mark.parametrize("flush_messages", [1, 3, 4])
-def test_a_start_syncs_what_a_killed_process_wrote(flush_messages: int) -> None:
+def test_startup_syncs_what_a_killed_process_wrote(flush_messages: int) -> None:
     machine = Machine(flush_messages=flush_messages)
     machine.log(batches=3)
     machine.disk.crash(random.Random(0), keep_all=True)
@@ -170,7 +170,7 @@ def test_a_start_syncs_what_a_killed_process_wrote(flush_messages: int) -> None:
             assert machine.log().log_end_offset == 3
 
 
-def test_what_is_under_way_when_the_threads_end_is_let_go_and_synced_by_the_stop() -> None:
+def test_shutdown_releases_unfinished_syncs_and_syncs_their_data() -> None:
     machine = Machine(flush_messages=3)
     log = machine.log(batches=2)
     log.roll()
@@ -185,7 +185,7 @@ def test_what_is_under_way_when_the_threads_end_is_let_go_and_synced_by_the_stop
     assert machine.log().log_end_offset == 3
 
 
-def test_durations_and_counts_are_kept() -> None:
+def test_sync_durations_and_counts_are_recorded() -> None:
     machine = Machine()
     machine.log(batches=2)
     work, done = machine.syncs.pop()

@@ -53,7 +53,7 @@ def test_the_offset_index_is_a_sorted_list_on_disk_and_in_memory(
 
 
 @given(entries=ascending, deltas=st.lists(st.integers(0, 5), max_size=40))
-def test_the_time_index_takes_only_what_grows(entries: list[int], deltas: list[int]) -> None:
+def test_the_time_index_accepts_only_increasing_timestamps(entries: list[int], deltas: list[int]) -> None:
     disk = MemoryDisk()
     index = TimeIndex(BASE)
     model: list[tuple[int, int]] = []
@@ -73,7 +73,7 @@ def test_the_time_index_takes_only_what_grows(entries: list[int], deltas: list[i
             assert known.lookup(probe) == (below[-1] if below else (-1, BASE))
 
 
-def test_padding_that_a_killed_kafka_leaves_is_no_entry_and_goes_with_the_next_write() -> None:
+def test_zero_padding_left_by_a_killed_kafka_is_ignored_and_removed_on_write() -> None:
     disk = MemoryDisk()
     file = disk.open("/i", create=True)
     entry = struct.pack(">ii", 9, 300)
@@ -95,7 +95,7 @@ def test_padding_that_a_killed_kafka_leaves_is_no_entry_and_goes_with_the_next_w
     assert len(TimeIndex.load(disk, "/i", BASE)) == 0
 
 
-def test_a_time_index_may_begin_with_the_epoch() -> None:
+def test_a_time_index_may_begin_with_timestamp_0() -> None:
     disk = MemoryDisk()
     index = TimeIndex(BASE)
     index.maybe_append(0, BASE)

@@ -1,4 +1,4 @@
-"""Opening a log: what a clean stop spares, what a crash makes anew, what is cut, what is left alone."""
+"""Opening a log: what is skipped after a clean shutdown, and what is rebuilt or truncated after a crash."""
 
 import random
 import zlib
@@ -36,7 +36,7 @@ def damage(harness: LogHarness, file_name: str, position: int, content: bytes) -
     harness.disk.open(f"{harness.path}/{file_name}").write_at(position, [content])
 
 
-def test_a_clean_start_reads_no_batch_but_the_tail() -> None:
+def test_a_clean_startup_reads_only_the_last_segment() -> None:
     harness, log = filled()
     log.close()
     read: list[str] = []
@@ -46,7 +46,7 @@ def test_a_clean_start_reads_no_batch_but_the_tail() -> None:
     assert {path for path in read if path.endswith(".log")} == {f"data/t-0/{name(8)}"[-30:]}
 
 
-def test_only_what_lies_behind_the_recovery_point_is_checked() -> None:
+def test_only_segments_from_the_recovery_point_on_are_checked() -> None:
     harness, log = filled()
     result = killed(harness, log, recovery_point=6)
     assert result.checked_bytes == 6 * SIZE
@@ -54,7 +54,7 @@ def test_only_what_lies_behind_the_recovery_point_is_checked() -> None:
 
 
 @pytest.mark.parametrize("position", [0, 8, 16, 17, 23, 60, SIZE - 1])
-def test_a_bad_batch_ends_the_log_and_later_segments_go(position: int) -> None:
+def test_a_corrupt_batch_ends_the_log_and_later_segments_are_deleted(position: int) -> None:
     harness, log = filled()
     damage(harness, name(4), SIZE + position, b"\x7f")
     result = killed(harness, log)
@@ -67,7 +67,7 @@ def test_a_bad_batch_ends_the_log_and_later_segments_go(position: int) -> None:
 
 
 @pytest.mark.parametrize("garbage", [b"\0", bytes(100), b"\xff" * 100, batch()[:40]])
-def test_bytes_behind_the_last_batch_are_cut(garbage: bytes) -> None:
+def test_bytes_after_the_last_batch_are_truncated(garbage: bytes) -> None:
     harness, log = filled()
     damage(harness, name(8), 2 * SIZE, garbage)
     result = killed(harness, log)
@@ -88,7 +88,7 @@ def test_offsets_must_ascend_and_stay_below_the_next_segment() -> None:
 
 
 def told_of_cut(caplog: pytest.LogCaptureFixture) -> str:
-    """Return the warning about what was cut off."""
+    """Return the warning about the truncation."""
     (told,) = [r.getMessage() for r in caplog.records if "are truncated" in r.getMessage()]
     return told
 
@@ -108,10 +108,10 @@ def told_of_cut(caplog: pytest.LogCaptureFixture) -> str:
         (SIZE + 23, (-1).to_bytes(4, "big", signed=True), "a last offset delta of -1"),
     ],
 )
-def test_damage_is_told_with_its_file_its_place_and_what_is_lost(
+def test_a_truncation_is_logged_with_its_file_position_and_lost_bytes(
     caplog: pytest.LogCaptureFixture, position: int, content: bytes, words: str
 ) -> None:
-    harness, log = filled()  # 8 and 9 lie in the last segment
+    harness, log = filled()  # 8 and 9 are in the last segment
     damage(harness, name(8), position, content)
     size = len(harness.content(name(8)))
     result = killed(harness, log)
@@ -125,7 +125,7 @@ def test_damage_is_told_with_its_file_its_place_and_what_is_lost(
     assert result.truncated_bytes == size - good
 
 
-def test_a_batch_that_reaches_into_the_next_segment_is_none(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_batch_whose_offsets_overlap_the_next_segment_is_corrupt(caplog: pytest.LogCaptureFixture) -> None:
     harness, log = filled()
     damage(harness, name(4), 3 * SIZE, (8).to_bytes(8, "big"))
     assert killed(harness, log).log.log_end_offset == 7
@@ -134,7 +134,7 @@ def test_a_batch_that_reaches_into_the_next_segment_is_none(caplog: pytest.LogCa
     assert f"and all of segment 8 ({2 * SIZE} bytes)" in told
 
 
-def test_a_preallocated_file_is_cut_to_its_batches() -> None:
+def test_a_preallocated_file_is_truncated_to_its_batches() -> None:
     harness, log = filled()
     harness.disk.open(f"{harness.path}/{name(8)}").truncate(4 * SIZE)  # as Kafka's preallocate=true leaves it
     log = killed(harness, log).log
@@ -143,7 +143,7 @@ def test_a_preallocated_file_is_cut_to_its_batches() -> None:
 
 
 @pytest.mark.parametrize("batches", [0, 3, 4, 6])
-def test_what_a_kill_leaves_of_preallocated_segments_is_cut(batches: int) -> None:
+def test_preallocated_space_is_truncated_after_a_kill(batches: int) -> None:
     config = LogConfig(segment_bytes=4 * SIZE, index_interval_bytes=0, retention_ms=-1, preallocate=True)
     harness, log = filled(batches, config)
     harness.disk.crash(random.Random(0), keep_all=True)
@@ -163,7 +163,7 @@ def test_a_hole_between_segments_ends_the_log(caplog: pytest.LogCaptureFixture) 
     assert "the segment ends before the next one's offset 8" in told_of_cut(caplog)
 
 
-def test_an_old_segment_that_was_synced_is_not_looked_at() -> None:
+def test_a_segment_below_the_recovery_point_is_not_checked() -> None:
     harness, log = filled()
     damage(harness, name(0), SIZE + 30, b"\x7f")
     result = killed(harness, log, recovery_point=8)
@@ -173,7 +173,7 @@ def test_an_old_segment_that_was_synced_is_not_looked_at() -> None:
 @pytest.mark.parametrize("suffix", ["index", "timeindex"])
 @pytest.mark.parametrize("manner", ["longer", "shorter", "garbage", "zeros", "empty"])
 @pytest.mark.parametrize("synced", [True, False])
-def test_an_index_that_lies_misleads_nobody(suffix: str, manner: str, synced: bool) -> None:
+def test_a_corrupt_index_does_not_cause_wrong_reads(suffix: str, manner: str, synced: bool) -> None:
     harness, log = filled()
     log.close()
     path = f"{harness.path}/{name(4, suffix)}"
@@ -200,7 +200,7 @@ def test_an_index_that_lies_misleads_nobody(suffix: str, manner: str, synced: bo
         assert harness.content(name(4, suffix)) == whole
 
 
-def test_a_lost_end_of_a_segment_ends_the_log_unless_it_is_compacted() -> None:
+def test_a_segment_with_a_lost_tail_ends_the_log_unless_it_is_compacted() -> None:
     for policy, end in (("delete", 7), ("compact", 10)):
         harness, log = filled(config=LogConfig(
             segment_bytes=4 * SIZE, retention_ms=-1, cleanup_policy=frozenset({policy})))  # fmt: skip
@@ -210,7 +210,7 @@ def test_a_lost_end_of_a_segment_ends_the_log_unless_it_is_compacted() -> None:
 
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("suffix", ["index", "timeindex"])
-def test_a_missing_index_is_made_anew(clean: bool, suffix: str) -> None:
+def test_a_missing_index_is_rebuilt(clean: bool, suffix: str) -> None:
     harness, log = filled()
     log.close()
     whole = harness.content(name(4, suffix))
@@ -254,7 +254,7 @@ def test_leftovers_of_deletions_and_compactions() -> None:
     assert log.read(7, log.log_end_offset_metadata, 10).offset_metadata == (7, 0, 7 * SIZE)
 
 
-def test_a_log_that_ends_before_its_start_begins_there() -> None:
+def test_a_log_that_ends_before_its_start_offset_restarts_at_that_offset() -> None:
     harness, log = filled()
     log.abandon()
     log = harness.open(log_start_offset=50)
@@ -263,7 +263,7 @@ def test_a_log_that_ends_before_its_start_begins_there() -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"0\n9\n", b"nonsense"])
-def test_damaged_leader_epochs_are_made_anew_from_the_batches(content: bytes) -> None:
+def test_a_corrupt_leader_epoch_checkpoint_is_rebuilt_from_the_batches(content: bytes) -> None:
     harness, log = filled()
     log.close()
     file = harness.disk.open(f"{harness.path}/leader-epoch-checkpoint")
@@ -272,7 +272,7 @@ def test_damaged_leader_epochs_are_made_anew_from_the_batches(content: bytes) ->
     assert harness.open(clean=True).leader_epochs.entries == [(0, 0), (1, 4), (2, 8)]
 
 
-def test_a_large_batch_is_checked_in_one_piece_and_a_lying_length_allocates_nothing() -> None:
+def test_recovery_accepts_a_large_batch_and_rejects_a_huge_claimed_length() -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch(value_bytes=3 * 1024 * 1024)], leader_epoch=0)
@@ -282,7 +282,7 @@ def test_a_large_batch_is_checked_in_one_piece_and_a_lying_length_allocates_noth
     assert harness.open().log_end_offset == 0
 
 
-def test_old_message_formats_stop_the_opening_and_nothing_is_touched() -> None:
+def test_an_old_message_format_prevents_opening_and_changes_nothing() -> None:
     harness, log = filled(2)
     log.close()
     before = {n: harness.content(n) for n in harness.names()}
@@ -300,8 +300,8 @@ def _old_message() -> bytes:
 
 
 @pytest.mark.parametrize("content", [b"\0" * 40, b"version: 0\ntopic_id: AAEC", b"version: ", b"v"])
-def test_a_torn_topic_id_is_no_loss_for_an_empty_log_and_damage_of_any_other(content: bytes) -> None:
-    """A clean stop writes it unsynced for logs without records, and then the power goes."""
+def test_a_torn_topic_id_file_is_tolerated_only_in_an_empty_log(content: bytes) -> None:
+    """A clean shutdown writes the file unsynced for logs without records, so a power loss can tear it."""
     harness = LogHarness(config=CONFIG)
     harness.open(topic_id=TOPIC_ID).abandon()
     harness.disk.open(f"{harness.path}/partition.metadata", create=True).write_at(0, [content])
@@ -317,7 +317,7 @@ def test_a_torn_topic_id_is_no_loss_for_an_empty_log_and_damage_of_any_other(con
 
 @pytest.mark.parametrize("deleted_to", [4, 5, 8])
 def test_a_producer_whose_records_were_deleted_is_known_after_a_crash(deleted_to: int) -> None:
-    """Or what it sends again would be there a second time, for whoever had read the first."""
+    """Otherwise its retry would be appended again, a duplicate for anyone who read the original."""
     harness = LogHarness(config=CONFIG)
     log = harness.open()
     for number in range(10):
@@ -337,8 +337,8 @@ def test_a_producer_whose_records_were_deleted_is_known_after_a_crash(deleted_to
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_what_tells_of_producers_without_records_is_synced(seed: int) -> None:
-    """The segment that told of them was deleted before its flush, which would have synced the snapshot."""
+def test_the_snapshot_of_producers_without_records_is_synced(seed: int) -> None:
+    """Their segment was deleted before its flush, which would have synced the snapshot."""
     harness = LogHarness(config=CONFIG)
     harness.disk.sync_dir("/")
     log = harness.open()
@@ -355,7 +355,7 @@ def test_what_tells_of_producers_without_records_is_synced(seed: int) -> None:
 
 
 def test_a_second_crash_right_after_a_recovery_finds_the_same_producers() -> None:
-    """Of a producer whose records are deleted only a snapshot tells, and that may be an old one."""
+    """A producer whose records are deleted exists only in a snapshot, which may be an old one."""
     harness = LogHarness(config=LogConfig(segment_bytes=1000, retention_ms=-1))
     log = harness.open()
     for producer_id in (1, 2):

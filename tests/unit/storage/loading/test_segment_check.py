@@ -1,4 +1,4 @@
-"""Scans of segments: what they find is what the appends had made, on however many threads they run."""
+"""Recovery scans rebuild the state that the appends created, with any number of threads."""
 
 import random
 import threading
@@ -34,7 +34,7 @@ class Zeros:
 
 
 class Producers:
-    """Producers that do all that producers do, by a seed."""
+    """Seeded producers that append plain, idempotent and transactional batches and bump epochs."""
 
     def __init__(self, seed: int) -> None:
         self.dice = random.Random(seed)
@@ -73,7 +73,7 @@ class Producers:
 
 
 def state(log: Log) -> object:
-    """All that a scan makes anew; of a producer's batches a snapshot keeps the last."""
+    """The state that a scan rebuilds; a snapshot keeps only a producer's last batch."""
     producers = {
         pid: (
             known.epoch,
@@ -97,7 +97,7 @@ def state(log: Log) -> object:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_scan_finds_what_the_appends_had_made(seed: int) -> None:
+def test_a_scan_rebuilds_the_state_of_the_appends(seed: int) -> None:
     harness = LogHarness(config=LogConfig(segment_bytes=4000, index_interval_bytes=300, retention_ms=-1))
     log, producers = harness.open(), Producers(seed)
     for _ in range(150):
@@ -110,7 +110,7 @@ def test_a_scan_finds_what_the_appends_had_made(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_producers_are_as_if_every_batch_had_been_applied(seed: int) -> None:
+def test_scanned_producer_state_equals_applying_every_batch(seed: int) -> None:
     harness = LogHarness(config=LogConfig(segment_bytes=4000, retention_ms=-1))
     log, producers = harness.open(), Producers(seed)
     for _ in range(150):
@@ -139,7 +139,7 @@ def test_producers_are_as_if_every_batch_had_been_applied(seed: int) -> None:
     assert len(outcomes[0][0]) == 3
 
 
-def test_of_many_batches_of_a_producer_only_those_are_kept_that_matter() -> None:
+def test_a_scan_keeps_only_some_of_a_producers_many_batches() -> None:
     harness = LogHarness()
     log = harness.open()
     for number in range(1000):
@@ -199,7 +199,9 @@ class Manager:
 
 
 @pytest.mark.parametrize("threads", [2, 5])
-def test_what_threads_find_is_what_one_finds(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
+def test_parallel_and_serial_recovery_give_the_same_result(
+    monkeypatch: pytest.MonkeyPatch, threads: int
+) -> None:
     outcomes = []
     for count in (1, threads):
         monkeypatch.setattr(log_scans, "LARGE_BYTES", 1 if count > 1 else 2**40)
@@ -213,7 +215,7 @@ def test_what_threads_find_is_what_one_finds(monkeypatch: pytest.MonkeyPatch, th
     assert outcomes[0] == outcomes[1]
 
 
-def test_progress_counts_logs_and_segments_down_to_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_progress_counts_logs_and_segments_down_to_zero(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_scans, "LARGE_BYTES", 2**40)
     machine = Manager()
     told: list[tuple[int, int, int, int]] = []
@@ -233,7 +235,9 @@ def test_progress_counts_logs_and_segments_down_to_nothing(monkeypatch: pytest.M
     assert manager.recovery.bytes_checked == manager.recovery.bytes_to_check
 
 
-def test_a_scan_that_fails_fails_where_its_outcome_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_io_error_in_a_scan_thread_takes_only_its_directory_offline(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(log_scans, "LARGE_BYTES", 1)
     machine = Manager()
     victim = next(path for path in machine.content() if path.startswith("/b/") and path.endswith(".log"))
@@ -248,14 +252,14 @@ def test_a_scan_that_fails_fails_where_its_outcome_is_taken(monkeypatch: pytest.
     assert {log.directory.path for log in manager.registry.logs.values()} == {"/a"}
 
 
-def test_scans_not_asked_for_do_not_stand_in_the_way() -> None:
+def test_ordered_work_allows_results_to_be_skipped() -> None:
     calls = [(lambda number=number: number * number) for number in range(50)]
     work = OrderedWork(calls, threads=3, ahead_max=4)
     assert [work.take(number, lambda: None) for number in (0, 1, 17, 18, 49)] == [0, 1, 289, 324, 2401]
     work.close()
 
 
-def test_no_more_outcomes_wait_than_may() -> None:
+def test_ordered_work_runs_at_most_ahead_max_calls_ahead() -> None:
     begun: list[int] = []
     gate = threading.Event()
 
@@ -273,7 +277,7 @@ def test_no_more_outcomes_wait_than_may() -> None:
     assert threading.active_count() == len([t for t in threading.enumerate() if "recovery" not in t.name])
 
 
-def test_an_error_is_raised_where_the_outcome_is_taken_and_the_others_go_on() -> None:
+def test_ordered_work_raises_an_error_on_take_and_continues() -> None:
     def fail() -> int:
         raise ApiError(2, "broken")  # type: ignore[arg-type]
 
@@ -285,7 +289,7 @@ def test_an_error_is_raised_where_the_outcome_is_taken_and_the_others_go_on() ->
     work.close()
 
 
-def test_what_is_on_the_disk_only_is_brought_in_by_large_pieces() -> None:
+def test_a_cold_segment_is_prefetched_in_large_chunks() -> None:
     harness = LogHarness()
     log = harness.open()
     for _ in range(40):
@@ -300,7 +304,7 @@ def test_what_is_on_the_disk_only_is_brought_in_by_large_pieces() -> None:
     assert "stall" not in seen
 
 
-def test_a_start_that_is_given_up_ends_its_threads_in_the_middle_of_a_segment(
+def test_an_aborted_startup_stops_its_scan_threads_mid_segment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(log_scans, "LARGE_BYTES", 1)
@@ -328,7 +332,7 @@ def test_a_start_that_is_given_up_ends_its_threads_in_the_middle_of_a_segment(
     assert len(read) < 10, "of forty"
 
 
-def test_small_segments_are_scanned_where_they_are_asked_for() -> None:
+def test_small_segments_are_scanned_on_the_calling_thread() -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)
@@ -341,7 +345,7 @@ def test_small_segments_are_scanned_where_they_are_asked_for() -> None:
     scans.close()
 
 
-def test_the_file_of_a_scan_is_closed_whatever_happens() -> None:
+def test_a_failed_scan_closes_its_file() -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)

@@ -1,4 +1,4 @@
-"""The log cleaner as the loop has it: which log when, how many at once, what ends a cleaning."""
+"""Log cleaner scheduling: which log is cleaned when, how many at once, and what aborts a cleaning."""
 
 import errno
 from dataclasses import replace
@@ -26,7 +26,7 @@ def test_the_dirtiest_log_is_cleaned_first_and_then_the_next() -> None:
     assert not machine.cleaner.running
 
 
-def test_as_many_logs_as_there_are_threads_are_cleaned_at_once_and_share_what_there_is() -> None:
+def test_one_log_per_thread_is_cleaned_and_they_share_the_buffer_and_io_quota() -> None:
     machine = Machine(threads=2)
     for topic in "abc":
         machine.log(topic, 40)
@@ -58,7 +58,7 @@ def test_a_log_that_is_not_dirty_enough_waits_for_more() -> None:
     assert log.segments.size < kept + 40 * 110
 
 
-def test_how_far_a_log_is_clean_is_checkpointed_and_read_again() -> None:
+def test_the_cleaner_offset_is_checkpointed_and_reloaded() -> None:
     machine = Machine(directories=("/a", "/b"))
     log = machine.log("t", 40)
     machine.start()
@@ -71,7 +71,7 @@ def test_how_far_a_log_is_clean_is_checkpointed_and_read_again() -> None:
     assert again.checkpoints.cleaner_offsets == {TopicPartition("t", 0): reached}
 
 
-def test_a_log_made_anew_under_an_old_name_is_dirty_from_its_start() -> None:
+def test_a_recreated_log_is_dirty_from_its_start() -> None:
     machine = Machine()
     machine.log("t", 40)
     machine.start()
@@ -82,7 +82,7 @@ def test_a_log_made_anew_under_an_old_name_is_dirty_from_its_start() -> None:
     assert TopicPartition("t", 0) not in machine.manager.registry.checkpoints.cleaner_offsets
 
 
-def test_a_checkpoint_beyond_the_end_of_a_log_is_not_read() -> None:
+def test_a_checkpoint_beyond_the_log_end_is_ignored() -> None:
     machine = Machine()
     machine.log("t", 40)
     machine.manager.registry.checkpoints.cleaned_to(
@@ -92,7 +92,7 @@ def test_a_checkpoint_beyond_the_end_of_a_log_is_not_read() -> None:
     assert machine.make_manager(("/a",)).checkpoints.cleaner_offsets == {}
 
 
-def test_what_the_checkpoint_says_of_logs_that_are_gone_is_forgotten_for_good() -> None:
+def test_checkpoint_entries_of_missing_logs_are_removed_from_the_file() -> None:
     machine = Machine()
     machine.log("t", 40)
     assert machine.manager.shutdown()
@@ -101,7 +101,7 @@ def test_what_the_checkpoint_says_of_logs_that_are_gone_is_forgotten_for_good() 
     assert machine.text("/a/cleaner-offset-checkpoint") == "0\n0\n"
 
 
-def test_a_truncation_makes_dirty_what_comes_next() -> None:
+def test_a_truncation_lowers_the_cleaner_offset() -> None:
     machine = Machine()
     log = machine.log("t", 40)
     machine.start()
@@ -113,7 +113,7 @@ def test_a_truncation_makes_dirty_what_comes_next() -> None:
 
 
 def test_a_log_is_synced_to_its_end_before_it_is_cleaned() -> None:
-    """What supersedes a record, or ends its transaction, may not be lost when the record is gone."""
+    """Once a record is removed, the record or marker that justified it must survive a crash."""
     machine = Machine()
     log = machine.log("t")
     machine.append(log, 40)
@@ -128,7 +128,7 @@ def test_a_log_is_synced_to_its_end_before_it_is_cleaned() -> None:
     assert log.recovery_point >= machine.tasks[0].first_uncleanable_offset
 
 
-def test_a_sync_before_a_cleaning_may_fail_or_come_too_late() -> None:
+def test_no_cleaning_starts_if_its_sync_fails_or_the_log_is_truncated_first() -> None:
     machine = Machine(directories=("/a", "/b"))
     log, other = machine.log("t"), machine.log("u")
     for one in (log, other):
@@ -144,7 +144,7 @@ def test_a_sync_before_a_cleaning_may_fail_or_come_too_late() -> None:
     assert [directory.path for directory in machine.offline] == [other.directory.path]
 
 
-def test_nothing_is_cleaned_of_a_partition_that_is_not_hosted() -> None:
+def test_a_partition_that_is_not_hosted_is_not_cleaned() -> None:
     machine = Machine()
     machine.log("t", 40)
     machine.manager.registry.retention_high_watermark = lambda _: None
@@ -152,7 +152,7 @@ def test_nothing_is_cleaned_of_a_partition_that_is_not_hosted() -> None:
     assert machine.tasks == []
 
 
-def test_a_log_with_nothing_but_its_active_segment_is_passed_over() -> None:
+def test_a_log_with_only_an_active_segment_is_skipped() -> None:
     machine = Machine()
     machine.log("t", 2)
     machine.start()
@@ -160,7 +160,7 @@ def test_a_log_with_nothing_but_its_active_segment_is_passed_over() -> None:
     assert machine.cleaner.statistics().max_dirty_ratio == 0.0
 
 
-def test_retention_is_asked_of_logs_that_are_deleted_from_as_well() -> None:
+def test_the_cleaner_triggers_retention_for_its_logs() -> None:
     machine = Machine()
     machine.log("both", 40, cleanup_policy=frozenset({"compact", "delete"}))
     machine.log("compacted", 40)
@@ -170,7 +170,7 @@ def test_retention_is_asked_of_logs_that_are_deleted_from_as_well() -> None:
     assert ("compacted", 0) in machine.expired, "what had to wait for the cleaning"
 
 
-# Others change logs meanwhile ----------------------------------------------------------------------
+# Concurrent changes to logs ------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("stage", ["before", "during", "swapping"])
@@ -211,7 +211,7 @@ def test_a_truncation_ends_the_cleaning_and_the_log_is_cleaned_again() -> None:
     assert machine.tasks[1].first_uncleanable_offset < machine.tasks[0].first_uncleanable_offset
 
 
-def test_a_log_that_moves_is_left_alone() -> None:
+def test_a_moving_log_is_not_cleaned() -> None:
     machine = Machine()
     log = machine.log("t", 40)
     machine.start()
@@ -245,7 +245,7 @@ def test_a_directory_that_fails_ends_its_cleanings() -> None:
     assert len(machine.tasks) == 2
 
 
-def test_a_stop_ends_all_cleanings_and_leaves_logs_that_open() -> None:
+def test_shutdown_aborts_all_cleanings_and_the_logs_reopen() -> None:
     machine = Machine()
     log = machine.log("t", 40)
     machine.start()
@@ -263,7 +263,7 @@ def test_a_stop_ends_all_cleanings_and_leaves_logs_that_open() -> None:
     assert again.logs["t", 0].segments.base_offsets == log.segments.base_offsets  # type: ignore[index]
 
 
-def test_a_log_that_is_not_to_be_compacted_any_more_is_not() -> None:
+def test_removing_the_compact_policy_aborts_the_cleaning() -> None:
     machine = Machine()
     log = machine.log("t", 40)
     machine.start()
@@ -275,7 +275,7 @@ def test_a_log_that_is_not_to_be_compacted_any_more_is_not() -> None:
     assert not [name for name in machine.names(log) if name.endswith(".cleaned")]
 
 
-def test_new_configs_hold_for_cleanings_that_begin_anew() -> None:
+def test_a_changed_config_restarts_running_cleanings() -> None:
     machine = Machine()
     machine.log("t", 40)
     machine.start()
@@ -287,7 +287,7 @@ def test_new_configs_hold_for_cleanings_that_begin_anew() -> None:
     assert machine.cleaner.statistics().cleaned == 1
 
 
-def test_no_thread_cleans_nothing() -> None:
+def test_zero_threads_disable_cleaning() -> None:
     machine = Machine(threads=0)
     machine.log("t", 40)
     machine.start()

@@ -32,7 +32,7 @@ def test_all_but_the_active_segment_is_dirty_at_first() -> None:
     assert (found.clean_bytes, found.cleanable_bytes, found.cleanable_ratio) == (0, 6 * SIZE, 1.0)
 
 
-def test_the_checkpoint_parts_clean_from_dirty() -> None:
+def test_the_checkpoint_separates_clean_from_dirty() -> None:
     log = log_of(7)
     found = measure(log, 4, log.log_end_offset, NOW_MS)
     assert (found.clean_bytes, found.cleanable_bytes) == (4 * SIZE, 2 * SIZE)
@@ -41,7 +41,7 @@ def test_the_checkpoint_parts_clean_from_dirty() -> None:
     assert found.is_due(0.33)
 
 
-def test_a_segment_that_is_clean_in_part_counts_on_both_sides() -> None:
+def test_a_partly_clean_segment_counts_as_both_clean_and_cleanable() -> None:
     log = log_of(7)
     found = measure(log, 3, log.log_end_offset, NOW_MS)
     assert (found.clean_bytes, found.cleanable_bytes) == (4 * SIZE, 4 * SIZE)
@@ -89,13 +89,13 @@ def test_segments_younger_than_the_min_compaction_lag_are_left_alone() -> None:
     assert measure(log, None, 7, FIRST_TIMESTAMP).first_uncleanable_offset == 0
 
 
-def test_what_is_clean_stays_clean_however_young() -> None:
+def test_the_min_compaction_lag_does_not_apply_to_the_clean_section() -> None:
     log = log_of(7, min_compaction_lag_ms=10_000)
     found = dirty_range(log, 4, 7, FIRST_TIMESTAMP)
     assert (found.first_dirty_offset, found.first_uncleanable_offset) == (4, 4)
 
 
-def test_a_checkpoint_before_the_start_begins_there_anew(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_checkpoint_before_the_log_start_is_reset_with_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     log = log_of(7)
     log.advance_log_start(4)
     found = dirty_range(log, 2, 7, NOW_MS)
@@ -103,7 +103,7 @@ def test_a_checkpoint_before_the_start_begins_there_anew(caplog: pytest.LogCaptu
     assert "is before its start" in caplog.text
 
 
-def test_retention_moves_the_start_of_a_log_that_is_deleted_from_without_a_word(
+def test_the_checkpoint_reset_is_silent_for_a_log_with_the_delete_policy(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     log = log_of(7)
@@ -113,14 +113,14 @@ def test_retention_moves_the_start_of_a_log_that_is_deleted_from_without_a_word(
     assert "start" not in caplog.text
 
 
-def test_a_checkpoint_beyond_the_end_has_all_of_the_log_cleaned() -> None:
+def test_a_checkpoint_beyond_the_log_end_makes_the_whole_log_dirty() -> None:
     log = log_of(7)
     found = dirty_range(log, 8, 7, NOW_MS)
     assert (found.first_dirty_offset, found.is_reset) == (0, True)
     assert not dirty_range(log, 7, 7, NOW_MS).is_reset
 
 
-def test_dirty_records_may_not_get_older_than_the_max_compaction_lag() -> None:
+def test_a_log_is_due_once_dirty_records_exceed_the_max_compaction_lag() -> None:
     log = log_of(7, max_compaction_lag_ms=60_000, min_cleanable_dirty_ratio=1.0)
     log.config = LogConfig(
         cleanup_policy=frozenset({"compact"}), max_compaction_lag_ms=60_000, min_cleanable_dirty_ratio=1.0

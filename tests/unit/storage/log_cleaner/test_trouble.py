@@ -1,4 +1,4 @@
-"""Cleanings that fail, and what the cleaner tells of itself."""
+"""Failed cleanings, and the cleaner's metrics and log messages."""
 
 import errno
 
@@ -11,7 +11,7 @@ from barnabas.storage.log_cleaner.trouble import RETRY_DELAYS_MS
 from tests.support.cleaner_setup import BACKOFF_MS, Machine, failure
 
 
-def test_a_damaged_log_is_told_of_once_and_left_alone_while_others_go_on(
+def test_a_corrupt_log_is_reported_once_and_skipped_while_others_are_cleaned(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     machine = Machine()
@@ -41,7 +41,7 @@ def test_a_damaged_log_is_told_of_once_and_left_alone_while_others_go_on(
     ("kind", "error"),
     [(FailureKind.CRASHED, 0), (FailureKind.IO, errno.ENOSPC), (FailureKind.IO, errno.EMFILE)],
 )
-def test_what_is_no_fault_of_the_log_is_tried_again_later_and_told_once(
+def test_a_transient_failure_is_retried_with_backoff_and_logged_once(
     kind: FailureKind, error: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     machine = Machine()
@@ -93,7 +93,7 @@ def test_a_sync_that_fails_takes_the_directory_offline() -> None:
     assert not machine.cleaner.running
 
 
-def test_the_helper_itself_may_fail() -> None:
+def test_a_cleaning_is_retried_if_its_worker_cannot_start() -> None:
     machine = Machine()
     machine.log("t", 40)
     machine.start()
@@ -106,10 +106,10 @@ def test_the_helper_itself_may_fail() -> None:
     assert machine.cleaner.statistics().cleaned == 1
 
 
-# What is told --------------------------------------------------------------------------------------
+# Metrics and log messages --------------------------------------------------------------------------
 
 
-def test_kafkas_figures_are_told() -> None:
+def test_kafkas_cleaner_metrics_are_reported() -> None:
     machine = Machine()
     machine.log("t", 40)
     machine.start()
@@ -123,7 +123,7 @@ def test_kafkas_figures_are_told() -> None:
     assert figures["running"] == []
 
 
-def test_the_progress_of_a_cleaning_is_told(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_progress_of_a_cleaning_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     machine = Machine()
     machine.log("t", 40)
@@ -136,7 +136,7 @@ def test_the_progress_of_a_cleaning_is_told(caplog: pytest.LogCaptureFixture) ->
     assert "cleaning t-0: 25% of 4 bytes after 60 s" in caplog.text
 
 
-def test_what_a_cleaning_did_is_told(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_finished_cleaning_logs_a_summary(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     machine = Machine()
     machine.log("t", 40)

@@ -1,5 +1,4 @@
-"""Logs that move between directories while they are in use (KIP-113): copies, the last step, crashes at any
-point."""
+"""Moving live logs between directories (KIP-113): copying, the final switch, and crashes at any point."""
 
 import random
 from collections import deque
@@ -29,7 +28,7 @@ EIO = OSError(5, "input/output error")
 
 
 class Counting:
-    """Entropy of which no two draws are equal."""
+    """Entropy that never returns the same bytes twice."""
 
     def __init__(self) -> None:
         self.drawn = 0
@@ -43,10 +42,10 @@ class Counting:
 
 
 class Machine:
-    """Logs over two directories, with threads and timers that run when a test says so.
+    """Logs in two directories, with worker threads and timers that the test runs.
 
     Attributes:
-        assigned: what the metadata say of where the log lies; survives restarts, as they do.
+        assigned: the log's directory according to the metadata; it survives restarts.
     """
 
     def __init__(self, **config: Any) -> None:
@@ -127,7 +126,7 @@ class Machine:
         ]
 
     def refuse(self, *refused: tuple[str, str]) -> None:
-        """Have operations fail, each given as its name (any when empty) and the beginning of its path."""
+        """Make operations fail, each given as its name (empty for any) and a path prefix."""
 
         def on_operation(what: str, path: str) -> None:
             for name, start in refused:
@@ -155,7 +154,7 @@ def records(log: Log) -> bytes:
     return bytes(content)
 
 
-def test_a_log_goes_on_in_the_other_directory_with_all_it_had() -> None:
+def test_a_moved_log_keeps_its_records_epochs_and_producers() -> None:
     machine = Machine()
     log = machine.log(4)
     log.append([batch(producer_id=7, producer_epoch=0, base_sequence=0)], leader_epoch=3)
@@ -179,7 +178,7 @@ def test_a_log_goes_on_in_the_other_directory_with_all_it_had() -> None:
     assert set(again.producers.producers) == set(producers) == {7}
 
 
-def test_the_copy_has_the_names_of_kafka_and_the_same_files() -> None:
+def test_the_copy_uses_kafkas_directory_names_and_has_identical_files() -> None:
     machine = Machine()
     log = machine.log(8)
     machine.move(log)
@@ -207,7 +206,7 @@ def content(machine: Machine, path: str) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_move_follows_what_happens_to_the_log_meanwhile(seed: int) -> None:
+def test_a_move_includes_concurrent_changes_to_the_log(seed: int) -> None:
     dice = random.Random(seed)
     machine = Machine()
     log = machine.log(dice.randrange(1, 20))
@@ -234,13 +233,13 @@ def test_a_move_follows_what_happens_to_the_log_meanwhile(seed: int) -> None:
     machine.run()
     assert log.directory.path == "/b"
     start, end, before = log.log_start_offset, log.log_end_offset, records(log)
-    machine.disk.crash(dice)  # all of it was synced before the log went over
+    machine.disk.crash(dice)  # everything was synced before the switch
     again = machine.start().logs[KEY]
     assert (again.log_start_offset, again.log_end_offset) == (start, end)
     assert records(again) == before
 
 
-def test_a_slice_in_flight_ends_well_and_open_transactions_go_along() -> None:
+def test_slices_in_flight_and_open_transactions_survive_a_move() -> None:
     machine = Machine()
     log = machine.log(2)
     log.append(
@@ -262,7 +261,7 @@ def test_a_slice_in_flight_ends_well_and_open_transactions_go_along() -> None:
     assert [entry.producer_id for entry in aborted or ()] == [9]
 
 
-def test_asking_for_its_own_directory_calls_the_move_off() -> None:
+def test_moving_a_log_to_its_current_directory_cancels_the_move() -> None:
     machine = Machine()
     log = machine.log(30)
     machine.move(log)
@@ -279,7 +278,7 @@ def test_asking_for_its_own_directory_calls_the_move_off() -> None:
     assert [directory.log_count for directory in machine.manager.directories] == [0, 1]
 
 
-def test_a_deleted_log_takes_its_copy_along() -> None:
+def test_deleting_a_log_deletes_its_copy() -> None:
     machine = Machine()
     log = machine.log(30)
     machine.move(log)
@@ -300,7 +299,7 @@ def test_f43_a_source_that_cannot_be_read_goes_offline_and_not_the_target() -> N
     assert not machine.manager.registry.moving
 
 
-def test_f43_a_target_that_cannot_be_written_goes_offline_and_the_log_goes_on() -> None:
+def test_f43_an_unwritable_target_goes_offline_and_the_log_stays_usable() -> None:
     machine = Machine()
     log = machine.log(30)
     machine.move(log)
@@ -313,7 +312,7 @@ def test_f43_a_target_that_cannot_be_written_goes_offline_and_the_log_goes_on() 
         machine.move(log)
 
 
-def test_a_stop_leaves_no_half_copy_and_the_next_start_goes_on() -> None:
+def test_shutdown_empties_a_partial_copy_and_startup_resumes_the_move() -> None:
     machine, before = interrupted_move()
     (copy,) = [path for path in machine.partition_dirs() if path.startswith("/b")]
     assert machine.disk.list_dir(copy) == ["partition.metadata"]
@@ -370,7 +369,7 @@ def operations_of_a_move() -> int:
 
 
 class Gone(BaseException):
-    """The process, or the machine, stops here."""
+    """Simulates a kill or a power loss at this point."""
 
 
 @pytest.mark.parametrize("keep_all", [True, False], ids=["killed", "power-lost"])
@@ -437,7 +436,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         offline = [directory.path for directory in machine.manager.directories if not directory.online]
         assert len(offline) <= 1, fail_at
         if offline and log.directory.path not in offline:
-            machine.append(log, 1)  # the other directory is as good as ever
+            machine.append(log, 1)  # the other directory still works
             log.truncation.truncate_to(20)
             assert records(log) == before
         machine.disk.on_operation = None
@@ -449,7 +448,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         assert len(machine.partition_dirs()) == 1, (fail_at, machine.partition_dirs())
 
 
-def test_moves_take_turns_and_new_logs_count_copies() -> None:
+def test_moves_run_one_at_a_time_and_placement_counts_their_copies() -> None:
     machine = Machine()
     logs = [machine.manager.registry.get_or_create("t", n, TOPIC_ID, machine.config) for n in range(4)]
     for log in logs:
@@ -468,7 +467,7 @@ def test_moves_take_turns_and_new_logs_count_copies() -> None:
     assert (figures["moving"], figures["moved"], figures["moving_lag_max"]) == (0, 2, 0)
 
 
-def test_a_log_is_made_where_it_was_asked_for() -> None:
+def test_a_new_log_is_created_in_its_preferred_directory() -> None:
     machine = Machine()
     for number in range(3):
         machine.manager.registry.placement.prefer(TopicPartition("p", number), machine.manager.directories[1])

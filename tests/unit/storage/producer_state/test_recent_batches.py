@@ -61,7 +61,7 @@ def test_synced_batches_are_recognized_after_a_roll_and_a_power_loss(seed, is_ch
     assert recognized(harness.open(recovery_point=7)) == [2, 3, 4, 5, 6]
 
 
-def test_a_corrupt_file_costs_only_the_earlier_batches(caplog):
+def test_a_corrupt_batches_file_loses_only_the_earlier_batches(caplog):
     harness, log = written()
     log.close()
     write_file_durably(harness.disk, f"{harness.path}/{STEM}.batches", b"not a snapshot")
@@ -69,7 +69,7 @@ def test_a_corrupt_file_costs_only_the_earlier_batches(caplog):
     assert f"{STEM}.batches is ignored" in caplog.text
 
 
-def test_what_another_broker_has_replaced_or_deleted_is_not_used():
+def test_the_batches_file_is_unused_if_its_snapshot_was_replaced_or_deleted():
     harness, log = written()
     log.close()
     (entry,) = snapshots.decode(harness.content(f"{STEM}.snapshot"))
@@ -127,7 +127,7 @@ def test_recovery_finds_a_gap_in_the_sequences():
     assert [n for n in range(25) if is_old_duplicate(log, n)] == [*range(12, 25)]
 
 
-def test_batches_of_an_earlier_epoch_are_no_duplicates_of_a_later_one():
+def test_batches_of_an_earlier_epoch_are_not_duplicates_in_a_later_one():
     _, log = written()
     for sequence in range(5):
         append(log, sequence, epoch=1)

@@ -51,7 +51,7 @@ def test_p4_a_duplicate_has_the_same_first_and_last_sequence(log: Log) -> None:
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 1, count=2)
 
 
-def test_p4_a_duplicate_tells_its_timestamp(log: Log) -> None:
+def test_p4_a_duplicate_returns_the_original_timestamp(log: Log) -> None:
     made = batch(2, producer_id=7, producer_epoch=0, base_sequence=0)
     log.append([made], leader_epoch=0)
     assert log.append([made], leader_epoch=0).log_append_time_ms == FIRST_TIMESTAMP + 1
@@ -79,7 +79,7 @@ def test_p4_a_newer_epoch_begins_at_zero(log: Log) -> None:
     refused(log, ErrorCode.INVALID_PRODUCER_EPOCH, 1, epoch=3)
 
 
-def test_p4_sequences_wrap_behind_the_largest(log: Log) -> None:
+def test_p4_sequences_wrap_to_zero_after_the_maximum(log: Log) -> None:
     produce(log, 2**31 - 1)
     assert produce(log, 0) == (1, 1, False)
     assert produce(log, 1, count=2) == (2, 3, False)
@@ -101,7 +101,7 @@ def test_p4_a_verified_transaction_may_not_begin_above_the_lowest_sequence_seen(
     assert produce(log, 4, transactional=True)[2] is False
 
 
-def test_a_verification_is_worthless_once_a_marker_has_come(log: Log) -> None:
+def test_a_marker_invalidates_an_earlier_verification(log: Log) -> None:
     guard = log.producers.start_verification(7, 0, 0)
     log.append([marker(7, commit=False)], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
     refused(log, ErrorCode.INVALID_TXN_STATE, 0, transactional=True, verification=guard)
@@ -111,18 +111,18 @@ def test_a_verification_is_worthless_once_a_marker_has_come(log: Log) -> None:
     assert produce(log, 1, transactional=True, verification=again)[2] is False
 
 
-def test_who_gets_an_epoch_for_each_transaction_begins_it_with_sequence_0(log: Log) -> None:
+def test_with_an_epoch_bump_per_transaction_the_first_sequence_must_be_0(log: Log) -> None:
     guard = log.producers.start_verification(7, 5, 0, starts_at_zero=True)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 5, transactional=True, verification=guard)
     assert produce(log, 0, transactional=True, verification=guard)[2] is False
 
 
-def test_a_coordinator_is_not_held_to_sequences(log: Log) -> None:
+def test_coordinator_appends_skip_the_sequence_check(log: Log) -> None:
     produce(log, 0)
     assert produce(log, 9, origin=AppendOrigin.COORDINATOR) == (1, 1, False)
 
 
-def test_inside_a_transaction_only_transactional_batches(log: Log) -> None:
+def test_a_non_transactional_batch_in_an_open_transaction_is_refused(log: Log) -> None:
     produce(log, 0, transactional=True)
     refused(log, ErrorCode.INVALID_TXN_STATE, 1)
 
@@ -144,14 +144,14 @@ def test_markers_of_fenced_producers_and_coordinators_are_refused(log: Log) -> N
     assert log.producers.open_transaction_start(7) is None
 
 
-def test_a_marker_with_a_newer_epoch_fences_and_starts_sequences_anew(log: Log) -> None:
+def test_a_marker_with_a_newer_epoch_fences_and_resets_the_sequence(log: Log) -> None:
     produce(log, 0, transactional=True)
     log.append([marker(7, commit=True, epoch=1)], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
     refused(log, ErrorCode.INVALID_PRODUCER_EPOCH, 1)
     assert produce(log, 0, epoch=1)[2] is False
 
 
-def test_silent_producers_expire_but_none_in_a_transaction(log: Log) -> None:
+def test_idle_producers_expire_unless_they_have_an_open_transaction(log: Log) -> None:
     produce(log, 0, transactional=True)
     log.append([batch(producer_id=8, producer_epoch=0, base_sequence=0)], leader_epoch=0)
     log.producers.remove_expired(FIRST_TIMESTAMP + DAY_MS - 1)
@@ -160,7 +160,7 @@ def test_silent_producers_expire_but_none_in_a_transaction(log: Log) -> None:
     assert set(log.producers.producers) == {7}
 
 
-def test_the_oldest_open_transaction_tells_when_its_producer_last_wrote(log: Log) -> None:
+def test_oldest_open_timestamp_is_the_last_write_of_the_oldest_open_transaction(log: Log) -> None:
     assert log.producers.oldest_open_timestamp() is None
     produce(log, 0, transactional=True)
     later = batch(3, producer_id=8, producer_epoch=0, base_sequence=0, is_transactional=True)
@@ -187,7 +187,7 @@ def test_a_restart_keeps_the_last_batches_the_epoch_and_the_open_transaction() -
 
 
 @pytest.mark.parametrize("damage", [b"", b"\0", bytes(6), b"\0\1" + bytes(8)])
-def test_a_damaged_snapshot_is_dropped_and_the_batches_tell(damage: bytes) -> None:
+def test_a_corrupt_snapshot_is_dropped_and_the_state_is_rebuilt_from_the_log(damage: bytes) -> None:
     harness = LogHarness()
     log = harness.open()
     for number in range(4):
@@ -203,7 +203,7 @@ def test_a_damaged_snapshot_is_dropped_and_the_batches_tell(damage: bytes) -> No
     assert produce(log, 4) == (4, 4, False)
 
 
-def test_snapshots_round_trip_and_refuse_what_does_not_add_up() -> None:
+def test_snapshots_round_trip_and_corrupt_ones_are_refused() -> None:
     entries = [
         snapshots.SnapshotEntry(2**62, 3, 9, 10**12, 4, FIRST_TIMESTAMP, 5, -1),
         snapshots.SnapshotEntry(0, -1, -1, -1, 0, -1, -1, 77),
@@ -220,7 +220,7 @@ def test_snapshots_round_trip_and_refuse_what_does_not_add_up() -> None:
             snapshots.decode(content[:at])
 
 
-def test_stray_snapshots_go_but_the_newest_beyond_the_segments_stays() -> None:
+def test_stray_snapshots_are_deleted_except_the_newest_beyond_the_segments() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/p")
     states = ProducerStates(disk, "/p", DAY_MS)
