@@ -1,4 +1,4 @@
-"""What clients were told during a run with faults, checked against the replicas' logs at its end.
+"""The results that clients received during a run with faults, checked against the replicas' final logs.
 
 A record's value is `writer:number`. Each writer counts up, so values are unique and show their order.
 """

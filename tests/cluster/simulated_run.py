@@ -159,7 +159,7 @@ class Run:
                     seen = self.history.read_committed if isolation else self.history.read
                     seen.add((partition, record.offset, bytes(record.value)))
 
-    # Faults. Pauses and partitions outlast their turn, so they overlap with the next faults.
+    # Faults. Pauses and network partitions outlast their step, so they overlap with the next faults.
 
     def hold(self, duration_ms, holds):
         self.world.holds.append(holds)

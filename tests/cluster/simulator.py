@@ -370,7 +370,7 @@ class World(ExitStack):
         yield
         self.holds.remove(holds)
 
-    # Looking and asking
+    # Inspection and requests
 
     @property
     def image(self):

@@ -1,4 +1,4 @@
-"""A simulated cluster with one partition, led by broker 1, for tests that arrange one exact situation."""
+"""A simulated cluster with one partition, led by broker 1, for tests that arrange one exact scenario."""
 
 from contextlib import ExitStack, contextmanager
 

@@ -77,7 +77,7 @@ def test_a_power_loss_at_any_step_leaves_one_owner_and_a_rerun_completes():
             return
 
 
-def test_what_cannot_be_converted_is_refused():
+def test_directories_that_cannot_be_converted_are_refused():
     with Stage() as stage:
         disk = standalone(stage)
         with pytest.raises(MetadataError, match="is in use"):

@@ -79,7 +79,7 @@ def test_no_marker_is_written_for_an_unreplicated_decision(stage):
 
 
 @pytest.mark.parametrize("commits", [True, False])
-def test_a_new_coordinator_ends_a_transaction_without_being_asked(stage, commits):
+def test_a_new_coordinator_ends_a_transaction_without_a_client_request(stage, commits):
     ids = begin(stage, timeout_ms=3000)
     with stage.holding(3, 1, ApiKey.WRITE_TXN_MARKERS):
         if commits:

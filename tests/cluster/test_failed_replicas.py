@@ -33,7 +33,7 @@ def stage():
 
 
 def state_for_tools(stage, node_id):
-    """What `cluster describe` is told."""
+    """The replica's state as `cluster describe` receives it."""
     partition = m.ListOffsetsRequestListOffsetsPartition(timestamp=-1)
     topic = m.ListOffsetsRequestListOffsetsTopic(name=TOPIC, partitions=[partition])
     return stage.result(node_id, m.ListOffsetsRequest(replica_id=-2, topics=[topic])).error_code
@@ -79,7 +79,7 @@ def test_r23_an_only_replica_leads_again_after_its_repair():
 
 
 @pytest.mark.parametrize(("stopped", "leader"), [((), 2), ((2, 3), 1)])
-def test_r23_a_leader_with_a_corrupt_segment_gives_way_if_another_replica_can_lead(stage, stopped, leader):
+def test_r23_a_leader_with_a_corrupt_segment_resigns_if_another_replica_can_lead(stage, stopped, leader):
     for node_id in stopped:
         stage.stop(node_id)
     corrupt(stage, 1)
@@ -90,7 +90,7 @@ def test_r23_a_leader_with_a_corrupt_segment_gives_way_if_another_replica_can_le
     assert state_for_tools(stage, 1) == (E.NONE if stopped else E.KAFKA_STORAGE_ERROR)
 
 
-def test_r23_a_coordinator_that_cannot_load_gives_way(stage):
+def test_r23_a_coordinator_that_cannot_load_resigns(stage):
     stage.ask(1, requests.find_coordinator("g"))
     stage.run_for(300)
     first, second, third = stage.image.partition("__consumer_offsets", 0).replicas
@@ -104,7 +104,7 @@ def test_r23_a_coordinator_that_cannot_load_gives_way(stage):
     assert stage.result(third, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 5
 
 
-def test_r23_a_follower_that_cannot_reach_its_leader_says_so(stage, caplog):
+def test_r23_a_follower_that_cannot_reach_its_leader_reports_it(stage, caplog):
     with stage.holding(3, 1, ApiKey.FETCH):
         stage.run_for(4 * LAG_MS)
         assert stage.services(3).replication.statistics()["failed_partitions"] == 1
@@ -115,7 +115,7 @@ def test_r23_a_follower_that_cannot_reach_its_leader_says_so(stage, caplog):
     assert state_for_tools(stage, 3) == E.NONE
 
 
-def test_r23_an_error_that_is_normal_for_a_moment_is_reported_when_it_lasts(stage, caplog):
+def test_r23_a_normally_transient_error_is_reported_when_it_persists(stage, caplog):
     stage.replica(1).leader_epoch += 1
     stage.replica(1).log.watch.notify()
     stage.run_for(LAG_MS * 6 // 10)

@@ -38,7 +38,7 @@ about records that the elected leader has lost."""
 
 
 def wait_for_the_fast_path(cluster):
-    """The counts begin anew when a broker restarts, and our brokers may not lead at first."""
+    """The counters reset when a broker restarts, and our brokers may not lead at first."""
     ours = [node.data_dir for node in cluster.live if node.kind == BARNABAS]
 
     def is_counted():

@@ -137,7 +137,7 @@ def test_an_older_batch_is_not_confirmed_before_it_is_replicated():
         assert retried(stage, 1, batches[:1]) == [(E.DUPLICATE_SEQUENCE_NUMBER, -1)]
 
 
-def test_a_follower_does_not_take_a_gap_in_the_sequences_for_stored_batches():
+def test_a_follower_does_not_mistake_a_sequence_gap_for_stored_batches():
     with Stage() as stage:
         stage.create()
         batches = numbered(stage, 20)

@@ -59,7 +59,7 @@ def test_only_committed_records_reach_the_image(script):
     assert script.failures == ["the controllers have lost committed metadata below offset 2"]
 
 
-def test_it_tries_the_next_controller_and_follows_its_hint(script):
+def test_the_observer_tries_the_next_controller_and_follows_its_leader_hint(script):
     assert script.respond(None) == ("b", 0, 0, 0)
     assert script.fetched(
         [m.FetchResponseNodeEndpoint(node_id=7, host="c", port=1)],

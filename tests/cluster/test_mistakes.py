@@ -109,14 +109,14 @@ def test_r22_the_last_leader_does_not_join_without_its_data(stage, mistake):
 
 
 @pytest.mark.parametrize("mistake", LOSSES)
-def test_r22_it_joins_by_itself_while_another_replica_leads(stage, mistake):
+def test_r22_a_broker_without_its_data_joins_while_another_replica_leads(stage, mistake):
     stage.kill(1)
     mistake(stage)
     stage.start(1)
     assert_nothing_is_lost(stage)
 
 
-def test_r22_replicas_that_only_seem_to_be_alive_lose_nothing(stage):
+def test_r22_no_records_are_lost_when_dead_replicas_are_not_yet_fenced(stage):
     stage.kill(1)
     unmount(stage)
     stage.run_for(SESSION_MS - 100)
@@ -250,7 +250,7 @@ def test_r22_partitions_that_never_had_records_here_are_not_missing(stage):
     assert stage.image.partition("single", 0).leader == 1
 
 
-def test_r21_an_unclean_election_of_a_shorter_log_does_not_cut_a_live_replica(stage):
+def test_r21_an_unclean_election_of_a_shorter_log_does_not_truncate_a_live_replica(stage):
     stage.stop(2)
     assert stage.produce(b"c") == E.NONE
     stage.run_for(1500)
@@ -284,7 +284,7 @@ def test_r21_an_unclean_election_excuses_no_later_loss(stage):
     assert stage.values(1) == stage.values(3) == [b"a", b"b"]
 
 
-def test_r21_followers_keep_what_the_last_leader_has_lost_unnoticed(stage, caplog):
+def test_r21_followers_keep_committed_records_that_the_last_leader_silently_lost(stage, caplog):
     crash_all(stage)
     stage.disks[1] = stage.running_copy
     stage.start(1)
@@ -299,7 +299,7 @@ def test_r21_followers_keep_what_the_last_leader_has_lost_unnoticed(stage, caplo
     assert_nothing_is_lost(stage)
 
 
-def test_r21_a_topic_that_allows_unclean_elections_discards_them(stage):
+def test_r21_a_topic_that_allows_unclean_elections_discards_records_that_the_leader_lost(stage):
     crash_all(stage)
     stage.disks[1] = stage.running_copy
     stage.start(1)
@@ -334,7 +334,7 @@ def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
 
 
 @pytest.mark.parametrize("restarts", [True, False])
-def test_r22_restored_controllers_have_forgotten_a_run_or_a_record(stage, restarts):
+def test_r22_restored_controllers_that_lack_a_registration_or_a_record_are_refused(stage, restarts):
     """A snapshot hides whether they have the broker's last record, and without a restart the epochs agree."""
     old = stage.backup(CONTROLLER)
     if restarts:

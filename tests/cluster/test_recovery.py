@@ -392,7 +392,7 @@ def test_r24_a_partition_without_a_leader_continues_without_a_lost_broker(stage)
     assert_continues_with(stage, b"a", b"b")
 
 
-def test_r24_a_broker_that_cannot_step_aside_is_named(stage):
+def test_r24_a_broker_that_cannot_resign_is_named(stage):
     lose_power(stage)
     recovery, step = stage.recovery()
 

@@ -195,7 +195,7 @@ def test_r10_a_followers_high_watermark_stops_at_its_log_end(stage):
     assert stage.replica(2).high_watermark == 1
 
 
-def test_r11_a_follower_cuts_where_the_epoch_ends_first(stage):
+def test_r11_a_follower_truncates_at_the_earlier_end_of_the_epoch(stage):
     follower = stage.replica(2)
     follower.log.append([build_batch([b"x"] * 9)], leader_epoch=2)
     assert [follower.divergence(0, leader_end) for leader_end in (0, 5)] == [0, 1]
@@ -215,7 +215,7 @@ def test_r11_a_deposed_leader_forgets_an_epoch_without_records(stage):
     assert follower.log.leader_epochs.latest_epoch == 0
 
 
-def test_r12_a_follower_with_an_unknown_epoch_cuts_to_the_leaders_end(stage):
+def test_r12_a_follower_with_an_unknown_epoch_truncates_to_the_leaders_end(stage):
     stage.replica(2).log.append([build_batch([b"x"])], leader_epoch=5)
     stage.kill(2)
     stage.start(2)
@@ -233,14 +233,14 @@ def test_r12_an_empty_follower_takes_a_batch_that_spans_its_start(stage):
     assert (stage.replica(2).log.segments.base_offsets, stage.values(2)) == ([2], [b"x", b"y"])
 
 
-def test_r14_nobody_is_sent_to_a_replica_that_lacks_the_offset(stage):
+def test_r14_no_consumer_is_sent_to_a_replica_that_lacks_the_offset(stage):
     with stage.holding(3, 1):
         stage.produce(b"b", acks=1)
         assert [stage.fetch(1, at, rack_id="rack-3").preferred_read_replica for at in (1, 2)] == [3, -1]
 
 
 @pytest.mark.parametrize(("listed", "held"), [("0:1", [False, True]), ("0:2,1:1", [False, False])])
-def test_r16_an_exhausted_throttle_holds_back_only_listed_outsiders(outsider, listed, held):
+def test_r16_an_exhausted_throttle_holds_back_only_listed_replicas_outside_the_isr(outsider, listed, held):
     source, prefix = Mock(), "leader.replication.throttled"
     source.broker_configs().value.return_value = 10, None
     source.image.config.return_value = {f"{prefix}.replicas": "*"}

@@ -52,7 +52,7 @@ def test_r2_r6_a_confirmed_shrink_releases_the_high_watermark_kafka_13091(stage)
     stage.wait_for_isr(1, 2, 3)
 
 
-def test_r2_a_long_idle_time_is_no_lag(stage):
+def test_r2_a_long_idle_time_does_not_count_as_lag(stage):
     stage.run_for(10 * LAG_MS)
     with stage.holding(3, 1):
         stage.produce(b"b", acks=1)
@@ -94,7 +94,7 @@ def test_r3_a_fenced_replica_stays_out_kafka_13916(stage):
     stage.wait_for_isr(1, 2, 3)
 
 
-def test_r3_a_fetch_from_before_a_wipe_adds_nobody_kafka_14617(stage):
+def test_r3_a_fetch_from_before_a_wipe_does_not_expand_the_isr_kafka_14617(stage):
     old_epoch = stage.image.brokers[3].broker_epoch
     stage.kill(3)
     del stage.disks[3]
@@ -109,7 +109,7 @@ def test_r3_a_fetch_from_before_a_wipe_adds_nobody_kafka_14617(stage):
     assert stage.state.directories[2] == stage.image.brokers[3].log_dirs[0]
 
 
-def test_r3_r7_below_min_isr_the_frozen_high_watermark_admits_nobody_kafka_19996(stage):
+def test_r3_r7_below_min_isr_the_frozen_high_watermark_does_not_expand_the_isr_kafka_19996(stage):
     with stage.holding(2, 1), stage.holding(3, 1):
         stage.produce(b"b", acks=1)
         stage.wait_for_isr(1)
@@ -270,7 +270,7 @@ def test_r14_only_the_leader_redirects_kafka_13778(stage):
     assert (found.preferred_read_replica, values_of(found.records)) == (-1, [b"a"])
 
 
-def test_r14_nobody_is_sent_to_a_replica_outside_the_isr_kafka_14372(stage):
+def test_r14_no_consumer_is_sent_to_a_replica_outside_the_isr_kafka_14372(stage):
     with stage.holding(3, 1):
         drop_from_isr(stage)
         assert stage.fetch(1, rack_id="rack-3").preferred_read_replica == -1

@@ -51,7 +51,7 @@ def assert_retries_succeed(cluster, leader, first=0):
     assert [sequence for sequence in stored(leader) if sequence != -1] == [*range(5)]
 
 
-def test_five_unanswered_batches_are_recognised_after_a_kill(tmp_path):
+def test_five_unacknowledged_batches_are_recognised_after_a_kill(tmp_path):
     with Cluster(tmp_path, [BARNABAS] * 2) as cluster:
         leader, follower = cluster.brokers.values()
         cluster.create_topic(TOPIC, [(1, 2)], min_insync_replicas="2", **SNAPSHOT_PER_BATCH)
@@ -87,7 +87,7 @@ def test_five_batches_are_recognised_by_a_replica_that_has_truncated(tmp_path):
 
 @pytest.mark.interop
 @pytest.mark.slow
-def test_unanswered_batches_are_recognised_by_a_restarted_kafka_broker(tmp_path):
+def test_unacknowledged_batches_are_recognised_by_a_restarted_kafka_broker(tmp_path):
     with Cluster(tmp_path, [BARNABAS, KAFKA, BARNABAS], [KAFKA]) as cluster:
         leader, kafka, slow = cluster.brokers.values()
         cluster.create_topic(TOPIC, **SNAPSHOT_PER_BATCH)
@@ -162,7 +162,7 @@ def test_only_a_restarted_kafka_broker_forgets_a_batch_that_timed_out(tmp_path, 
 @pytest.mark.interop
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
-def test_a_java_producer_goes_on_with_a_new_leader_before_it_retries(tmp_path, kind):
+def test_a_java_producer_continues_with_a_new_leader_before_it_retries(tmp_path, kind):
     """Kafka stops it with a gap. Barnabas has stored all five batches, and recognizes them much later."""
     with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
         frozen, _, slow = cluster.brokers.values()
