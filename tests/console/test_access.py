@@ -147,7 +147,7 @@ def test_host_and_origin_are_checked(broker, form, headers, status):
         (SASL | {"console.listener": "0.0.0.0:0"}, "must be a loopback address"),
     ],
 )
-def test_it_refuses_to_start_where_it_would_weaken_the_broker(tmp_path, settings, why):
+def test_the_console_refuses_to_start_where_it_would_weaken_security(tmp_path, settings, why):
     settings = Certificates(tmp_path).broker_overrides() | settings
     with pytest.raises(AssertionError, match=why), console_broker(tmp_path, settings):
         pass
