@@ -1,4 +1,4 @@
-"""Chance that a failed run can be given again."""
+"""A random seed that can be reused to repeat a failed run."""
 
 import os
 import random
@@ -9,7 +9,7 @@ import pytest
 
 @pytest.fixture
 def crash_seed() -> int:
-    """Drawn anew in each run, and printed, so that pytest shows it with a failure."""
+    """Random for each run, and printed so that pytest shows it with a failure."""
     seed = int(os.environ.get("BARNABAS_CRASH_SEED") or secrets.randbelow(2**32))
     print(f"BARNABAS_CRASH_SEED={seed}")
     return seed

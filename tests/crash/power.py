@@ -1,4 +1,4 @@
-"""A machine in memory whose power goes after a number of operations of its disk."""
+"""An in-memory machine that loses power after a given number of disk operations."""
 
 import random
 from collections.abc import Callable
@@ -13,7 +13,7 @@ NEVER = 10**9
 
 
 class PowerLossError(OSError):
-    """The disk stops answering: the machine lost power."""
+    """Raised by the disk when the machine loses power."""
 
 
 class FailingMachine:
@@ -38,7 +38,7 @@ class FailingMachine:
             raise PowerLossError(5, f"power lost before {what}", path)
 
     def live_once(self, life: Callable[[], None], operations_max: int) -> None:
-        """Let `life` go on until it ends or the power goes, and lose what was not synced."""
+        """Run `life` until it ends or the power fails, then drop what was not synced."""
         self.left = self.random.randrange(operations_max)
         try:
             life()

@@ -1,8 +1,8 @@
-"""A stream of numbered records that goes on while its broker dies and comes back.
+"""A stream of numbered records that continues while its broker crashes and restarts.
 
-Each partition has its own idempotent librdkafka producer in its own thread, so each keeps one producer
-id and its sequence numbers over all crashes: a broker that forgets what it acknowledged, stores a
-retried batch twice, or loses a producer's state, is found out at the end, whichever kill it was.
+Each partition has its own idempotent librdkafka producer in its own thread, which keeps one producer id and
+its sequence numbers across all crashes. The final check therefore detects a lost acknowledged record, a
+duplicated retry or lost producer state, whichever kill caused it.
 """
 
 import struct

@@ -1,6 +1,6 @@
-"""kill -9 and SIGTERM at bad moments: topics come and go, the first start, the stop, rolls, recovery.
+"""kill -9 and SIGTERM during topic changes, first startup, shutdown, segment rolls and recovery.
 
-What a broker acknowledged must be there afterwards; what it did not may be there or not, but whole.
+Everything acknowledged must survive. Anything else may be present or absent, but not partial.
 """
 
 import json
@@ -30,7 +30,7 @@ ROUNDS, ROUNDS_SLOW = 3, 40
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[BarnabasBroker]:
-    """Not yet started; killed in the end, and its log must know of no fault."""
+    """A broker that is not yet started. It is killed at the end, and its log must have no internal error."""
     made = BarnabasBroker(tmp_path / "broker")
     yield made
     made.kill()
@@ -56,7 +56,7 @@ def new_producer_id(wire: Wire) -> int:
 
 
 def topic_ids(wire: Wire) -> dict[str, bytes]:
-    """All topics and their ids, every partition of them led."""
+    """Return all topics with their ids, asserting that every partition has a leader."""
     answer = wire.ask(m.MetadataRequest(topics=None), 12)
     for topic in answer.topics:
         assert topic.error_code == 0, topic
@@ -82,11 +82,11 @@ def while_it_lives(work: Any) -> threading.Thread:
     return thread
 
 
-def test_topics_come_and_go_while_the_broker_dies(
+def test_killed_while_topics_are_created_and_deleted(
     broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
     known: dict[str, bytes] = {}
-    """Acknowledged as made and not yet asked to go."""
+    """Topics whose creation was acknowledged and whose deletion was not requested."""
     gone: set[str] = set()
     unsure: set[str] = set()
     numbers = iter(range(10**6))
@@ -131,7 +131,7 @@ def test_topics_come_and_go_while_the_broker_dies(
     assert known.keys() <= directories
 
 
-def test_killed_during_its_first_start(tmp_path: Path, rng: random.Random, slow: bool) -> None:
+def test_killed_during_its_first_startup(tmp_path: Path, rng: random.Random, slow: bool) -> None:
     for number in range(60 if slow else 3):
         broker = BarnabasBroker(tmp_path / str(number))
         for _ in range(rng.choice((1, 2))):
@@ -146,7 +146,7 @@ def test_killed_during_its_first_start(tmp_path: Path, rng: random.Random, slow:
         broker.kill()
 
 
-def test_killed_while_it_stops(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_killed_during_shutdown(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
     broker.start()
     sent = 0
     with Wire(broker.port) as wire:
@@ -235,12 +235,12 @@ def test_sigterm_under_load_is_quick_and_clean(broker: BarnabasBroker, slow: boo
         assert not (broker.data_dir / CLEAN_MARKER).exists(), "a running broker is not cleanly stopped"
         with Wire(broker.port) as wire:
             for partition in range(3):
-                # One more may have been appended whose answer the stop cut off.
+                # One more may have been appended whose response the shutdown cut off.
                 assert wire.end_offset("load", partition) - acknowledged[partition] in (0, 1)
                 acknowledged[partition] = wire.end_offset("load", partition)
 
 
-def test_a_parked_fetch_does_not_hold_up_the_stop(broker: BarnabasBroker) -> None:
+def test_a_parked_fetch_does_not_delay_shutdown(broker: BarnabasBroker) -> None:
     broker.start()
     with Wire(broker.port) as wire:
         wire.make_topic("empty")
@@ -283,16 +283,14 @@ def test_ids_high_watermarks_and_producers_outlive_a_restart(broker: BarnabasBro
 
 
 def start_and_fail(broker: BarnabasBroker) -> str:
-    """Start, expect it to end by itself with 1; return what it said to standard error."""
+    """Start the broker, expect it to exit with 1, and return its standard error."""
     done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=30, check=False)
     assert done.returncode == 1, done
     return done.stderr
 
 
 @pytest.mark.parametrize("trouble", ["a file", "below a file", "another's lock", "garbage", "read-only"])
-def test_a_start_that_cannot_be_says_so_in_one_line(
-    broker: BarnabasBroker, tmp_path: Path, trouble: str
-) -> None:
+def test_a_failed_startup_prints_one_line(broker: BarnabasBroker, tmp_path: Path, trouble: str) -> None:
     other: BarnabasBroker | None = None
     if trouble == "a file":
         broker.data_dir.write_text("in the way")
@@ -319,7 +317,7 @@ def test_a_start_that_cannot_be_says_so_in_one_line(
     assert str(broker.data_dir) in lines[0], lines[0]
 
 
-def test_a_full_disk_says_so_in_one_line(tmp_path: Path) -> None:
+def test_startup_on_a_full_disk_prints_one_line(tmp_path: Path) -> None:
     """A file system of 64 KiB, where we may mount one."""
     small = tmp_path / "small"
     small.mkdir()

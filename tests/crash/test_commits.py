@@ -1,4 +1,4 @@
-"""kill -9 while groups commit, again and again: what was acknowledged is there, and nothing is made up."""
+"""Repeated kill -9 while groups commit: acknowledged offsets survive, and no others appear."""
 
 import random
 import threading

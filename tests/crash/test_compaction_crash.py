@@ -1,10 +1,9 @@
-"""Compaction under power loss: what a reader makes of the log is what was written, whatever was cleaned when.
+"""Compaction under power loss: a reader sees what was written, regardless of what was cleaned when.
 
-Each seed appends records with few keys, tombstones and transactions, flushes, truncates, moves the log's
-start, and lets the cleaner's helpers be as late as they like, on a MemoryDisk that loses power at a random
-operation.
-After each restart everything flushed must be there or rightly gone: the newest value of each key, committed
-or not, is the one that was appended, offsets ascend, and nothing is there that nobody appended.
+Each seed appends records with few keys, tombstones and transactions, flushes, truncates, advances the log
+start and delays the cleaner's worker threads at random, on a MemoryDisk that loses power at a random
+operation. After each restart every flushed record must be present or correctly removed: each key has its
+newest appended value, committed or not, offsets ascend, and no record exists that was not appended.
 """
 
 from collections.abc import Callable
@@ -55,12 +54,12 @@ class Appended:
 
 @dataclass
 class Model:
-    """Every record as appended, by offset, and up to where nothing may be lost."""
+    """Every appended record by offset, and the offset below which nothing may be lost."""
 
     records: dict[int, Appended] = field(default_factory=dict)
     flushed_end: int = 0
     start: int = 0  # the log's start may be anywhere up to here
-    decided_to: int = 0  # cleanings have gone by what lies below
+    decided_to: int = 0  # cleanings have relied on the records below this offset
 
     def truncate(self, end: int) -> None:
         self.records = {offset: one for offset, one in self.records.items() if offset < end}
@@ -131,7 +130,7 @@ class Machine(FailingMachine):
         return manager, cleaner
 
     def work(self, manager: LogManager, cleaner: LogCleaner) -> None:
-        """Do things until the power goes, or stop cleanly."""
+        """Run random operations until the power fails, or shut down cleanly."""
         log = manager.registry.get_or_create("t", 0, TOPIC_ID, CONFIG)
         self.check(log)
         self.epoch += 1
@@ -173,7 +172,7 @@ class Machine(FailingMachine):
             raise PowerLossError(5, "power lost")
 
     def lowest_cut(self, log: Log) -> int:
-        """Return from where on a truncation may come: what is below the high watermark is never cut."""
+        """Return the lowest valid truncation offset: nothing below the high watermark is truncated."""
         return max(log.log_start_offset, self.model.decided_to)
 
     def make_cleaning(self, task: CleaningTask) -> InProcessCleaning:
@@ -225,7 +224,7 @@ class Machine(FailingMachine):
     # Checking ----------------------------------------------------------------------------------
 
     def check(self, log: Log) -> None:
-        """Compare a log with the model, and take over what was lost."""
+        """Compare a log with the model, and drop lost records from the model."""
         model = self.model
         assert log.log_end_offset >= model.flushed_end, "flushed records are lost"
         assert log.log_start_offset <= model.start
@@ -234,7 +233,8 @@ class Machine(FailingMachine):
         raw = self.read(log, log.log_end_offset, committed=False)
         markers = self.markers(log)
         for offset in [at for at in model.records if at >= max(model.flushed_end, model.decided_to)]:
-            # Beside the swap of a moment ago a start takes a loss for a gap, as Apache Kafka always does.
+            # Next to a recent swap, startup mistakes lost records for a compaction gap, as Apache Kafka
+            # always does.
             if offset not in raw and offset not in markers:
                 del model.records[offset]
         for committed in (False, True):
@@ -253,7 +253,7 @@ class Machine(FailingMachine):
         state = dict(found.values())
         for key in (b"key-%d" % number for number in range(KEYS)):
             values, offset = self.model.acceptable(key, end, committed=committed)
-            if offset >= self.model.start:  # what lies before the log's start may be there or not
+            if offset >= self.model.start:  # records before the log start may be present or not
                 assert state.get(key) in values, f"{key!r} is {state.get(key)!r}, not of {values}"
 
     @staticmethod

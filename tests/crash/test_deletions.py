@@ -1,8 +1,8 @@
-"""Power loss while records are deleted: what was answered as deleted stays so, and no log gets a hole.
+"""Power loss during deletions: an acknowledged deletion persists, and no log gets a hole.
 
-Each seed appends, deletes records, lets retention drop segments, deletes topics and unlinks on a MemoryDisk
-that loses power at a random operation. After each restart the log starts no lower than the last DeleteRecords
-that was answered, and holds all from there to its end without a gap. A failing seed is in the test's name.
+Each seed appends, deletes records, expires segments, deletes topics and unlinks files on a MemoryDisk that
+loses power at a random operation. After each restart the log starts no lower than the last acknowledged
+DeleteRecords and has no gap from there to its end. A failing seed is in the test's name.
 """
 
 import random
@@ -120,7 +120,7 @@ def check(machine: Machine, log: Log) -> None:
         *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(CI_SEEDS, SLOW_SEEDS)),
     ],
 )
-def test_what_was_deleted_stays_deleted_and_nothing_else_goes(seed: int) -> None:
+def test_deleted_records_stay_deleted_and_nothing_else_is_lost(seed: int) -> None:
     machine = Machine(seed)
     for _ in range(ROUNDS):
         try:

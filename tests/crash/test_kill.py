@@ -48,7 +48,7 @@ def test_every_acknowledged_record_survives_kills(tmp_path: Path, slow: bool, rn
         check_streams(broker, streams)
         broker.stop()
         check_files(broker)
-        # What the last, clean, stop left is found again too.
+        # The data also survives the final clean shutdown.
         broker.start()
         check_streams(broker, streams)
         broker.stop()
@@ -59,7 +59,7 @@ def test_every_acknowledged_record_survives_kills(tmp_path: Path, slow: bool, rn
         broker.kill()
 
 
-def test_a_clean_restart_under_a_stream_loses_and_repeats_nothing(tmp_path: Path) -> None:
+def test_a_clean_restart_under_a_stream_loses_and_duplicates_nothing(tmp_path: Path) -> None:
     broker = under_test.make_broker(tmp_path / "broker")
     try:
         broker.start()
@@ -87,7 +87,7 @@ def create_topic(broker: Broker) -> None:
 
 
 def kill_while_it_starts(broker: Broker, rng: random.Random) -> None:
-    """Die during recovery as well: what a half recovery leaves must be recoverable."""
+    """Kill the broker during recovery too: an interrupted recovery must be recoverable."""
     start_and_kill: Callable[[float], None] | None = getattr(broker, "start_and_kill", None)
     if start_and_kill is not None:
         start_and_kill(rng.uniform(0, 0.25))

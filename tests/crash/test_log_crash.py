@@ -1,4 +1,4 @@
-"""Power loss under a log: whatever the disk did to what was not synced, the log comes back a prefix.
+"""Power loss under a log: whatever happens to unsynced data, the recovered log is a prefix.
 
 Each seed appends, flushes, rolls, truncates, deletes records, checkpoints and closes at random on a
 MemoryDisk that loses power at a random operation, even in the middle of recovering from the last crash. After
@@ -62,7 +62,7 @@ class Machine(FailingMachine):
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.model = Model()
-        # Every other two machines preallocate: what was never written must not be taken for batches.
+        # Half of the machines preallocate: unwritten space must not be mistaken for batches.
         self.config = CONFIGS[seed // 2 % 2]
         self.sequence = 0
         self.epoch = 0
@@ -78,7 +78,7 @@ class Machine(FailingMachine):
         return manager
 
     def work(self, manager: LogManager) -> None:
-        """Do things until the power goes, or stop cleanly."""
+        """Run random operations until the power fails, or shut down cleanly."""
         log = manager.registry.get_or_create(TOPIC, 0, TOPIC_ID, self.config)
         self.check(log)
         self.epoch += 1
@@ -132,7 +132,7 @@ class Machine(FailingMachine):
         self.sequence = sequence + count
 
     def check(self, log: Log) -> None:
-        """Compare a log that was just opened with the model, and take over what was lost."""
+        """Compare a newly opened log with the model, and drop lost batches from the model."""
         model = self.model
         assert log.log_end_offset >= model.flushed_end, "flushed records are lost"
         assert log.recovery_point <= log.log_end_offset
@@ -172,7 +172,7 @@ class Machine(FailingMachine):
 
 def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     machine = Machine(seed)
-    # Half of the machines sync the volume at a stop, as brokers with many logs do.
+    # Half of the machines sync the whole volume at shutdown, as brokers with many logs do.
     monkeypatch.setattr(durable_logs, "TOGETHER_FROM", 1 + seed % 2)
     for _ in range(ROUNDS):
         machine.live_once(lambda: machine.work(machine.start()), 300)

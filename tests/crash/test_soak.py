@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 RUN_S = 30
 RUN_S_SLOW = 600
 PAUSE_S = 0.025
-"""Between bursts of each producer. It is time that a soak is about: no need to keep both cores busy."""
+"""Between each producer's bursts. A soak test needs duration, not two busy cores."""
 FOLLOW_S = 120
 CODECS = ("none", "lz4")
 STREAM, SHORT, KEYED = "stream", "short", "keyed"
@@ -74,7 +74,7 @@ def reader(bootstrap: str, group: str, *, reset: str = "error") -> Consumer:
 
 
 class Follower:
-    """Reads a partition from its beginning on, as long as it is told to, and commits how far it came.
+    """Reads a partition from its beginning until stopped, and commits its position.
 
     Args:
         may_skip: retention may be faster.
@@ -139,7 +139,7 @@ class Follower:
 
     @property
     def end(self) -> int:
-        """Behind the last offset that was read."""
+        """The offset after the last one read."""
         return self._end
 
     def _commit(self) -> None:
@@ -148,7 +148,7 @@ class Follower:
         try:
             told = self._consumer.commit(offsets=[place], asynchronous=False)
         except KafkaException:
-            return  # nobody said that it is there
+            return  # the commit was not acknowledged
         if told and told[0].error is None:
             self.committed = wanted
 
@@ -216,14 +216,14 @@ class KeyedStream:
 
 
 class Watch:
-    """What may only go up, asked after each start."""
+    """Values that must never decrease, checked after each startup."""
 
     def __init__(self, bootstrap: str) -> None:
         self._bootstrap = bootstrap
         self._seen: dict[tuple[str, int], tuple[int, int]] = {}
 
     def check(self, followers: list[Follower]) -> None:
-        """Compare with what was there before; asks again while the broker starts."""
+        """Compare with the previous values, retrying while the broker starts."""
         before = {follower.group: follower.committed for follower in followers}
         positions = {(one.topic, one.partition): one.end for one in followers}
         for topic, (count, _) in TOPICS.items():
@@ -280,7 +280,7 @@ def check_keyed(bootstrap: str, sent: int) -> int:
     return count
 
 
-def test_a_broker_that_is_killed_all_the_time_loses_and_repeats_nothing(
+def test_a_repeatedly_killed_broker_loses_and_duplicates_nothing(
     tmp_path: Path, slow: bool, rng: random.Random
 ) -> None:
     broker = BarnabasBroker(tmp_path / "broker", overrides=CONFIGS)

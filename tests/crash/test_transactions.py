@@ -1,4 +1,4 @@
-"""kill -9 in the middle of transactions: each is whole or not there, and none keeps readers back for ever."""
+"""kill -9 during transactions: each is atomic, and none blocks read_committed consumers for ever."""
 
 import random
 import threading
@@ -101,7 +101,7 @@ def ends(bootstrap: str, isolation: IsolationLevel) -> dict[int, int]:
 
 
 def read(bootstrap: str, end_offsets: dict[int, int]) -> dict[int, Counter[int]]:
-    """Partition -> how often each number is read by who reads committed records."""
+    """Partition -> how often a read_committed consumer reads each number."""
     reader = Consumer(
         {
             "bootstrap.servers": bootstrap,
@@ -128,7 +128,7 @@ def read(bootstrap: str, end_offsets: dict[int, int]) -> dict[int, Counter[int]]
 
 
 def check(bootstrap: str, writer: Writer) -> None:
-    """Every commit is there once in every partition, no abort anywhere, and all else is whole as well."""
+    """Check that each commit is in every partition once, no abort is visible, and the rest are atomic."""
     end_offsets = ends(bootstrap, IsolationLevel.READ_UNCOMMITTED)
     wait_until(
         lambda: ends(bootstrap, IsolationLevel.READ_COMMITTED) == end_offsets,
@@ -142,9 +142,7 @@ def check(bootstrap: str, writer: Writer) -> None:
     assert not writer.aborted & set(first), "an abort was forgotten"
 
 
-def test_transactions_are_whole_or_not_there_after_kills(
-    tmp_path: Path, slow: bool, rng: random.Random
-) -> None:
+def test_transactions_are_atomic_after_kills(tmp_path: Path, slow: bool, rng: random.Random) -> None:
     broker = under_test.make_broker(tmp_path / "broker")
     try:
         broker.start()
