@@ -33,7 +33,7 @@ def in_process_of_its_own(function, *arguments):
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
 @pytest.mark.parametrize("failing", range(3))
-def test_a_failed_write_takes_back_the_whole_request(tmp_path, failing):
+def test_a_failed_write_rolls_back_the_whole_request(tmp_path, failing):
     with surviving_a_failure(tmp_path / "data") as broker, open("/dev/full", "wb") as full:
         steady = Steady(broker, partitions=3)
         before = sizes(broker)

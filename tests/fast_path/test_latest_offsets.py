@@ -54,7 +54,7 @@ def test_the_response_is_that_of_the_general_path(client, version, monkeypatch):
     ]  # fmt: skip
 
 
-def test_a_request_that_is_divided(client):
+def test_a_request_served_in_chunks_returns_every_partition_in_order(client):
     partitions = client.ask(request_for(["t"], range(6000), replica_id=-1), 7).topics[0].partitions
     assert [one.partition_index for one in partitions] == list(range(6000))
     assert partitions[0].offset == 2

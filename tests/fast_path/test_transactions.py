@@ -60,11 +60,11 @@ def test_the_transactional_id_must_be_allowed(steady):
     assert produce(steady) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2
 
 
-def test_a_producer_cannot_write_beside_its_transaction(steady):
+def test_a_non_transactional_batch_in_an_open_transaction_is_refused(steady):
     assert produce(steady, is_transactional=False) == [ErrorCode.INVALID_TXN_STATE] * 2
 
 
-def test_a_request_has_one_transaction(steady):
+def test_a_request_with_two_transactional_producers_is_refused(steady):
     append(steady, 1, steady.batch(base_sequence=0, is_transactional=True, producer_id=6, producer_epoch=0))
     assert produce(steady, second={"producer_id": 6}) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING] * 2
 
