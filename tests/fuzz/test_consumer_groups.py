@@ -1,7 +1,7 @@
-"""Consumer groups asked without sense: there is always an answer, and never two owners of a partition.
+"""Consumer groups under random requests: each gets a response, and no partition has two owners.
 
-Members of both protocols heartbeat, join, sync and leave with any epoch, any partitions and any bytes,
-appends fail now and then, and the shard is loaded anew from its log, compacted or not.
+Members of both protocols heartbeat, join, sync and leave with any epoch, any partitions and any bytes.
+Appends fail at random, and the shard is reloaded from its log, compacted or not.
 """
 
 import contextlib
@@ -46,7 +46,7 @@ def test_assignments_are_read_as_they_were_written(partitions: dict[str, list[in
 
 
 class Nonsense:
-    """Draws requests."""
+    """Generates random requests."""
 
     def __init__(self, seed: int) -> None:
         self._draw = random.Random(seed)
@@ -54,7 +54,7 @@ class Nonsense:
         self._connection = HostConnection("nonsense")
 
     def turn(self) -> None:
-        """Ask something, or let something happen."""
+        """Send a random request or inject a random event."""
         draw = self._draw
         host = self.members.host
         host.append_error = ErrorCode.NOT_ENOUGH_REPLICAS if draw.random() < 0.05 else None
@@ -74,7 +74,7 @@ class Nonsense:
             host.advance_ms(draw.choice([0, 1_000, 20_000, 60_000]))
 
     def _restart(self, *, compacted: bool) -> None:
-        """Load the log: it tells what memory held."""
+        """Reload the log and check that it reproduces the in-memory state."""
         before = self.members.host.shard.groups.get(GROUP)
         self.members.host.restart(compacted=compacted)
         after = self.members.host.shard.groups.get(GROUP)
@@ -147,7 +147,7 @@ class Nonsense:
         return messages.LeaveGroupRequest(group_id=GROUP, members=[identity]), 5
 
     def check(self) -> None:
-        """Nobody has what another has."""
+        """Check that no partition has two owners."""
         group = self.members.host.shard.groups.get(GROUP)
         if not isinstance(group, ConsumerGroup):
             return
@@ -162,7 +162,7 @@ class Nonsense:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_senseless_requests_are_answered_and_break_nothing(seed: int) -> None:
+def test_random_requests_get_responses_and_keep_the_invariants(seed: int) -> None:
     nonsense = Nonsense(seed)
     for _ in range(TURNS):
         nonsense.turn()

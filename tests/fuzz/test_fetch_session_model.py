@@ -1,8 +1,8 @@
-"""Random conversations with fetch sessions against a naive model of KIP-227.
+"""Random fetch session traffic against a naive model of KIP-227.
 
-The model keeps plain lists, searches them from end to end and makes everything anew for every request; ours
-keeps objects, caches and sorted lists. Both must give the same answers: the partitions and their order, the
-session or its error, and which session gives way when the slots are taken.
+The model keeps plain lists, searches them linearly and rebuilds everything for every request; the broker
+keeps objects, caches and sorted lists. Both must agree on the partitions and their order, the session or its
+error, and which session is evicted when the slots are full.
 """
 
 import random
@@ -30,7 +30,7 @@ STEPS = 300
 
 
 class ModelPartition(SimpleNamespace):
-    """name ("" while unknown), topic_id, partition, offset, max_bytes, and what the client was told."""
+    """name ("" while unknown), topic_id, partition, offset, max_bytes, and the offsets last sent."""
 
 
 class ModelSession(SimpleNamespace):
@@ -65,7 +65,7 @@ class Conversations:
     def make_or_delete(self) -> None:
         name = self.chance.choice(NAMES)
         if self.parked:
-            return  # the replica layer answers these at once; not what is tried here
+            return  # the replica layer completes these immediately, which is not under test here
         if self.made.get(name):
             self.reader.delete(name)
             self.made[name] = False
@@ -301,7 +301,7 @@ class Conversations:
         self.ended.append(session_id)
 
     def open(self, session_id: int, parts: list[ModelPartition], privileged: bool) -> None:
-        """Check whether there had to be a session, and who had to give way for it."""
+        """Check whether a session had to be created, and which one had to be evicted for it."""
         shard, self.next_shard = self.next_shard, (self.next_shard + 1) % 8
         inside = [s for s in self.sessions.values() if s.id // ID_RANGE == shard]
         if len(inside) >= self.slots:

@@ -1,7 +1,7 @@
-"""Records of `__consumer_offsets` with bytes changed, cut and made up.
+"""Mutated, truncated and random records of `__consumer_offsets`.
 
-Each is decoded or refused with a DecodeError, never anything else. A log that holds them loads all the same,
-and what was whole in it is there.
+Each is decoded or raises DecodeError, never anything else. A log that holds them still loads, with all its
+intact records.
 """
 
 import random
@@ -71,7 +71,7 @@ def test_any_bytes_are_a_record_or_refused(slow: bool) -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_log_with_damaged_records_loads_and_what_is_whole_is_there(seed: int, slow: bool) -> None:
+def test_a_log_with_corrupt_records_loads_with_its_intact_ones(seed: int, slow: bool) -> None:
     rng = random.Random(SEED + seed)
     codec = GroupRecordCodec()
     pairs = recorded()

@@ -19,7 +19,7 @@ KNOWN_MIN = {"kio": 600, "kafka-python": 440}
 """The least (message, version) each library knows: a library that suddenly knows none compares nothing."""
 
 _UNLIKE = {
-    # It reads any answer with an error in the layout of version 0 and ignores the rest.
+    # It reads any response with an error in the layout of version 0 and ignores the rest.
     ("kafka-python", "ApiVersionsResponse"),
 }
 
@@ -57,7 +57,7 @@ def test_other_libraries_read_what_we_write_and_write_the_same(slow: bool) -> No
         check=False,
     )
     answers = done.stdout.splitlines()
-    # An abort ends the answers early: the next line is the one it died of.
+    # An abort ends the output early: the next input line is the one that caused it.
     assert len(answers) == len(lines), (lines[len(answers)], done.returncode, done.stderr[-2000:])
     known = collections.defaultdict(set)
     for (library, name, version, data), answer in zip(cases, answers, strict=True):

@@ -79,7 +79,7 @@ def test_other_parsers_read_ours_and_see_the_same(codec: Codec, foreign: type) -
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_we_read_theirs(codec: Codec) -> None:
+def test_we_read_the_batches_of_other_libraries(codec: Codec) -> None:
     from aiokafka.record.default_records import DefaultRecordBatchBuilder as AiokafkaBuilder
     from kafka.record.default_records import DefaultRecordBatchBuilder as KafkaPythonBuilder
 

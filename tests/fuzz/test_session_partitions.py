@@ -1,9 +1,8 @@
-"""Random lives of a broker whose sessions read what changed, against one that reads everything each time.
+"""Random histories on a broker whose sessions skip unchanged partitions, and on one that reads them all.
 
-Two brokers over real logs get the same produces, fetches, leaders, topics, cut and rolled logs, in the same
-order; one of them never takes a partition for quiet. Every byte that goes out must be the same, at the same
-moment, and so must the figures. What changes a log behind the replica layer's back is done to the logs
-directly, as retention does it.
+Two brokers over real logs get the same produces, fetches, leader and topic changes, truncations and rolls, in
+the same order. They must send the same bytes at the same moments and report the same metrics. Changes that
+bypass the replica layer are applied to the logs directly, as retention does.
 """
 
 import random
@@ -109,7 +108,7 @@ class World:
         self.in_hand.pop(connection, None)
 
     def settle(self) -> None:
-        """Let the loop rest, and take down what was sent until then."""
+        """Run the loop until it is idle, and record what was sent."""
         self.broker.settle()
         for number, peer in enumerate(self.peers):
             for parts in peer.connection.sent:
@@ -122,7 +121,7 @@ class World:
             peer.connection.sent.clear()
 
     def pass_ms(self, milliseconds: int) -> None:
-        # In steps, so that the moment of an answer shows.
+        # In steps, so that the timing of a response shows.
         for _ in range(milliseconds // 50):
             self.broker.pass_ms(50)
             self.settle()
@@ -158,7 +157,7 @@ class World:
                 assert result.offset_metadata == partition.position
 
     def check_that_nobody_is_forgotten(self) -> None:
-        """Only the quiet partitions of sessions that live are entered at logs."""
+        """Check that only unchanged partitions of live sessions are registered as log watchers."""
         entered = {
             quiet
             for partition in self.broker.manager.partitions
@@ -169,7 +168,7 @@ class World:
 
 
 class Lives:
-    """Draws what happens and has it happen to both."""
+    """Draws random events and applies them to both brokers."""
 
     def __init__(self, chance: random.Random) -> None:
         self.chance = chance
@@ -331,7 +330,7 @@ class Lives:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_f37_a_session_that_reads_what_changed_tells_what_one_tells_that_reads_everything(
+def test_f37_skipping_unchanged_partitions_gives_the_same_responses_as_reading_all(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     chance = random.Random(seed)
