@@ -1,8 +1,8 @@
-"""What Apache Kafka's log cleaner made of random logs, kept in a file, and how ours is held against it.
+"""Recorded results of Apache Kafka's log cleaner on random logs, and their comparison with ours.
 
-A case is a log made by a seed and a few cleanings of it at different times, with maps that may be too small.
-Everything must be the same bytes: segments, indexes, transaction indexes; only compressed batches may differ
-in how they are compressed, and then in length, checksum and places.
+A case is a seeded log and a few cleanings of it at different times, with offset maps that may be too small.
+Segments, indexes and transaction indexes must be byte-identical. Only compressed batches may differ in their
+compression, and therefore in length, checksum and position.
 """
 
 import base64
@@ -91,7 +91,7 @@ def make_case(seed: int) -> Case:
 
 
 def clean_here(case: Case) -> Case:
-    """Return the case as our cleaner ends it."""
+    """Return the case with our cleaner's results."""
     log = CompactedLog(case.segments, index_interval_bytes=case.index_interval_bytes)
     producers = log.active_producers()
     done = Case(**{**vars(case), "cleanings": [], "producers": sorted(map(tuple, producers))})
@@ -122,7 +122,7 @@ def clean_here(case: Case) -> Case:
 
 
 def next_dirty(case: Case, cleaned_to: int) -> int:
-    """Return where the next cleaning begins: when all is clean, over again."""
+    """Return where the next cleaning begins: at the log start if everything is clean."""
     return cleaned_to if cleaned_to < case.first_uncleanable_offset else case.segments[0][0]
 
 

@@ -40,7 +40,7 @@ class Exchange(NamedTuple):
 
 @contextlib.contextmanager
 def noted(name: str) -> Iterator[None]:
-    """Let a failure tell whose it is: one test checks many exchanges, each quicker than a test."""
+    """Add the exchange's name to a failure: one test checks many exchanges, to save per-test overhead."""
     try:
         yield
     except Exception as error:

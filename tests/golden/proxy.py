@@ -1,7 +1,6 @@
-"""A TCP proxy that keeps what passes: put it between a client and a broker that advertises it.
+"""A recording TCP proxy, to be placed between a client and a broker that advertises it.
 
-It understands no more than a frame's length and the first eight bytes of a request, so it cannot get in
-the way of what it records.
+It parses only a frame's length and the first eight bytes of a request, so it cannot alter what it records.
 """
 
 import contextlib

@@ -17,7 +17,7 @@ RECORDS = Path(__file__).with_name("releases")
 
 
 def parameters(function):
-    """Return [name, kind, is required] of each parameter; None for what is no Python function."""
+    """Return [name, kind, is required] of each parameter; None for anything but a Python function."""
     if not inspect.isfunction(function):
         return None
     found = inspect.signature(function).parameters.values()

@@ -1,7 +1,7 @@
-"""Requests of every version of the first APIs, errors among them, asked of Apache Kafka itself.
+"""Requests in every version of the core APIs, including invalid ones, to be sent to Apache Kafka.
 
-Requests are made with our own codecs: that Apache Kafka understands them is half of the proof, its
-answers are the other half.
+They are built with our own codecs: Kafka accepting them verifies our encoding, and its responses verify our
+decoding.
 """
 
 from collections.abc import Callable, Iterator

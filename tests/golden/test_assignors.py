@@ -1,4 +1,4 @@
-"""Assignors and the hash of topics come to what Apache Kafka 4.4's own classes came to, without a JVM.
+"""The assignors and the topic hash match recorded results of Apache Kafka 4.4's classes. Needs no JVM.
 
 python -m tests.golden.record assignors writes it; tests/interop/test_assignor_oracle.py checks that it
 is true.

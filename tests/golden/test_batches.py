@@ -37,7 +37,7 @@ def golden(name: str) -> bytes:
 
 
 @pytest.mark.parametrize("name", PLAIN)
-def test_ours_are_the_same_bytes(name: str) -> None:
+def test_our_batches_are_byte_identical(name: str) -> None:
     assert build(golden_records(), **PLAIN[name]) == golden(name)
 
 
@@ -66,7 +66,7 @@ def test_lz4_frames_have_javas_header() -> None:
     assert build(golden_records(), Codec.LZ4)[61:68] == golden("lz4")[61:68]
 
 
-def test_log_append_time_stands_for_every_record() -> None:
+def test_log_append_time_applies_to_every_record() -> None:
     header = parse_header(golden("log_append_time"))
     assert header.timestamp_type is TimestampType.LOG_APPEND_TIME
     records = parse_records(golden("log_append_time"), 0, header)

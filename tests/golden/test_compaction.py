@@ -18,21 +18,21 @@ def test_a_log_is_cleaned_as_apache_kafka_did(cases: dict[int, Case], seed: int)
 
 @pytest.mark.parametrize(("verdicts_max", "waiting_max"), [(0, 1), (40, 20), (1 << 20, 1), (1 << 20, 20)])
 @pytest.mark.parametrize("seed", GOLDEN_SEEDS[:8])
-def test_it_is_the_same_however_much_is_remembered(
+def test_the_result_is_the_same_with_small_memory_limits(
     cases: dict[int, Case],
     seed: int,
     verdicts_max: int,
     waiting_max: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Small logs would else never come to the bounds of what waits for the map and of verdicts."""
+    """Otherwise small logs would never reach the limits on pending keys and on verdicts."""
     monkeypatch.setattr(verdicts, "VERDICTS_BYTES_MAX", verdicts_max)
     monkeypatch.setattr(offset_map, "WAITING_KEYS_MAX", waiting_max)
     assert_same(clean_here(cases[seed]), cases[seed])
 
 
-def test_the_cases_show_every_rule(cases: dict[int, Case]) -> None:
-    """What the seeds happen to hold: a case that is never met proves nothing."""
+def test_the_cases_cover_every_rule(cases: dict[int, Case]) -> None:
+    """Check that the seeded cases exercise each rule: a rule that is never reached proves nothing."""
     assert any(case.is_compressed for case in cases.values())
     assert any(len(cleaning.files or ()) > 4 for case in cases.values() for cleaning in case.cleanings)
     assert any(case.cleanings[0].cleaned_to < case.first_uncleanable_offset for case in cases.values())

@@ -52,7 +52,7 @@ def check_request(exchange: Exchange) -> None:
 
 def check_response(exchange: Exchange) -> None:
     frame = memoryview(exchange.response)
-    # A broker answers an ApiVersions request that it does not understand in version 0 (KIP-511).
+    # A broker responds to an unsupported ApiVersions version in version 0 (KIP-511).
     correlation_id, body = decode_response_header(frame, exchange.key, exchange.version)
     spec = messages.BY_KEY[exchange.key]
     response, end = spec.response.decode_from(frame, exchange.version, body)
@@ -61,7 +61,7 @@ def check_response(exchange: Exchange) -> None:
     assert response_prefix(exchange.key, exchange.version, correlation_id) == bytes(frame[:body])
 
 
-def test_every_version_of_the_first_apis_is_there() -> None:
+def test_every_version_of_the_scripted_apis_was_captured() -> None:
     scripted = {(exchange.key, exchange.version) for exchange in EXCHANGES if exchange.client == "script"}
     for key in {key for key, _ in scripted}:
         spec = messages.BY_KEY[key]
@@ -70,7 +70,7 @@ def test_every_version_of_the_first_apis_is_there() -> None:
 
 
 @pytest.mark.parametrize("client", ["java", "librdkafka", "kafka-python"])
-def test_f3_clients_ask_with_the_defaults_our_tests_use(client: str) -> None:
+def test_f3_clients_fetch_with_the_defaults_that_our_tests_use(client: str) -> None:
     fetches = [one for one in EXCHANGES if one.client == client and one.key == messages.FetchRequest.api_key]
     assert fetches
     for exchange in fetches:

@@ -1,4 +1,4 @@
-"""Logs of `__consumer_offsets` that Apache Kafka wrote: ours replays them to what that Kafka answers.
+"""Replaying Apache Kafka's `__consumer_offsets` logs gives the responses that Kafka gave.
 
 `python -m tests.golden.record group_log` records them.
 """
@@ -51,7 +51,7 @@ def test_every_record_is_encoded_as_kafka_encodes_it() -> None:
         assert codec.encode(decoded) == (record.key, record.value)
 
 
-def test_offsets_are_those_that_kafka_tells(groups: Groups) -> None:
+def test_offsets_match_kafkas_responses(groups: Groups) -> None:
     for name in ANSWERS["groups"]:
         for stability, wanted in ANSWERS["offsets"].items():
             request = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=name, topics=None)
@@ -75,7 +75,7 @@ def test_offsets_are_those_that_kafka_tells(groups: Groups) -> None:
             } == wanted[name], (name, stability)
 
 
-def test_groups_are_those_that_kafka_tells(groups: Groups) -> None:
+def test_groups_match_kafkas_responses(groups: Groups) -> None:
     found = {
         group.group_id: [group.type.value.lower(), group.state_name, group.protocol_type]
         for shard in groups.coordinator.active_shards()

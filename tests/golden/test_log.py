@@ -55,7 +55,7 @@ def assert_like_kafka(directory: Path) -> None:
     assert not different
 
 
-def test_f45_every_file_is_what_kafka_makes_of_the_same_batches(harness: LogHarness, tmp_path: Path) -> None:
+def test_f45_every_file_matches_kafkas_for_the_same_batches(harness: LogHarness, tmp_path: Path) -> None:
     log = harness.open(topic_id=read_topic_id(OsDisk(), str(GOLDEN)))
     for batch in golden_batches():
         append_again(log, batch)
@@ -74,7 +74,7 @@ def test_kafkas_directory_opens_cleanly_and_closes_unchanged(harness: LogHarness
 
 
 @pytest.mark.parametrize("kept", ["log_only", "all"])
-def test_recovery_makes_every_file_that_kafka_had(harness: LogHarness, tmp_path: Path, kept: str) -> None:
+def test_recovery_rebuilds_every_file_that_kafka_had(harness: LogHarness, tmp_path: Path, kept: str) -> None:
     """Recovery finds indexes, epochs, transactions and producers in the batches alone."""
     (tmp_path / "golden-0").mkdir()
     for name, content in files(GOLDEN).items():
@@ -86,7 +86,7 @@ def test_recovery_makes_every_file_that_kafka_had(harness: LogHarness, tmp_path:
     assert_like_kafka(tmp_path / "golden-0")
 
 
-def test_a_batch_cut_anywhere_in_the_last_segment_loses_only_itself(
+def test_a_batch_truncated_anywhere_in_the_last_segment_loses_only_itself(
     harness: LogHarness, tmp_path: Path
 ) -> None:
     directory = tmp_path / "golden-0"

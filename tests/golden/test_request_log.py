@@ -1,4 +1,4 @@
-"""What our request log says of a request and its response is what Apache Kafka's says (F46)."""
+"""Our request log renders a request and its response as Apache Kafka's does (F46)."""
 
 import json
 import logging
@@ -27,7 +27,7 @@ def test_every_api_of_the_script_was_captured():
 
 
 @pytest.mark.parametrize("api", sorted({api_of(exchange) for exchange in EXCHANGES}))
-def test_f46_messages_are_told_in_kafkas_words_and_order(api: str):
+def test_f46_messages_are_logged_with_kafkas_field_names_and_order(api: str):
     for exchange in EXCHANGES:
         if api_of(exchange) == api:
             with noted(exchange.name):
@@ -74,7 +74,7 @@ def test_f46_a_line_has_kafkas_fields_in_its_order(tmp_path):
     log.close()
     logging.getLogger(LOGGER_NAME).setLevel(logging.NOTSET)
     line = json.loads((tmp_path / "log").read_text())
-    # Apache Kafka also tells how much memory a request took besides its own, when it did.
+    # Apache Kafka also logs a request's temporary memory, when it used any.
     assert list(line) == [name for name in exchange.line if name != "temporaryMemoryBytes"]
     assert line["requestHeader"] == exchange.line["requestHeader"]
     same = ("isForwarded", "request", "securityProtocol", "principal", "listener", "clientInformation")

@@ -31,7 +31,7 @@ def test_the_same_bytes_are_written():
 
 
 @pytest.mark.parametrize("log", [LOG, compacted(LOG)], ids=["whole", "compacted"])
-def test_they_mean_the_same(log):
+def test_the_stored_records_load_with_the_same_meaning(log):
     api = Memory(log)
     found = [
         (one["subject"], one["version"], one["id"], "deleted" in one)

@@ -1,4 +1,4 @@
-"""Write tests/golden/group_log anew with a real Apache Kafka.
+"""Record tests/golden/group_log with a real Apache Kafka.
 
 Groups of every kind commit, rebalance, leave and are deleted, within transactions too. Kept are the files of
 `__consumer_offsets` as that Kafka wrote them, and beside them what it answers of its groups and their offsets
@@ -44,7 +44,7 @@ def commit(
 
 
 def wait_for_coordinator(connection: Wire) -> None:
-    """Have the topic made, and its coordinators loaded."""
+    """Trigger the creation of the offsets topic, and wait until its coordinators have loaded."""
     for name in ("simple", "a", "b", "c", "d", "e", "f"):
         for _ in range(100):
             found = connection.ask(m.FindCoordinatorRequest(coordinator_keys=[name]), 4)
@@ -90,7 +90,7 @@ def transaction(bootstrap: str, group: str, name: str, offset: int, end: str) ->
 
 
 def make_groups(connection: Wire, bootstrap: str) -> list[Any]:
-    """Do all there is to do; return what must live until the answers are recorded."""
+    """Run all group scenarios; return the clients that must stay open until the responses are recorded."""
     commit(connection, "simple", {0: (10, ""), 1: (11, "with metadata"), 2: (12, "x" * 200)})
     commit(connection, "simple", {0: (20, "Grüße \N{PILE OF POO}")})
     commit(connection, "own-retention", {0: (5, "")}, version=2, retention_time_ms=86_400_000)
@@ -174,7 +174,7 @@ def record(folder: Path) -> None:
         told = answers(connection)
         shutil.rmtree(target, ignore_errors=True)
         target.mkdir()
-        # Before anybody leaves: the files are what a kill would leave.
+        # Copy before any member leaves: the files are what a kill would leave.
         for number in range(PARTITIONS):
             log = broker.data_dir / f"__consumer_offsets-{number}" / f"{0:020}.log"
             shutil.copy(log, target / f"{number}.log")

@@ -1,4 +1,4 @@
-"""Write tests/golden/log anew with a real Apache Kafka.
+"""Record tests/golden/log with a real Apache Kafka.
 
 Produces a mixed sequence of batches to one partition with small segments and a dense index: plain and
 idempotent producers, timestamps that jump back and ahead, transactions committed and aborted, batches larger

@@ -1,4 +1,4 @@
-"""Capture tests/golden/request_log afresh: a script asks Apache Kafka, whose request logger tells of it.
+"""Record tests/golden/request_log: send a script of requests to Apache Kafka and keep its request log.
 
 Needs the toolchain of the interop tests. Kept are the frames of each exchange and the line of the log that
 belongs to it; times, ids and ports differ from run to run.
@@ -26,7 +26,7 @@ def record(folder: Path) -> None:
     os.environ["JAVA_TOOL_OPTIONS"] = f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} {LOGGER}".strip()
     with KafkaBroker(folder) as broker:
         exchanges = list(script.play(broker.port))
-        time.sleep(1)  # the line is written after the answer
+        time.sleep(1)  # the line is written after the response
         told = broker.log_path.read_text(errors="replace").splitlines()
     lines = {}
     for line in told:

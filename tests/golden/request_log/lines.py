@@ -1,4 +1,4 @@
-"""Lines of Apache Kafka's request log, with the frames they tell of."""
+"""Lines of Apache Kafka's request log, with the frames that they describe."""
 
 import base64
 import gzip
