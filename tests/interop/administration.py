@@ -1,7 +1,7 @@
-"""What an administrator does with one topic, by the Python clients; the other languages have the same.
+"""An admin scenario for one topic, in the Python clients; the other languages implement the same.
 
-Create it with a config, once more, look at it, alter the config, grow it, delete it. Each answers what it saw
-in a dict like `EXPECTED`; a refusal that is not expected raises.
+Create it with a config, create it again, describe it, alter the config, add partitions, delete it. Each
+client returns its observations in a dict like `EXPECTED`; an unexpected error raises.
 """
 
 import asyncio
@@ -109,7 +109,7 @@ def administer_by_kafka_python(bootstrap: str, topic: str) -> Saw:
 
 
 def administer_by_aiokafka(bootstrap: str, topic: str) -> Saw:
-    """aiokafka: its calls answer Kafka's responses as they are."""
+    """aiokafka: its calls return Kafka's raw responses."""
     return asyncio.run(asyncio.wait_for(_administer_by_aiokafka(bootstrap, topic), DEADLINE_S))
 
 

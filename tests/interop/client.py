@@ -55,4 +55,4 @@ class Client(Protocol):
         """Return (first offset, end offset) of each partition."""
 
     def close(self) -> None:
-        """Let go of what is kept between steps."""
+        """Release what is kept between steps."""

@@ -80,7 +80,7 @@ class ProcessClient:
         return {partition: (first, end) for partition, first, end in found}
 
     def ask(self, *words: object) -> str:
-        """Give one command and return its answer without the "ok".
+        """Send one command and return its response without the "ok".
 
         Raises:
             AssertionError: the command failed, or there was no answer in time.

@@ -8,7 +8,7 @@ Run = Callable[..., subprocess.CompletedProcess[bytes]]
 
 
 def runner(bootstrap: str) -> Run:
-    """Return a function that runs a command against a broker; a failure shows what it said."""
+    """Return a function that runs a command against a broker; a failure shows its output."""
 
     def run_command(*arguments: str, stdin: bytes = b"", code: int = 0) -> subprocess.CompletedProcess[bytes]:
         line = [sys.executable, "-m", "barnabas", *arguments, "--bootstrap-server", bootstrap]

@@ -74,7 +74,7 @@ def run(barnabas: BarnabasBroker) -> Run:
 @pytest.fixture(scope="session")
 def make_topic(bootstrap: str) -> Callable[..., str]:
     """A function that creates a topic with a fresh name and waits until it can be used."""
-    # It outlives the broker by a moment: nobody wants to read of its refused connections.
+    # It outlives the broker by a moment, so its connection errors are silenced.
     admin = AdminClient({"bootstrap.servers": bootstrap}, logger=_silent_logger())
     numbers = itertools.count()
     run = random.SystemRandom().randrange(1_000_000)
@@ -92,10 +92,10 @@ def make_topic(bootstrap: str) -> Callable[..., str]:
 
 
 def _wait_for_leaders(admin: AdminClient, partitions: list[TopicPartition]) -> None:
-    """Return once the broker leads all of them.
+    """Wait until the broker leads all the partitions.
 
-    Apache Kafka answers CreateTopics when the controller knows the topic; its broker makes the logs a
-    moment later and says NOT_LEADER_OR_FOLLOWER until then. Records with acks=0 would be lost.
+    Apache Kafka responds to CreateTopics when the controller knows the topic; its broker creates the logs a
+    moment later and returns NOT_LEADER_OR_FOLLOWER until then. Records with acks=0 would be lost.
     """
 
     def list_offsets() -> None:

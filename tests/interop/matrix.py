@@ -1,14 +1,14 @@
-"""Who produced, who consumed, with which codec, and that all was equal: printed when the tests end.
+"""The client matrix (producer, consumer, codec and result), printed when the tests end.
 
-A module and not part of this folder's conftest.py, since with several workers the process that prints
-loads only the root's.
+It is not part of this folder's conftest.py, since with several workers the process that prints loads only the
+root conftest.py.
 """
 
 import pytest
 
 
 def write(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print who produced, who consumed, with which codec, and that all was equal."""
+    """Print the result of each combination of producer, consumer and codec."""
     cells: dict[tuple[str, str], dict[str, str]] = {}
     for outcome in ("passed", "failed"):
         for report in terminalreporter.getreports(outcome):

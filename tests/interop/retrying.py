@@ -8,12 +8,12 @@ from harness.wire import Wire
 
 DEADLINE_S = 60
 RETRIABLE = (14, 15, 16, 51)
-"""Still loading, not there yet, or ending what was open."""
+"""Coordinator loading, unavailable or moved, or a transaction still completing."""
 Broker = BarnabasBroker | KafkaBroker
 
 
 def ask(broker: Broker, version: int, request: m.Message) -> m.Message:
-    """Ask until the answer is no reason to ask again."""
+    """Retry until the response has no retriable error."""
     with Wire(broker.port) as wire:
         return poll(
             lambda: wire.ask(request, version),

@@ -18,7 +18,7 @@ Record = tuple[int, bytes | None, bytes | None, tuple[tuple[str, bytes | None], 
 
 
 class Writer:
-    """An idempotent producer to every partition, which keeps what it was told was stored."""
+    """An idempotent producer to every partition, which records what was acknowledged."""
 
     def __init__(self) -> None:
         self.producer_id = -1
@@ -53,7 +53,7 @@ class Writer:
             records.append((timestamp, key, value, headers))
         data = builder.build()
         expected = len(self.stored[partition])
-        for _ in range(2):  # a repeated batch is told where it lies
+        for _ in range(2):  # a duplicate gets its original offset
             answer = wire.produce(TOPIC, data, partition)
             assert (answer.error_code, answer.base_offset) == (0, expected), answer
         self.stored[partition] += records
@@ -68,6 +68,6 @@ def new_producer_id(wire: Wire) -> int:
 
 
 def wait_for_leaders(port: int) -> None:
-    """Return when every partition can be asked for its end: Apache Kafka answers clients before that."""
+    """Wait until every partition serves ListOffsets: Apache Kafka accepts clients before that."""
     with Wire(port) as wire:
         retry(lambda: [wire.end_offset(TOPIC, n) for n in range(PARTITIONS)], AssertionError, READY_TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""A transactional client that is gone: tools see what it left open, a timeout ends it, and readers go on."""
+"""A dead transactional client: tools see its open transaction, a timeout aborts it, consumers continue."""
 
 import json
 import signal
@@ -84,7 +84,7 @@ def write_plain(broker: BarnabasBroker, value: bytes) -> None:
     assert producer.flush(DEADLINE_S) == 0
 
 
-def test_what_a_dead_client_left_open_is_seen_ended_by_its_timeout_and_holds_nobody_up(
+def test_an_abandoned_transaction_is_listed_then_times_out_and_unblocks_consumers(
     broker: BarnabasBroker, abandoned: float
 ) -> None:
     write_plain(broker, b"later")
@@ -120,9 +120,7 @@ def test_what_a_dead_client_left_open_is_seen_ended_by_its_timeout_and_holds_nob
 @pytest.mark.slow
 @pytest.mark.java
 @pytest.mark.timeout(180)
-def test_apache_kafkas_tool_sees_what_a_dead_client_left_open(
-    broker: BarnabasBroker, abandoned: float
-) -> None:
+def test_apache_kafkas_tool_sees_an_abandoned_transaction(broker: BarnabasBroker, abandoned: float) -> None:
     line = java(KAFKA_TOOL, "--bootstrap-server", broker.bootstrap, "list")
 
     def state() -> str:

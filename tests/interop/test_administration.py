@@ -14,7 +14,7 @@ from tests.interop.matrix import CLIENTS
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 WITHOUT_CONFIGS = {"confluent-js"}
-"""Cannot ask for a topic's configs."""
+"""Clients that cannot describe a topic's configs."""
 
 
 def expected(name: str) -> dict[str, object]:
@@ -24,7 +24,7 @@ def expected(name: str) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("name", CLIENTS)
-def test_a_topics_life(name: str, bootstrap: str, client_named: Callable[[str], Client]) -> None:
+def test_topic_lifecycle(name: str, bootstrap: str, client_named: Callable[[str], Client]) -> None:
     topic = f"administered-by-{name}"
     administer = administration.BY_NAME.get(name)
     if administer is not None:
@@ -36,7 +36,7 @@ def test_a_topics_life(name: str, bootstrap: str, client_named: Callable[[str], 
     assert saw == expected(name)
 
 
-def test_a_topics_life_by_kafkajs(bootstrap: str) -> None:
+def test_topic_lifecycle_in_kafkajs(bootstrap: str) -> None:
     client = KafkajsClient()
     try:
         saw = json.loads(client.ask("administer", bootstrap, "administered-by-kafkajs"))

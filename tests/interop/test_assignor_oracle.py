@@ -1,4 +1,4 @@
-"""What Apache Kafka's assignors and hash are recorded to answer is what they answer."""
+"""The recorded results of Apache Kafka's assignors and topic hash match its live results."""
 
 import gzip
 
@@ -10,6 +10,6 @@ from tests.interop.assignor_oracle.cases import RECORD, cases
 pytestmark = [pytest.mark.interop, pytest.mark.java]
 
 
-def test_the_record_is_what_apache_kafka_answers() -> None:
+def test_the_recording_matches_apache_kafka() -> None:
     recorded = gzip.decompress(RECORD.read_bytes()).decode().splitlines()
     assert ask([line for line, _ in cases()]) == recorded

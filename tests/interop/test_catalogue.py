@@ -20,7 +20,7 @@ def jars() -> Path:
     return toolchain.kafka_jars()
 
 
-def test_the_catalogue_says_what_kafkas_definitions_say(jars: Path) -> None:
+def test_the_catalogue_matches_kafkas_definitions(jars: Path) -> None:
     assert catalogue.differences(jars) == []
 
 
@@ -32,5 +32,5 @@ def test_the_comparison_sees_a_difference(jars: Path) -> None:
     assert len(list(catalogue._differences("", facts, unchanged))) == 1
 
 
-def test_a_folder_without_definitions_is_no_agreement(tmp_path: Path) -> None:
+def test_a_folder_without_definitions_is_reported_as_a_difference(tmp_path: Path) -> None:
     assert catalogue.differences(tmp_path) == [f"there are no definitions in {tmp_path}"]

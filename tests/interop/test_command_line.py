@@ -87,7 +87,7 @@ def test_configs_of_a_topic(run: Run, topic: str) -> None:
     assert one["segment.bytes"]["documentation"]
 
 
-def test_configs_that_do_not_fit_change_nothing(run: Run, topic: str) -> None:
+def test_invalid_or_validate_only_config_changes_have_no_effect(run: Run, topic: str) -> None:
     wrong = run("configs", "alter", "topics", topic, "--set", "retention.ms=1", "--set", "x=y", code=1)
     assert b"INVALID_CONFIG" in wrong.stderr
     run("configs", "alter", "topics", topic, "--set", "retention.ms=1", "--validate-only")
@@ -112,7 +112,7 @@ def test_configs_of_brokers_and_where_they_come_from(run: Run) -> None:
     assert "log.cleaner.backoff.ms" not in _configs(run, "brokers", "--default")
 
 
-def test_configs_of_groups_and_what_is_listed(run: Run, topic: str) -> None:
+def test_group_configs_and_the_list_of_config_resources(run: Run, topic: str) -> None:
     group = f"group-{topic}"
     run("configs", "alter", "groups", group, "--set", "consumer.session.timeout.ms=50000")
     assert _configs(run, "groups", group)["consumer.session.timeout.ms"]["source"] == "group"
@@ -162,7 +162,7 @@ def test_json_lines_carry_everything_from_topic_to_topic(run: Run, topic: str) -
         assert [{name: record[name] for name in records[0]} for record in found] == records
 
 
-def test_where_to_start_and_when_to_stop(run: Run, topic: str) -> None:
+def test_consume_start_and_stop_options(run: Run, topic: str) -> None:
     stdin = b"".join(
         b'{"value": "%d", "timestamp_ms": %d}\n' % (number, 1000 + number) for number in range(20)
     )
@@ -188,7 +188,7 @@ def test_acks(run: Run, topic: str, acks: str) -> None:
     assert out == b"a\nb\n"
 
 
-def test_a_bad_line_is_named_and_what_came_before_is_kept(run: Run, topic: str) -> None:
+def test_a_bad_line_is_reported_and_earlier_lines_are_kept(run: Run, topic: str) -> None:
     failed = run("produce", topic, "-k", "=", "-p", "0", stdin=b"a=1\nb=2\nno key\n", code=1)
     assert b"barnabas: line 3: no key separator '='" in failed.stderr
     assert run("consume", topic, "--from-beginning", "--exit-at-end").stdout == b"1\n2\n"
@@ -232,7 +232,7 @@ def test_commands_outlive_a_restart_of_the_broker(tmp_path: Path) -> None:
         ("--input json --repartition", b'{"value":"a","partition":2}', b"=a;", 0, ""),
     ],
 )
-def test_input_as_people_save_it(barnabas, options, stdin, stored, code, message):
+def test_input_with_any_encoding_and_line_ending(barnabas, options, stdin, stored, code, message):
     where = [uuid.uuid4().hex, "-q", "-b", f"PLAINTEXT://{barnabas.bootstrap}"]
     produced = CliRunner().invoke(root, ["produce", *where, *options.split()], input=stdin)
     assert (produced.exit_code, produced.stderr.count("\n")) == (code, bool(message))
@@ -258,7 +258,7 @@ def test_a_connection_failure_is_reported_before_the_timeout(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("line", ["topics create \udcff", "topics create t -p 99999999999 --timeout inf"])
-def test_an_argument_that_the_protocol_cannot_carry_is_one_line(run: Run, line: str) -> None:
+def test_an_argument_that_the_protocol_cannot_carry_prints_one_line(run: Run, line: str) -> None:
     (message,) = run(*line.split(), code=1).stderr.splitlines()
     assert message.startswith(b"barnabas: invalid argument: ")
 

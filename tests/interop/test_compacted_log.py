@@ -1,4 +1,4 @@
-"""A log that this broker has compacted, as Apache Kafka reads it: its consumer, and its look at segments."""
+"""A log compacted by Barnabas, read by Apache Kafka's consumer and checked by its dump-log tool."""
 
 import os
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
-"""A consumer group that lives goes to Apache Kafka and back, and no member notices but by the reconnect.
+"""A live consumer group moves to Apache Kafka and back, and its members notice only the reconnect.
 
-Members go on in their epochs with what they have: so records, epochs, targets and the hash of the topics are
-read as they were meant.
+Members keep their epochs and assignments, which shows that records, epochs, target assignments and the topic
+hash are read correctly.
 """
 
 from pathlib import Path
@@ -36,7 +36,7 @@ class Member:
         self._regex = regex
 
     def beat(self, asker: Asker) -> m.ConsumerGroupHeartbeatResponse:
-        """Heartbeat, taking over what is told; a coordinator that still loads is asked again."""
+        """Heartbeat and adopt the assignment, retrying while the coordinator loads."""
         request = m.ConsumerGroupHeartbeatRequest(
             group_id=GROUP,
             member_id=self.member_id,
@@ -69,7 +69,7 @@ class Member:
 
 
 def settle(asker: Asker, members: list[Member], partitions: int) -> None:
-    """Beat in turn until everybody is in one epoch and all partitions are with somebody."""
+    """Heartbeat in rounds until all members share one epoch and every partition is assigned."""
 
     def is_settled() -> bool:
         for member in members:
@@ -81,7 +81,7 @@ def settle(asker: Asker, members: list[Member], partitions: int) -> None:
 
 
 def go_on(broker: BarnabasBroker | KafkaBroker, members: list[Member]) -> Asker:
-    """Members of another broker's group heartbeat here and hear nothing new."""
+    """Heartbeat on the new broker and check that epochs and assignments are unchanged."""
     asker = Asker(broker.port)
     epochs = {member.epoch for member in members}
     for _ in range(2):
@@ -91,7 +91,7 @@ def go_on(broker: BarnabasBroker | KafkaBroker, members: list[Member]) -> Asker:
     return asker
 
 
-def test_a_consumer_group_changes_hands_while_it_lives(tmp_path: Path) -> None:
+def test_a_live_consumer_group_moves_to_apache_kafka_and_back(tmp_path: Path) -> None:
     data = tmp_path / "data"
     overrides = {"offsets.topic.num.partitions": "5", "group.consumer.assignment.interval.ms": "0"}
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides=overrides | {"node.id": "1"})

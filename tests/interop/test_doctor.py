@@ -1,6 +1,7 @@
-"""A directory is damaged in several ways, mended by the doctor, and used by Apache Kafka and by us.
+"""A directory is corrupted in several ways, repaired by the doctor, and used by Apache Kafka and by us.
 
-Apache Kafka's own tool judges every file after the repair, and the doctor every file that Apache Kafka left.
+Apache Kafka's own tool checks every file after the repair, and the doctor checks every file that Apache Kafka
+left.
 """
 
 import json
@@ -75,7 +76,7 @@ def present(port: int, partition: int) -> dict[int, bytes | None]:
 
 
 def damage(data: Path) -> range:
-    """Damage a stopped broker's directory; return the offsets that cannot be had back."""
+    """Corrupt a stopped broker's directory; return the offsets that cannot be recovered."""
     one_bit = first_log(data, DAMAGED)
     position = list(iter_batches(one_bit.read_bytes()))[3][0] + 70
     change(one_bit, position, bytes([one_bit.read_bytes()[position] ^ 0x08]))
@@ -91,7 +92,7 @@ def damage(data: Path) -> range:
 
 
 @pytest.mark.slow
-def test_what_the_doctor_mends_both_brokers_read(tmp_path: Path) -> None:
+def test_both_brokers_read_a_directory_that_the_doctor_repaired(tmp_path: Path) -> None:
     data = tmp_path / "data"
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1"})
     writer = Writer()

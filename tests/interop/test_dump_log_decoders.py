@@ -28,7 +28,7 @@ def ours(log: Path) -> dict[int, dict[str, Any]]:
 
 
 @pytest.mark.slow
-def test_records_of_the_broker_itself_are_told_alike(tmp_path: Path) -> None:
+def test_metadata_and_transaction_records_are_decoded_as_by_kafka(tmp_path: Path) -> None:
     with BarnabasBroker(tmp_path) as broker:
         with Wire(broker.port) as wire:
             wire.make_topic(TOPIC, 2, retention_ms="1000000")

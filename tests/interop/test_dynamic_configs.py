@@ -25,7 +25,7 @@ API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000001 0000")
 
 
 class Admin:
-    """One connection with what these tests ask."""
+    """One connection, with the requests that these tests need."""
 
     def __init__(self, broker: BarnabasBroker) -> None:
         self.broker = broker
@@ -76,7 +76,7 @@ def admin(broker: BarnabasBroker) -> Iterator[Admin]:
     made.wire.close()
 
 
-def test_a_topics_largest_message(admin: Admin) -> None:
+def test_max_message_bytes_of_a_topic(admin: Admin) -> None:
     admin.create("largest")
     assert admin.produce("largest", bytes(2000)).error_code == 0
     admin.set(TOPIC, "largest", max_message_bytes="1000")
@@ -98,7 +98,7 @@ def test_a_brokers_default_reaches_topics_without_their_own(admin: Admin, broker
     assert admin.produce(inheriting, bytes(2000)).error_code == 0
 
 
-def test_whose_clock_stamps_records(admin: Admin) -> None:
+def test_message_timestamp_type(admin: Admin) -> None:
     admin.create("stamped")
     assert admin.produce("stamped", b"v").log_append_time_ms == -1
     admin.set(TOPIC, "stamped", message_timestamp_type="LogAppendTime")
@@ -107,7 +107,7 @@ def test_whose_clock_stamps_records(admin: Admin) -> None:
     assert admin.produce("stamped", b"v").log_append_time_ms == -1
 
 
-def test_the_codec_on_disk(admin: Admin) -> None:
+def test_compression_type(admin: Admin) -> None:
     admin.create("packed")
     admin.set(TOPIC, "packed", compression_type="gzip")
     admin.produce("packed", bytes(1000))
@@ -115,7 +115,7 @@ def test_the_codec_on_disk(admin: Admin) -> None:
     assert parse_header(content, 0).codec is Codec.GZIP
 
 
-def test_when_a_segment_is_full_and_how_much_is_kept(admin: Admin) -> None:
+def test_segment_bytes_and_retention_bytes(admin: Admin) -> None:
     admin.create("kept")
     admin.set(TOPIC, "kept", segment_bytes=str(1 << 20), max_message_bytes=str(1 << 20))
     for _ in range(4):
@@ -135,7 +135,7 @@ def _is_served(broker: BarnabasBroker) -> bool:
 
 
 @pytest.mark.parametrize("key", ["max_connections_per_ip", "max_connections_per_ip_overrides"])
-def test_connections_of_an_address(admin: Admin, key: str) -> None:
+def test_max_connections_per_ip(admin: Admin, key: str) -> None:
     assert _is_served(admin.broker)
     admin.set(BROKER, "1", **{key: "127.0.0.1:1" if key.endswith("overrides") else "1"})
     assert not _is_served(admin.broker), "the administrator's own connection is the one allowed"

@@ -45,7 +45,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 class Counts:
-    """Every count that was committed: each word's must go up by one, from 1, whoever is killed."""
+    """All committed counts: each word's must rise by one from 1, whichever process is killed."""
 
     def __init__(self, bootstrap: str, topic: str) -> None:
         self._topic = Topic(bootstrap, topic, "read_committed")
@@ -75,7 +75,7 @@ def word_count(bootstrap: str, state: Path) -> list[str]:
     ]  # fmt: skip
 
 
-def test_words_are_counted_exactly_once_whoever_is_killed(broker: Broker, tmp_path: Path) -> None:
+def test_words_are_counted_exactly_once_despite_kills(broker: Broker, tmp_path: Path) -> None:
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     topics = [NewTopic(name, PARTITIONS, 1) for name in ("lines", "counts")]
     for made in admin.create_topics(topics).values():

@@ -1,4 +1,4 @@
-"""Explanations from the files of a running Apache Kafka are the answers that Apache Kafka gives."""
+"""Explanations from the files of a running Apache Kafka match its responses."""
 
 import random
 
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.java]
 SITUATIONS = 60
 
 
-def test_the_files_of_apache_kafka_explain_its_answers(kafka: KafkaBroker) -> None:
+def test_explanations_from_apache_kafkas_files_match_its_responses(kafka: KafkaBroker) -> None:
     with Wire(kafka.port, client_id="explain") as client:
         topic_id = produce_orders(client, 90)
         end = end_of(client, topic_id)

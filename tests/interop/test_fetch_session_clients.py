@@ -45,6 +45,6 @@ def test_f34_f37_all_records_arrive_with_sessions_where_the_client_has_them(
     compare([client.seen(record) for record in records], consumed)
     after = sessions(barnabas)
     assert (after["created"] > before["created"]) is USES_SESSIONS[name]
-    # A session per consumer, or few when it reads anew after an error; not one per fetch.
+    # One session per consumer, or a few if it restarts after an error; not one per fetch.
     assert after["created"] - before["created"] < 5
     assert after["evictions"] == before["evictions"]

@@ -1,4 +1,4 @@
-"""Conversations with groups that nobody thought of, with both brokers at once."""
+"""Random group scenarios, run against both brokers at once."""
 
 from pathlib import Path
 
@@ -19,7 +19,7 @@ CONVERTED = (57, 95)
 
 
 def learn_topics(asker: Asker) -> None:
-    """Have the ids of topics that are there."""
+    """Fetch the ids of the existing topics."""
     wanted = [m.MetadataRequestMetadataRequestTopic(name=name) for name in TOPICS]
     answer = asker.exchange(12, m.MetadataRequest(topics=wanted))
     assert isinstance(answer, m.MetadataResponse)
@@ -27,7 +27,7 @@ def learn_topics(asker: Asker) -> None:
         asker.learn_topic(topic.name or "", bytes(topic.topic_id))
 
 
-def test_consumer_groups_are_answered_alike_whatever_is_asked(tmp_path: Path) -> None:
+def test_both_brokers_respond_alike_to_random_consumer_group_requests(tmp_path: Path) -> None:
     with (
         GROUPS.running(tmp_path / "kafka", on_kafka=True) as theirs,
         GROUPS.running(tmp_path / "barnabas") as ours,

@@ -33,7 +33,7 @@ Records = dict[int, tuple[Any, Any]]
 
 
 def theirs(log: Path) -> Records:
-    """Offset -> (key, value and its version) as Kafka's tool tells."""
+    """Offset -> (key, value and its version) as Kafka's tool prints them."""
     said = dump_log(log, extra=("--offsets-decoder",))
     found = {}
     for offset, key, payload in _RECORD.findall(said):
@@ -43,7 +43,7 @@ def theirs(log: Path) -> Records:
 
 
 def ours(log: Path) -> tuple[Records, set[str]]:
-    """The same as we tell, and the types of records."""
+    """The same from our dump-log, and the record types."""
     line = [sys.executable, "-m", "barnabas", "dump-log", str(log), "--deep-iteration", "-o", "json"]
     said = subprocess.run(line, check=True, capture_output=True, text=True).stdout
     found: Records = {}

@@ -1,4 +1,4 @@
-"""The judge of groups sees what it is there to see, and nothing else."""
+"""The group history checker detects the violations that it should, and no others."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def faults(*lines: str) -> list[str]:
     return judge(life(*lines), session_s=6, heartbeat_s=0.5, max_poll_s=8).faults
 
 
-def test_a_sound_life_has_no_faults() -> None:
+def test_a_valid_history_has_no_violations() -> None:
     assert not faults(
         "1 a assigned 0 1", "2 a record 0@0", "2.1 a committed 0@1", "3 a revoked 0 1", "3.1 a assigned 0",
         "3.2 b assigned 1", "3.3 b record 1@0", "3.4 a record 0@1", "3.5 a committed 0@2", "4 a closing",
@@ -39,7 +39,7 @@ def test_a_sound_life_has_no_faults() -> None:
     )  # fmt: skip
 
 
-def test_the_dead_and_the_sleeping_own_until_their_sessions_may_have_ended() -> None:
+def test_killed_and_suspended_members_own_partitions_until_their_sessions_may_have_expired() -> None:
     assert faults("1 a assigned 0", "2 a killed", "6.9 b assigned 0") == ["[0] are a's and b's at 6.900"]
     assert not faults("1 a assigned 0", "2 a killed", "7.1 b assigned 0")
     assert faults("1 a assigned 0", "2 a stopped", "6.9 b assigned 0")
@@ -50,7 +50,7 @@ def test_the_dead_and_the_sleeping_own_until_their_sessions_may_have_ended() -> 
     assert not faults("1 a assigned 0", "2 a paused", "9.1 b assigned 0", "12 a resumed", "12.1 a lost 0")
 
 
-def test_a_commit_under_way_is_not_held_against_who_was_stopped() -> None:
+def test_a_suspended_members_commit_in_flight_is_not_a_violation() -> None:
     began = ("1 a assigned 0", "1.5 a record 0@0", "2 a stopped", "8 b assigned 0", "9 a continued")
     assert not faults(*began, "9.1 a committed 0@1")
     assert faults(*began, "9.1 a record 0@1", "9.2 a committed 0@2") == [
@@ -83,9 +83,9 @@ def test_a_commit_under_way_is_not_held_against_who_was_stopped() -> None:
         ),
     ],
 )
-def test_a_fault_is_found(lines: list[str], fault: str) -> None:
+def test_a_violation_is_found(lines: list[str], fault: str) -> None:
     assert faults(*lines) == [fault]
 
 
-def test_owners_are_who_can_answer() -> None:
+def test_killed_members_are_not_listed_as_owners() -> None:
     assert owners(life("1 a assigned 0 1", "2 b assigned 2", "3 a revoked 0", "4 b killed")) == {"a": {1}}

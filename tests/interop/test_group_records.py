@@ -1,7 +1,7 @@
-"""Classic groups are written as Apache Kafka writes them: same records, same fields, in the same order.
+"""Classic group records match Apache Kafka's: same records, same fields, in the same order.
 
-Both brokers hear the same conversation; then kafka-dump-log tells what lies in `__consumer_offsets`. What a
-clock or chance decides, timestamps and member ids, is made equal.
+Both brokers get the same requests; then kafka-dump-log decodes `__consumer_offsets`. Timestamps and member
+ids are normalised.
 """
 
 import json
@@ -69,7 +69,7 @@ def first_join(wire: Wire, group: str) -> Any:
 
 
 def converse(port: int, group: str) -> None:
-    """One joins and assigns, a static one joins and is back under a new id, both leave, the group goes."""
+    """One member joins and assigns, a static one joins and rejoins, both leave, the group is deleted."""
     with Wire(port) as wire, Wire(port) as other_wire:
         member = first_join(wire, group)
         assert sync(wire, group, member, {member.member_id: b"A"}).error_code == 0

@@ -1,4 +1,4 @@
-"""A directory with groups changes hands, ours to Apache Kafka and back: the same groups, the same offsets.
+"""A directory with groups moves to Apache Kafka and back, keeping its groups and offsets.
 
 kafka-consumer-groups describes all groups on each side; what it prints has to be equal, line by line.
 """
@@ -46,7 +46,7 @@ def make_groups(broker: Broker, prefix: str) -> None:
 
 
 def described(tools: KafkaTools, broker: Broker) -> list[str]:
-    """What the tool says of all groups: their offsets, members, states and types."""
+    """The tool's output for all groups: their offsets, members, states and types."""
     found: list[str] = []
     for what in (("--describe", "--all-groups", "--offsets"), ("--list", "--state"), ("--list", "--type")):
         said = ask(tools, broker, *what)
@@ -66,7 +66,7 @@ def ask(tools: KafkaTools, broker: Broker, *what: str) -> str:
 
 
 def check_described(tools: KafkaTools, broker: Broker, expected: list[str]) -> None:
-    """Check what the tool says of a broker that just started: Kafka lists what it has loaded so far."""
+    """Check the tool's output for a newly started broker, retrying: Kafka lists only loaded groups."""
     poll(lambda: described(tools, broker), lambda said: said == expected, f"{expected}", DEADLINE_S)
 
 
@@ -81,7 +81,7 @@ def judge(data: Path) -> None:
     dump_log(*segments, extra=("--offsets-decoder",))
 
 
-def test_groups_go_to_apache_kafka_and_back(tmp_path: Path, tools: KafkaTools) -> None:
+def test_groups_move_to_apache_kafka_and_back(tmp_path: Path, tools: KafkaTools) -> None:
     data = tmp_path / "data"
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1"})
     ours.start()
@@ -114,7 +114,7 @@ def test_groups_go_to_apache_kafka_and_back(tmp_path: Path, tools: KafkaTools) -
     judge(data)
 
 
-def test_groups_of_apache_kafka_come_to_us(tmp_path: Path, tools: KafkaTools) -> None:
+def test_groups_move_from_apache_kafka_to_barnabas(tmp_path: Path, tools: KafkaTools) -> None:
     data = tmp_path / "data"
     with running(tmp_path / "kafka", data_dir=data) as theirs:
         make_topics(theirs)

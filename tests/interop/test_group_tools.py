@@ -70,7 +70,7 @@ def times(broker: Broker) -> list[int]:
 
 
 class Members:
-    """Members in this process, which tell their group no news unless they are polled."""
+    """Members in this process, which respond to their group only when they are polled."""
 
     def __init__(self, bootstrap: str) -> None:
         self._bootstrap = bootstrap
@@ -92,7 +92,7 @@ class Members:
         return member
 
     def poll_until(self, condition: Callable[[], bool], *members: Consumer) -> None:
-        """Poll these until it is so."""
+        """Poll these members until the condition holds."""
 
         def holds() -> bool:
             for member in members:
@@ -125,7 +125,7 @@ def members(broker: Broker, times: list[int]) -> Iterator[Members]:
 
 
 def commit(broker: Broker, group: str, offsets: list[int]) -> None:
-    """Commit as one who manages partitions by himself: the group is empty."""
+    """Commit as a consumer with manually assigned partitions, so that the group is empty."""
     simple = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": group})
     asked = [TopicPartition(TOPIC, partition, offset) for partition, offset in enumerate(offsets)]
     simple.commit(offsets=asked, asynchronous=False)
@@ -143,7 +143,7 @@ def rows(said: Said) -> list[Row]:
 
 
 def offsets_of(said: Said, column: str) -> dict[int, str]:
-    """Partition -> what stands in a column."""
+    """Partition -> its value in a column."""
     return {int(row["PARTITION"]): row[column] for row in rows(said)}
 
 
@@ -194,7 +194,7 @@ def test_a_stable_group_is_described_with_its_members(broker: Broker, tool: Tool
 def test_a_group_that_waits_for_a_member_prepares_a_rebalance(tool: Tool, members: Members) -> None:
     one = members.add("waiting", "one")
     members.share(one)
-    # Nobody polls the first, so it does not give back what it has, and the group waits for it.
+    # The first member is not polled, so it does not rejoin, and the group waits for it.
     other = members.add("waiting", "other")
 
     def state() -> str:
@@ -339,7 +339,7 @@ def test_the_consumer_performance_test(tool: Tool, times: list[int]) -> None:
 
 
 def test_the_verifiable_consumer(broker: Broker, times: list[int]) -> None:
-    # It runs until it has all it shall have, and tells of its partitions by events.
+    # It runs until it has all its records, and reports its partitions as events.
     done = subprocess.run(
         java(
             "org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", broker.bootstrap,

@@ -1,7 +1,7 @@
-"""Consumer groups of every client, each member a process: joined, killed, paused, and the broker killed.
+"""Consumer groups of every client, one process per member: joined, killed, paused, and the broker killed.
 
-groups/judge.py judges what the members said in each scenario: no partition has two owners, no record is
-delivered to another than its owner, nothing is skipped, nothing committed goes back.
+groups/judge.py checks the members' events in each scenario: no partition has two owners, records go only to
+the partition's owner, nothing is skipped, and committed offsets never decrease.
 """
 
 import math
@@ -33,10 +33,10 @@ OVERRIDES = {
     "group.consumer.min.heartbeat.interval.ms": "500",
     "group.consumer.heartbeat.interval.ms": "500",
 }
-"""With the consumer protocol the broker sets what members of the classic one set for themselves."""
+"""With the consumer protocol the broker sets the timeouts that classic members set themselves."""
 
 FULL = ("librdkafka", "librdkafka-848")
-"""Whose whole scenario is part of every run; the others' only of the full-size ones."""
+"""Clients whose whole scenario runs by default; the others' runs only with --slow."""
 
 STATIC = ("librdkafka", "librdkafka-848", "franz-go")
 PROMPT = ("librdkafka", "librdkafka-848", "franz-go", "aiokafka")
@@ -57,7 +57,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 
 @pytest.fixture(scope="module")
 def patient(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """A broker whose sessions are so long that nothing in a test can come of their end."""
+    """A broker whose sessions are too long to expire during a test."""
     overrides = OVERRIDES | {"group.consumer.session.timeout.ms": str(LONG_SESSION_MS)}
     with under_test.make_broker(tmp_path_factory.mktemp("patient"), overrides=overrides) as running:
         yield running
@@ -104,7 +104,7 @@ def ends(stream: Stream) -> dict[int, int]:
 
 
 @pytest.mark.parametrize("kind", slow_unless(FULL))
-def test_members_come_die_and_sleep_and_the_broker_is_killed(
+def test_members_join_die_and_are_suspended_and_the_broker_is_killed(
     kind: str, broker: Broker, tmp_path: Path, slow: bool
 ) -> None:
     topic = topic_on(broker, f"long-life-{kind}")
@@ -115,7 +115,7 @@ def test_members_come_die_and_sleep_and_the_broker_is_killed(
         group.settle("a", "b", "c")
         group.add("d")
         group.settle("a", "b", "c", "d")
-        # Likely the classic group's leader, and one that sleeps beyond its session, as a laptop does.
+        # Kill the likely classic leader, and suspend another member beyond its session timeout.
         group.members["a"].kill()
         group.members["b"].stop()
         group.settle("c", "d")
@@ -151,7 +151,7 @@ def test_members_come_die_and_sleep_and_the_broker_is_killed(
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_member_joins_and_one_closes_and_its_partitions_go_to_the_others_at_once(
+def test_a_closed_members_partitions_are_reassigned_without_waiting_for_its_session(
     kind: str, patient: Broker, tmp_path: Path
 ) -> None:
     topic = topic_on(patient, f"handed-over-{kind}")
@@ -195,11 +195,12 @@ def test_a_static_member_restarts_without_a_rebalance(kind: str, patient: Broker
         group.got(stream.stored)
         group.committed(ends(stream))
         quiet, before = len(group.snapshot()), owners(group.snapshot())
-        # The first is likely the group's leader: it comes back as another member in the same seat.
+        # The first is likely the group's leader: it returns as a new member with the same instance id.
         if KINDS[kind].protocol == "classic":
             group.members["a"].kill()
         else:
-            # In the consumer protocol a seat is kept until its session ends, unless its holder said goodbye.
+            # In the consumer protocol an instance id stays taken until its session ends, unless its member
+            # left.
             group.close("a")
         group.add("a again", instance="first")
         group.wait(
@@ -233,7 +234,7 @@ def test_a_new_groups_first_record_is_there_within_a_second(
             group.close_all()
         if took_s[-1] < 1:
             return
-    # What the machine does besides makes single attempts slow, never all of them.
+    # A busy machine makes single attempts slow, but never all of them.
     pytest.fail(f"a new group's first record came after {took_s} s")
 
 

@@ -102,7 +102,9 @@ def test_groups_are_listed_by_state_and_type(run: Run, group: str, member: Consu
     assert group not in run("groups", "list", "--state", "Empty").stdout.decode()
 
 
-def test_offsets_of_a_group_with_members_stay(run: Run, group: str, topic: str, member: Consumer) -> None:
+def test_offsets_of_a_group_with_members_cannot_be_changed(
+    run: Run, group: str, topic: str, member: Consumer
+) -> None:
     refused = run("groups", "reset-offsets", group, "--topic", topic, "--to-earliest", "--execute", code=1)
     assert refused.stderr.decode() == f"barnabas: group {group} is Stable: it has members, stop them first\n"
     assert partitions(run, group)[0]["committed_offset"] == 3
@@ -113,7 +115,7 @@ def test_offsets_of_a_group_with_members_stay(run: Run, group: str, topic: str, 
     assert b"NON_EMPTY_GROUP" in run("groups", "delete", group, code=1).stderr
 
 
-def test_resetting_is_only_shown_at_first(run: Run, committed: str, topic: str) -> None:
+def test_reset_offsets_is_a_dry_run_without_execute(run: Run, committed: str, topic: str) -> None:
     shown = run("groups", "reset-offsets", committed, "--topic", topic, "--to-latest").stdout.decode()
     assert shown.startswith(f"{committed}: nothing is changed without --execute\n")
     assert partitions(run, committed)[0]["committed_offset"] == 3
@@ -139,7 +141,7 @@ def test_offsets_are_reset(run: Run, committed: str, topic: str, how: tuple[str,
     assert partitions(run, committed)[0]["committed_offset"] == first
 
 
-def test_all_that_was_committed_is_reset(run: Run, committed: str) -> None:
+def test_all_topics_resets_every_committed_offset(run: Run, committed: str) -> None:
     done = run(
         "groups", "reset-offsets", committed, "--all-topics", "--to-earliest", "--execute", "-o", "json"
     )
@@ -153,14 +155,14 @@ def test_a_new_group_gets_offsets(run: Run, group: str, topic: str) -> None:
     assert [one["committed_offset"] for one in partitions(run, group).values()] == [RECORDS, 0]
 
 
-def test_one_group_that_cannot_be_deleted_does_not_keep_the_others(run: Run, committed: str) -> None:
+def test_one_failed_group_deletion_does_not_block_the_others(run: Run, committed: str) -> None:
     done = run("groups", "delete", "missing", committed, code=1)
     assert done.stdout.decode() == f"deleted {committed}\n"
     assert b"missing: GROUP_ID_NOT_FOUND" in done.stderr
     assert committed not in run("groups", "list").stdout.decode()
 
 
-def test_offsets_of_a_topic_that_has_none_are_not_deleted_in_silence(run: Run, committed: str) -> None:
+def test_deleting_offsets_of_a_topic_that_has_none_is_an_error(run: Run, committed: str) -> None:
     assert (
         b"no committed offsets for ghost"
         in run("groups", "delete-offsets", committed, "--topic", "ghost", code=1).stderr
@@ -180,6 +182,6 @@ def test_offsets_and_groups_are_deleted(run: Run, committed: str, topic: str) ->
     assert committed not in run("groups", "list").stdout.decode()
 
 
-def test_a_partition_that_is_not_there(run: Run, committed: str, topic: str) -> None:
+def test_resetting_an_unknown_partition_is_an_error(run: Run, committed: str, topic: str) -> None:
     refused = run("groups", "reset-offsets", committed, "--topic", f"{topic}:7", "--to-latest", code=1)
     assert refused.stderr.decode() == f"barnabas: topic {topic} has 2 partition(s), there is no 7\n"

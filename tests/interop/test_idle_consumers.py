@@ -1,7 +1,7 @@
-"""An idle consumer asks about once per fetch.max.wait and no more: waiting is not answered early (F30).
+"""An idle consumer fetches about once per fetch.max.wait: a waiting fetch is not completed early (F30).
 
-The broker says how many fetches it has answered. Other brokers have answered an idle fetch at once and so
-been asked thousands of times a second.
+The broker reports how many fetches it has completed. Other brokers have completed idle fetches immediately,
+and so received thousands per second.
 """
 
 import time
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.interop
 
 MAX_WAIT_MS = 500
 OTHER_FETCHES = 12
-"""The record of the second topic, what is asked for before a client waits, and its close."""
+"""Allowance for the second topic's record, the fetches before the client waits, and its close."""
 
 
 def fetches_answered(broker: BarnabasBroker) -> int:
@@ -26,7 +26,7 @@ def fetches_answered(broker: BarnabasBroker) -> int:
 
 
 @pytest.mark.parametrize("client", parked.NAMES)
-def test_f30_an_idle_consumer_asks_once_per_max_wait(client: str, barnabas: BarnabasBroker) -> None:
+def test_f30_an_idle_consumer_fetches_once_per_max_wait(client: str, barnabas: BarnabasBroker) -> None:
     topics = [f"idle-{client}-1", f"idle-{client}-2"]
     with Wire(barnabas.port) as wire:
         for topic in topics:

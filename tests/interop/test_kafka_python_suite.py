@@ -47,8 +47,8 @@ def sources() -> Path:
 @pytest.mark.parametrize("part", FILES)
 def test_kafka_pythons_own_tests_pass(part: str, sources: Path, tmp_path: Path) -> None:
     (port,) = free_ports(1)
-    # Its tests expect broker 0, one that was told its address, as Kafka's own configuration files do, which
-    # lets sessions be 3 s.
+    # Its tests expect broker 0, with an advertised address as in Kafka's own configuration files, and
+    # sessions of 3 s.
     overrides = {
         "node.id": "0",
         "num.partitions": "4",

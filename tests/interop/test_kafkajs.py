@@ -25,7 +25,7 @@ def kafkajs():
     ("codec", "idempotent", "reader"),
     [("none", True, "librdkafka"), ("gzip", False, "franz-go"), ("snappy", True, "java")],
 )
-def test_what_kafkajs_writes_others_read(
+def test_other_clients_read_what_kafkajs_writes(
     kafkajs: KafkajsClient,
     codec: str,
     idempotent: bool,

@@ -78,7 +78,7 @@ def test_kcat_shows_every_field(
 
 
 @pytest.mark.parametrize("codec", CODECS)
-def test_what_kcat_writes_is_read(
+def test_librdkafka_reads_what_kcat_writes(
     codec: str,
     bootstrap: str,
     slow: bool,

@@ -41,7 +41,7 @@ def create(broker: BarnabasBroker | KafkaBroker, partitions: int) -> None:
 
 
 def consumed(bootstrap: str, partition: int, count: int) -> list[bytes]:
-    """The first records of a partition, in the order in which they came."""
+    """The first records of a partition, in order."""
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "g", "enable.auto.commit": False})
     consumer.assign([TopicPartition(TOPIC, partition, 0)])
     found: list[bytes] = []
@@ -107,7 +107,7 @@ def test_kafkas_tools_move_a_partition_within_a_quota(
     assert [value[:6] for value in found] == [b"%06d" % number for number in range(RECORDS + 1)]
 
 
-def test_f43_clients_go_on_with_the_other_directory(tmp_path: Path) -> None:
+def test_f43_clients_continue_with_the_other_directory(tmp_path: Path) -> None:
     mount = tmp_path / "other"
     mount.mkdir()
     command = ["mount", "-t", "tmpfs", "-o", "size=4m", "barnabas-test", str(mount)]

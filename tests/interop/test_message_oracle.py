@@ -49,7 +49,7 @@ def _java_class(head: MessageHead) -> str:
 
 
 def _ask(lines: list[str]) -> list[list[str]]:
-    """Return the oracle's answer to each line, in words; the last one is JSON."""
+    """Return the oracle's response to each line, split into words; the last one is JSON."""
     classes = toolchain.compiled_java(Path(__file__).parent / "message_oracle")
     class_path = f"{classes}:{toolchain.kafka_classpath()}"
     command = [

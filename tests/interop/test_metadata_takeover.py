@@ -59,7 +59,7 @@ def stop(controller: Controller, directory: Path) -> None:
     (directory / ".kafka_cleanshutdown").write_text(json.dumps(marker))
 
 
-def test_apache_kafka_takes_our_metadata_over_and_gives_it_back(tmp_path: Path) -> None:
+def test_apache_kafka_starts_on_our_metadata_and_we_start_on_its(tmp_path: Path) -> None:
     data = tmp_path / "data"
     kafka = KafkaBroker(tmp_path / "kafka", data_dir=data)
     ours = start(data, kafka.controller_port)

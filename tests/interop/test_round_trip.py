@@ -1,8 +1,8 @@
-"""A data directory goes ours -> Apache Kafka's -> ours -> Apache Kafka's, stopped or killed each time.
+"""A data directory moves ours -> Apache Kafka -> ours -> Apache Kafka, stopped or killed each time.
 
-Each broker first answers for everything that was there: every record of every partition under both isolation
-levels, topic ids, configs, groups, log starts; then it adds to all of it. Apache Kafka's kafka-dump-log,
-our own and the doctor judge the files of each step.
+Each broker must first serve everything that was there: every record of every partition under both isolation
+levels, topic ids, configs, groups and log starts. Then it adds to all of it. Apache Kafka's kafka-dump-log,
+our own and the doctor check the files after each step.
 """
 
 import subprocess
@@ -64,7 +64,7 @@ OTHERS = (".log", ".txnindex", ".snapshot")
 
 
 class Trip:
-    """One directory, whoever has it."""
+    """One directory, used by either broker."""
 
     def __init__(self, directory: Path, *, step_bytes: int, log_dirs: int = 1) -> None:
         self.roots = [directory / f"data-{number}" for number in range(log_dirs)]
@@ -89,7 +89,7 @@ class Trip:
         cluster_state.make_topics(broker, TOPICS)
 
     def check(self, broker: Broker) -> None:
-        """Have a broker answer for all that the one before left."""
+        """Check that a broker serves everything that its predecessor left."""
         partitions = {name: count for name, (count, _) in TOPICS.items()}
         find(broker, "any")
         for isolation, expected in (
@@ -167,10 +167,10 @@ class Trip:
         self.groups += names
 
     def judge(self, *, clean: bool) -> None:
-        """Let both dump-logs read every file; indexes that are still open say nothing when one is killed."""
+        """Run both dump-logs over every file, except the open indexes of a killed broker."""
         # Indexes of logs that are being deleted are as they were when that began.
         files = [path for root in self.roots for path in sorted(root.glob("*-[0-9]/*"))]
-        # kafka-dump-log has it that a batch which compaction has emptied has no timestamp.
+        # kafka-dump-log assumes that a batch emptied by compaction has no timestamp.
         files = [path for path in files if (path.parent.name, path.suffix) != ("compacted-0", ".timeindex")]
         metadata = [path for path in files if path.parent.name.startswith("__cluster_metadata")]
         rest = [path for path in files if path not in metadata]
@@ -226,7 +226,7 @@ def travel(trip: Trip, endings: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("made", [{"step_bytes": SMALL_BYTES}], indirect=True)
-def test_a_directory_goes_there_and_back_twice(made: Trip) -> None:
+def test_a_directory_moves_to_apache_kafka_and_back_twice(made: Trip) -> None:
     travel(made, "skks")
 
 
@@ -241,5 +241,5 @@ def test_a_directory_goes_there_and_back_twice(made: Trip) -> None:
     ids=["1-gib", "the-other-way-round", "three-directories"],
     indirect=["made"],
 )
-def test_larger_and_other_trips(made: Trip, endings: str) -> None:
+def test_round_trips_with_more_data_and_other_shutdown_orders(made: Trip, endings: str) -> None:
     travel(made, endings)

@@ -28,7 +28,7 @@ MakeTopic = Callable[..., str]
 
 
 class Counts:
-    """What the topic of counts says: the last count of each word."""
+    """The last count of each word in the counts topic."""
 
     def __init__(self, bootstrap: str, topic: str) -> None:
         self._reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "log_level": 0})
@@ -102,7 +102,7 @@ def test_a_python_stream_processor_counts_words_at_least_once(
         processor.wait(lambda: counts.read() == words_in(first), "the first counts")
         processor.wait(lambda: processor.done() == words_in(first).total(), "commits")
         processor.kill()
-        # Nothing was under way, so another goes on from exactly there, table and offsets.
+        # Nothing was in flight, so the next process resumes with exactly the same table and offsets.
         produce(bootstrap, source, second)
         processor = Processor(command, tmp_path / "processor.log")
         processor.wait(lambda: counts.read() == words_in([*first, *second]), "all counts")

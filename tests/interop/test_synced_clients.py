@@ -1,7 +1,7 @@
-"""Clients of a broker that syncs everything before it says so: transactions, groups, idempotence, a kill.
+"""Clients of a broker that syncs before every acknowledgement: transactions, groups, idempotence, a kill.
 
-`log.flush.interval.messages=1` is for all topics, those of groups and transactions too, so that every answer
-that tells of an append waits for a helper thread.
+`log.flush.interval.messages=1` applies to all topics, including the internal ones, so every response that
+acknowledges an append waits for a worker thread.
 """
 
 from collections.abc import Iterator
@@ -65,7 +65,7 @@ def values(consumer: Consumer, count: int) -> list[bytes]:
     return sorted(found)
 
 
-def test_what_was_acknowledged_with_everything_synced_is_there_after_a_kill(broker: BarnabasBroker) -> None:
+def test_acknowledged_records_and_offsets_survive_a_kill(broker: BarnabasBroker) -> None:
     create(broker, "in", "out")
     producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "synced"})
     producer.init_transactions(TIMEOUT_S)
@@ -101,7 +101,7 @@ def test_what_was_acknowledged_with_everything_synced_is_there_after_a_kill(brok
     asking.close()
 
 
-def test_an_idempotent_producer_goes_on_while_the_setting_changes_and_the_broker_is_killed(
+def test_an_idempotent_producer_continues_through_config_changes_and_a_kill(
     broker: BarnabasBroker,
 ) -> None:
     create(broker, "changing")

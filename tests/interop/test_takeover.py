@@ -1,4 +1,4 @@
-"""A whole broker's directory changes hands: ours, then Apache Kafka's, then ours, and nothing is lost.
+"""A data directory moves from Barnabas to Apache Kafka and back, and nothing is lost.
 
 Each broker appends to what the other left and reads all of it from the start; Apache Kafka's own tool judges
 every file in between. Producers keep their ids and sequences over both changes.
@@ -73,7 +73,7 @@ def judge(data: Path) -> None:
     dump_log(*(path for path in partitions if path.suffix in (".index", ".timeindex")), index_sanity=True)
 
 
-def test_a_directory_goes_to_apache_kafka_and_back(tmp_path: Path) -> None:
+def test_a_directory_moves_to_apache_kafka_and_back(tmp_path: Path) -> None:
     data = tmp_path / "data"
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1"})
     writer = Writer()

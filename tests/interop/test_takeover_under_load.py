@@ -1,8 +1,8 @@
-"""Brokers that are killed in the middle of everything, and the other one goes on: at the same port, at once.
+"""Each broker is killed under load, and the other takes over immediately on the same port.
 
-Producers, a transactional one among them, do not know that their broker changes; topics come and go, configs
-change, logs are compacted, trimmed and moved between two directories while it happens. In the end every
-acknowledged record is there once, in order.
+Producers, including a transactional one, do not know that their broker changes. Meanwhile topics are created
+and deleted, configs change, and logs are compacted, trimmed and moved between two directories. In the end
+every acknowledged record exists once, in order.
 """
 
 import random
@@ -45,7 +45,7 @@ JUDGED = (".log", ".txnindex", ".snapshot")
 
 
 class Churn:
-    """Does to a cluster what administrators and other clients do, and does not mind that it goes away."""
+    """Background admin and client activity that tolerates the broker going away."""
 
     def __init__(self, broker: Broker, directories: list[Path], rng: random.Random) -> None:
         self._broker = broker

@@ -110,7 +110,7 @@ def pair(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Pair]:
 
 
 def features(port: int) -> dict[str, int]:
-    """Finalised levels, as ApiVersions tells them."""
+    """Finalised feature levels, as ApiVersions reports them."""
     with Wire(port) as wire:
         answer = wire.ask(m.ApiVersionsRequest(client_software_name="t", client_software_version="1"), 4)
     return {one.name: one.max_version_level for one in answer.finalized_features}
@@ -173,7 +173,9 @@ def secrets_of(broker: KafkaBroker) -> tuple[list[str], int, int]:
     return sorted(users), len(acls), len(answer.entries or ())
 
 
-def test_directories_of_other_formats_go_there_and_back(pair: Pair, request: pytest.FixtureRequest) -> None:
+def test_directories_of_other_formats_move_to_apache_kafka_and_back(
+    pair: Pair, request: pytest.FixtureRequest
+) -> None:
     ours, theirs = pair.ours, pair.theirs
     ours.start()
     before = features(ours.port)
@@ -197,7 +199,7 @@ def test_directories_of_other_formats_go_there_and_back(pair: Pair, request: pyt
     assert features(ours.port) == upgraded
     pair.check(ours)
     pair.producer.write(ours, 3)
-    # A snapshot of ours has to hold what is not ours, too.
+    # Our snapshot must also preserve the records that Apache Kafka wrote.
     for number in range(400):
         cluster_state.set_config(
             ours, ResourceType.TOPIC, "sequenced", "retention.ms", str(10**9 + number % 7 + number)

@@ -1,7 +1,7 @@
-"""A directory with transactions changes hands, to Apache Kafka and to us: each ends as it would have at home.
+"""A directory with transactions moves between the brokers, and each transaction ends as it would have.
 
-Some are finished, some open, and one is decided without anybody knowing yet: what a broker writes behind its
-decision is cut off again, as if it had died just there.
+Some are finished, some open, and one is decided but has no markers: what the broker wrote after the decision
+is truncated, as if it had died at that point.
 """
 
 import time
@@ -34,9 +34,9 @@ SHORT_MS = 8_000
 
 
 class Producing:
-    """A producer with a transactional id that goes on wherever its broker is.
+    """A transactional producer that continues on whichever broker is running.
 
-    Every one has a partition to itself, so that it can be read what became of it.
+    Each has its own partition, so that its outcome can be read.
     """
 
     def __init__(self, name: str, partition: int, timeout_ms: int = LONG_MS) -> None:
@@ -130,7 +130,7 @@ def end_offset(broker: Broker, partition: int, level: IsolationLevel) -> int:
 
 
 def wait_until_nothing_is_open(broker: Broker, partition: int) -> None:
-    """Wait until a transaction that nobody ends has been aborted, and keeps readers back no more."""
+    """Wait until an abandoned transaction has been aborted and no longer blocks consumers."""
     wait_until(
         lambda: end_offset(broker, partition, IsolationLevel.READ_COMMITTED) >= WITH_MARKER,
         "the abort",
@@ -154,7 +154,7 @@ def forgets_marker(broker: Broker, partition: int) -> bool:
 
 
 def cut_last_batch(directory: Path) -> None:
-    """Cut the last batch off a log that nobody has open, and what was noted about the log's end."""
+    """Remove the last batch of a closed log, and the checkpoints of its end."""
     segment = max(directory.glob("*.log"))
     data = segment.read_bytes()
     *_, (last, _) = iter_batches(data)
@@ -164,9 +164,9 @@ def cut_last_batch(directory: Path) -> None:
 
 
 def kill_behind_a_decision(broker: Broker, decided: Producing) -> None:
-    """Leave nothing of a commit but that it was decided: neither the marker nor that all is complete."""
+    """Commit, then remove the marker and the completion record, leaving only the decision."""
     decided.end(broker, commit=True)
-    time.sleep(1)  # Apache Kafka answers first
+    time.sleep(1)  # Apache Kafka responds before it writes the markers
     broker.kill()
     segments = broker.data_dir.glob("__transaction_state-*/*.log")
     (coordinator,) = {one.parent for one in segments if decided.name.encode() in one.read_bytes()}
@@ -191,7 +191,7 @@ def both(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[Broke
         broker.kill()
 
 
-def test_transactions_end_at_the_next_broker(both: tuple[Broker, Broker]) -> None:
+def test_transactions_complete_on_the_next_broker(both: tuple[Broker, Broker]) -> None:
     first, second = both
     names = ("finished", "dropped", "goes-on", "is-fenced", "is-late", "is-decided")
     finished, dropped, goes_on, is_fenced, is_late, is_decided = producers = [

@@ -50,7 +50,7 @@ COPIERS: dict[str, Callable[[], list[str]]] = {
 
 
 class Copier:
-    """The process of a copier, which comes again when it ends before it is told to."""
+    """A copier process, which is restarted if it exits before it is stopped."""
 
     def __init__(self, command: list[str], log: Path) -> None:
         self._command = command
@@ -60,7 +60,7 @@ class Copier:
         self.start()
 
     def start(self) -> None:
-        """Start it; what it says is counted."""
+        """Start it and count the events that it prints."""
         with self._log.open("ab") as file:
             self.process = subprocess.Popen(
                 self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=file, text=True,
@@ -78,7 +78,7 @@ class Copier:
                 self.aborted += int(number)
 
     def until(self, holds: Callable[[], bool], what: str) -> None:
-        """Return when it holds; start the copier again when it gave up."""
+        """Wait until the condition holds, restarting the copier if it exits."""
 
         def restart_unless(held: bool) -> bool:
             if not held and self.process.poll() is not None:
@@ -183,7 +183,7 @@ def _interrupt(rng: random.Random, copier: Copier, broker: Broker) -> None:
 
 
 def _check(bootstrap: str, committed: Topic, count: int, *, aborted: int) -> None:
-    """Output equals input, in order, once; who reads all sees what was aborted, too."""
+    """Check that the output equals the input, and that read_uncommitted also sees aborted records."""
     expected = Counter(str(number).encode() for number in range(count))
     committed.read()
     committed.close()

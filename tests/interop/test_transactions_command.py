@@ -1,4 +1,4 @@
-"""`barnabas transactions` and kafka-transactions of Apache Kafka, over transactions that are open or hang."""
+"""`barnabas transactions` and Apache Kafka's kafka-transactions, on open and hanging transactions."""
 
 import json
 import subprocess
@@ -102,7 +102,7 @@ def test_transactions_are_listed_and_described(run: Run, ongoing: str, topic: st
     assert "TRANSACTIONAL_ID_NOT_FOUND" in run("describe", "nobody", code=1)
 
 
-def test_what_hangs_is_found_and_aborted(
+def test_a_hanging_transaction_is_found_and_aborted(
     run: Run, ongoing: str, hanging: int, topic: str, broker: BarnabasBroker
 ) -> None:
     # Its batch is of 2023.
@@ -114,7 +114,7 @@ def test_what_hangs_is_found_and_aborted(
     assert "began at offset 1" in run("abort", topic, "1", "--start-offset", "1", code=1)
     run("abort", topic, "1", "--start-offset", "0")
     assert found(run, *search) == []
-    # The one that is only open stays so.
+    # The transaction that is merely open is unaffected.
     (described,) = found(run, "describe", ongoing)
     assert described["state"] == "Ongoing"
 

@@ -1,4 +1,4 @@
-"""What AKHQ, Kafka UI, Kafdrop and Redpanda Console ask to show a cluster: answered as Apache Kafka answers.
+"""The requests of AKHQ, Kafka UI, Kafdrop and Redpanda Console get the same responses as from Apache Kafka.
 
 tools/ConsoleCalls.java makes their calls and prints lines; the lines of both brokers are compared.
 """
@@ -35,7 +35,7 @@ def kafka_apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroke
 
 
 def static_configs(broker: KafkaBroker) -> dict[str, str]:
-    """What Apache Kafka was told, but for where it runs: so that DescribeConfigs can be compared."""
+    """Apache Kafka's settings except its location, so that DescribeConfigs can be compared."""
     lines = [line.split("=", 1) for line in broker.properties_path.read_text().splitlines()]
     elsewhere = (*ELSEWHERE, "process.roles", "controller.listener.names")
     return {name: value for name, value in lines if name not in elsewhere}
@@ -78,14 +78,14 @@ SECTIONS = (
 
 
 @pytest.mark.parametrize("section", SECTIONS)
-def test_a_console_is_shown_what_apache_kafka_shows(
+def test_a_console_gets_the_same_results_as_from_apache_kafka(
     section: str, both: tuple[dict[str, list[str]], dict[str, list[str]]]
 ) -> None:
     theirs, ours = both
     assert ours[section] == theirs[section]
 
 
-def test_nothing_is_left_out(both: tuple[dict[str, list[str]], dict[str, list[str]]]) -> None:
+def test_every_section_is_compared(both: tuple[dict[str, list[str]], dict[str, list[str]]]) -> None:
     assert set(both[0]) == set(both[1]) == set(SECTIONS)
     assert len(both[1]["broker configs"]) > 300
     assert len(both[1]["messages"]) == 2 + 20

@@ -97,8 +97,8 @@ the suite does not test it.
 """
 
 GROUP_TESTS = {
-    "test_members_come_die_and_sleep_and_the_broker_is_killed": "long life",
-    "test_a_member_joins_and_one_closes_and_its_partitions_go_to_the_others_at_once": "handed over",
+    "test_members_join_die_and_are_suspended_and_the_broker_is_killed": "long life",
+    "test_a_closed_members_partitions_are_reassigned_without_waiting_for_its_session": "handed over",
     "test_a_static_member_restarts_without_a_rebalance": "static",
     "test_a_new_groups_first_record_is_there_within_a_second": "first record",
 }

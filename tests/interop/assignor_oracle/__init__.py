@@ -1,1 +1,1 @@
-"""Apache Kafka's own assignors and its hash of topics, asked the same questions as ours."""
+"""Apache Kafka's own assignors and topic hash, given the same inputs as ours."""

@@ -1,4 +1,4 @@
-"""Asks Apache Kafka's classes."""
+"""Runs Apache Kafka's classes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TIMEOUT_S = 120
 
 
 def ask(lines: Sequence[str]) -> list[str]:
-    """Return the answer to each line."""
+    """Return the result for each input line."""
     classes = toolchain.compiled_java(Path(__file__).parent)
     command = [
         toolchain.java_command(),

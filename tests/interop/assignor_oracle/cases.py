@@ -24,7 +24,7 @@ from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 
 RECORD = Path(__file__).parents[2] / "golden" / "assignors.txt.gz"
-"""What Apache Kafka answered: a line for each case, assignments first."""
+"""Apache Kafka's results: a line for each case, assignments first."""
 
 SEED = 848
 GROUPS = 400
@@ -38,12 +38,12 @@ Members = dict[str, MemberSpec]
 
 
 def cases() -> list[tuple[str, str]]:
-    """Return all cases: the line to ask with, and our answer."""
+    """Return all cases: the oracle's input line, and our result."""
     return [*assignments(), *hashes()]
 
 
 def assignments() -> Iterator[tuple[str, str]]:
-    """Yield each case: the line to ask with, and our answer."""
+    """Yield each assignment case: the oracle's input line, and our result."""
     draw = random.Random(SEED)
     for number in range(GROUPS):
         assignor = draw.choice(["uniform", "uniform", "range"])
@@ -65,7 +65,7 @@ def assignments() -> Iterator[tuple[str, str]]:
 
 
 def hashes() -> Iterator[tuple[str, str]]:
-    """Yield each case: the line to ask with, and our answer."""
+    """Yield each hash case: the oracle's input line, and our result."""
     for line in _hash_lines():
         yield line, _hashed(line)
 
@@ -86,7 +86,7 @@ def _hash_lines() -> Iterator[str]:
 
 
 def _hashed(line: str) -> str:
-    """Answer a line as the oracle does: the hash of each topic in the order of names, and that of all."""
+    """Compute a line as the oracle does: each topic's hash in name order, and the hash of all."""
     image = MetadataImage()
     delta = MetadataDelta()
     brokers: dict[str, int] = {}

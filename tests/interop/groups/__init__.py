@@ -1,1 +1,1 @@
-"""Consumer groups of real clients: programs that are members, their processes, and a judge."""
+"""Consumer groups of real clients: the member programs, their processes, and a history checker."""

@@ -1,4 +1,4 @@
-"""A group of members of one client, and the records that are sent to it: what scenarios are written with."""
+"""Building blocks for scenarios: a group of one client's members, and a stream of records for it."""
 
 import itertools
 import math
@@ -23,7 +23,7 @@ SETTLE_TIMEOUT_S = 60
 
 
 TOO_MANY = ("record", "committed", "commit-sent")
-"""Events that are left out where a failure is told."""
+"""Events omitted from failure reports."""
 
 
 class Stream:
@@ -148,7 +148,7 @@ class Group:
             self._events.append(event)
 
     def snapshot(self) -> list[Event]:
-        """What was said until now."""
+        """The events so far."""
         with self._lock:
             return list(self._events)
 
@@ -163,7 +163,7 @@ class Group:
         return made
 
     def wait(self, condition: Callable[[list[Event]], bool], what: str) -> None:
-        """Wait until a condition of what was said is true.
+        """Wait until a condition on the events is true.
 
         Raises:
             AssertionError: it did not become true, or a member died of itself.
@@ -216,7 +216,7 @@ class Group:
         self.wait(all_there, f"committed up to {ends}")
 
     def judge(self, until: float = math.inf) -> Judgement:
-        """Return what is wrong with its life until a moment, or until now."""
+        """Check the group's history up to a moment, or up to now."""
         return judge(
             [one for one in self.snapshot() if one.at < until],
             session_s=self._session_ms / 1000,
@@ -230,5 +230,5 @@ class Group:
             self.members[name].close()
 
     def close_all(self) -> None:
-        """Close cleanly whoever is still there."""
+        """Cleanly close all remaining members."""
         self.close(*(name for name, one in self.members.items() if one.alive))

@@ -1,13 +1,12 @@
-"""Judges what the members of one group said: is there a partition with two owners, a record nobody got?
+"""Checks a group's event history for partitions with two owners and records that nobody received.
 
-Pure, over events in order of time. A member owns a partition from `assigned` until `revoked` or `lost`, until
-it closes, or, when it was killed or stopped, until the moment the broker may first have taken it for dead:
-its session after its last heartbeat. What a stopped member does after that and before it is assigned
-anew is not held against it, except a commit that the broker accepts; one may have been under way when it
-was stopped.
+A pure function of the events in time order. A member owns a partition from `assigned` until `revoked` or
+`lost`, until it closes, or, if it was killed or suspended, until the earliest moment at which the broker may
+have expired it: one session after its last heartbeat. What a suspended member does between then and its next
+assignment is ignored, except a commit that the broker accepts; one commit may have been in flight when it was
+suspended.
 
-Which partitions were anybody's at a moment is followed in one pass; keeping intervals and comparing them
-was rejected, since an interval's end depends on what comes later.
+Ownership is tracked in one pass instead of as intervals, since an interval's end depends on later events.
 """
 
 from collections import defaultdict
@@ -33,7 +32,7 @@ class Judgement:
 
 
 class _Seat:
-    """What one member has at a moment of the judgement."""
+    """One member's state at a point in the history."""
 
     def __init__(self) -> None:
         self.owned: set[int] = set()
@@ -48,7 +47,7 @@ class _Seat:
             self.fresh.clear()
 
     def doubt(self, expires_at: float) -> None:
-        """From now on nobody knows whether it lives; what it has taken it may have committed already."""
+        """Mark the member as possibly dead; it may already have committed the records that it received."""
         self.expires_at = expires_at
         self.in_flight = dict(self.next_offsets)
 
@@ -58,7 +57,7 @@ class _Seat:
 
 
 def judge(events: Iterable[Event], *, session_s: float, heartbeat_s: float, max_poll_s: float) -> Judgement:
-    """Return what is wrong with a group's life.
+    """Return the violations in a group's history.
 
     Args:
         session_s, heartbeat_s, max_poll_s: of every member.
@@ -114,7 +113,7 @@ def _deliver(found: Judgement, seat: _Seat, delivered: dict[int, int], event: Ev
     known = delivered.get(partition, -1)
     committed = found.committed.get(partition, 0)
     if partition in seat.fresh:
-        # An owner begins where the last commit was, or after records whose commit nobody lived to tell.
+        # A new owner begins at the last commit, or after records whose commit was never reported.
         seat.fresh.discard(partition)
         if not committed <= offset <= known + 1:
             found.faults.append(
@@ -129,7 +128,7 @@ def _deliver(found: Judgement, seat: _Seat, delivered: dict[int, int], event: Ev
 def _commit(found: Judgement, seat: _Seat, event: Event) -> None:
     for partition, offset in event.offsets.items():
         if seat.doubtful and seat.in_flight.get(partition) == offset:
-            continue  # the answer to what it sent before it stood still
+            continue  # the response to a commit sent before it was suspended
         if partition not in seat.owned:
             found.faults.append(
                 f"{event.member} could commit {partition}@{offset}, which is not its, at {event.at:.3f}"

@@ -1,4 +1,4 @@
-"""One member of a group in a process of its own, for every client: start, command, kill, and what it said."""
+"""One group member in its own process, for every client: start it, command it, kill it, read its events."""
 
 import contextlib
 import json
@@ -24,7 +24,7 @@ CLOSE_TIMEOUT_S = 30
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """What a member said, or what was done to it (started, killed, stopped, continued).
+    """An event that a member reported, or that was done to it (started, killed, stopped, continued).
 
     Args:
         at: seconds since the epoch, by the clock that all processes share.
@@ -138,7 +138,7 @@ class Member:
         self._reader.start()
 
     def tell(self, event: str, **fields: Any) -> None:
-        """Put down what is done to the member among what it says."""
+        """Record something done to the member among its events."""
         self._said(Event(member=self.name, event=event, at=time.time(), **fields))
 
     def _read(self) -> None:
@@ -159,13 +159,13 @@ class Member:
         self._process.stdin.flush()
 
     def kill(self) -> None:
-        """End it without a goodbye."""
+        """Kill it without leaving the group."""
         self._process.kill()
         self._process.wait()
         self.tell("killed")
 
     def stop(self) -> None:
-        """Let it stand still, as a machine that sleeps."""
+        """Suspend it with SIGSTOP, as when its machine sleeps."""
         os.kill(self._process.pid, signal.SIGSTOP)
         self.stopped = True
         self.tell("stopped")

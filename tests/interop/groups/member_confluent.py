@@ -36,7 +36,7 @@ def numbers(partitions: list[TopicPartition]) -> list[int]:
 
 
 def take(consumer: Consumer, topic: str, positions: dict[int, int]) -> None:
-    """Tell and commit one batch."""
+    """Report and commit one batch."""
     batch: dict[int, int] = {}
     for message in consumer.consume(500, timeout=POLL_MS / 1000):
         if usable(message):

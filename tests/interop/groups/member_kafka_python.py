@@ -60,9 +60,9 @@ def main(settings: Settings) -> None:
     consumer = consumer_of(settings)
     say("started")
     consumer.subscribe([settings.topic], listener=Listener())
-    # A leader that assigns before it has heard of the topic assigns nothing, and once left it at that. Heard
-    # of before it subscribes, the topic is news to the leader later: it joins a second time, and this may,
-    # from Apache Kafka as well, find no end.
+    # A leader without metadata for the topic assigns nothing, and once never corrected that. If it fetches
+    # the metadata before it subscribes, it sees a change later and joins a second time, which may never end,
+    # also on Apache Kafka.
     consumer.partitions_for_topic(settings.topic)
     while True:
         match commands.next():

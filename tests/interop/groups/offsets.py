@@ -11,7 +11,7 @@ Broker = BarnabasBroker | KafkaBroker
 
 
 def commit(broker: Broker, group: str, offsets: dict[str, list[int]]) -> None:
-    """Commit as one who manages partitions by himself, with metadata."""
+    """Commit with metadata, as a consumer with manually assigned partitions."""
     simple = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": group, "log_level": 0})
     asked = [
         TopicPartition(topic, partition, offset, metadata=f"by {group}")

@@ -28,7 +28,7 @@ POLL_MS = 100
 
 
 class Settings(NamedTuple):
-    """What a member is told."""
+    """A member's settings."""
 
     bootstrap: str
     group: str
@@ -58,13 +58,13 @@ def settings_of(arguments: Sequence[str]) -> Settings:
 
 
 def say(event: str, **fields: object) -> None:
-    """Tell an event."""
+    """Report an event."""
     sys.stdout.write(json.dumps({"event": event, "at": time.time(), **fields}) + "\n")
     sys.stdout.flush()
 
 
 def say_committed(offsets: Mapping[int, int], error: object = None) -> None:
-    """Tell how a commit ended."""
+    """Report the outcome of a commit."""
     told = {str(partition): offset for partition, offset in offsets.items()}
     if error is None:
         say("committed", offsets=told)

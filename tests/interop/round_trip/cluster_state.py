@@ -1,6 +1,6 @@
-"""What a cluster knows besides records: topics and their ids, configs, groups and their offsets.
+"""A cluster's state besides records: topics and their ids, configs, groups and their offsets.
 
-Asked over the wire, so that both brokers are asked the same way; each must answer what the other would.
+It is read over the wire, the same way from both brokers, and both must return the same.
 """
 
 from typing import Any, NamedTuple
@@ -49,7 +49,7 @@ def admin_of(broker: Broker) -> AdminClient:
 
 
 def retried(ask: Any) -> Any:
-    """Return what `ask` does, again while a broker that just started says that it is not ready."""
+    """Return the result of `ask`, retrying while a newly started broker is not ready."""
 
     def attempt() -> Any:
         try:
@@ -63,7 +63,7 @@ def retried(ask: Any) -> Any:
 
 
 def state_of(broker: Broker, groups: list[str]) -> ClusterState:
-    """Ask a broker for all of it."""
+    """Read the whole state from a broker."""
     admin = admin_of(broker)
     topics = _topics(admin)
     asked = [TopicPartition(name, p) for name, (_, count) in topics.items() for p in range(count)]
@@ -114,7 +114,7 @@ def make_topics(broker: Broker, topics: dict[str, tuple[int, dict[str, str]]]) -
 
 
 def delete_topic(broker: Broker, name: str) -> None:
-    admin = admin_of(broker)  # kept: an answer does not outlive its client
+    admin = admin_of(broker)  # must outlive the future that it returns
     admin.delete_topics([name])[name].result(30)
 
 
@@ -130,7 +130,7 @@ def set_config(broker: Broker, kind: ResourceType, resource: str, name: str, val
 
 
 def trim(broker: Broker, topic: str, offset: int) -> None:
-    """Delete what lies below an offset of partition 0."""
+    """Delete the records below an offset of partition 0."""
     place = TopicPartition(topic, 0, offset)
     admin = admin_of(broker)
     retried(lambda: admin.delete_records([place])[place].result(30))

@@ -24,7 +24,7 @@ _LENGTHS = struct.Struct(">qii")
 
 
 def digest(key: bytes | None, value: bytes | None, headers: Headers, timestamp: int) -> bytes:
-    """Return what tells one record from another, its offset apart."""
+    """Return a digest of all of a record's fields except its offset."""
     made = hashlib.blake2b(digest_size=12)
     lengths = [-1 if part is None else len(part) for part in (key, value)]
     made.update(_LENGTHS.pack(timestamp, *lengths))
@@ -78,7 +78,7 @@ def read_all(bootstrap: str, partitions: dict[str, int], isolation: str) -> Cont
 
 
 def digest_of(message: Message, headers: Headers = None) -> bytes:
-    """Return the digest of a message as the client has it, which tells no headers of one it has sent."""
+    """Return the digest of a client message; a delivery report has no headers, so they are passed in."""
     _, timestamp = message.timestamp()
     return digest(message.key(), message.value(), headers or message.headers(), timestamp)
 

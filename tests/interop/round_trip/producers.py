@@ -1,4 +1,4 @@
-"""Producers that go on from one broker to the next, and know what every partition must hold."""
+"""Producers that continue from one broker to the next, and track what every partition must hold."""
 
 import random
 import time
@@ -54,9 +54,10 @@ class Expected:
 
 
 class Sequenced:
-    """One producer id for all brokers: its sequences go on where the last broker has them.
+    """One producer id for all brokers: its sequence numbers continue where the last broker left off.
 
-    Every batch is sent twice; and the first thing a broker hears is the last batch of the one before.
+    Every batch is sent twice, and the first batch that a broker receives repeats the last one sent to its
+    predecessor.
     """
 
     def __init__(self, topic: str, partitions: int, expected: Expected) -> None:
@@ -107,7 +108,7 @@ class Sequenced:
 
 
 class Transaction:
-    """A transactional producer with a partition to itself, which goes on wherever its broker is."""
+    """A transactional producer with its own partition, which continues on whichever broker is running."""
 
     def __init__(self, name: str, topic: str, partition: int, expected: Expected) -> None:
         self.name = name

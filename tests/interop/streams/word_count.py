@@ -19,7 +19,7 @@ DEADLINE_S = 90
 
 
 class Processor:
-    """A stream processor's process: what it says, line by line."""
+    """A stream processor's process and its output lines."""
 
     def __init__(self, command: list[str], log: Path) -> None:
         self._log = log
@@ -46,7 +46,7 @@ class Processor:
         )
 
     def done(self) -> int:
-        """How many words it says to have counted and committed."""
+        """How many words it reports as counted and committed."""
         return sum(int(line.split()[1]) for line in self.said if line.startswith("done"))
 
     def close(self) -> None:

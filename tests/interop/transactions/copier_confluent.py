@@ -48,7 +48,7 @@ class Copier:
         )
 
     def run(self, stopped: threading.Event) -> None:
-        """Copy until told to stop."""
+        """Copy until stopped."""
         self._producer.init_transactions(TIMEOUT_S)
         self._consumer.subscribe([self._source])
         while not stopped.is_set():

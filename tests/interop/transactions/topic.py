@@ -8,7 +8,7 @@ PARTITIONS = 3
 
 
 class Topic:
-    """What lies in a topic, read by one isolation level, further with each look."""
+    """Reads a topic incrementally at one isolation level."""
 
     def __init__(self, bootstrap: str, topic: str, isolation: str) -> None:
         self._reader = Consumer(
