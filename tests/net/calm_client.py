@@ -1,4 +1,4 @@
-"""A client that goes about its business while others misbehave, and notices when it cannot."""
+"""A well-behaved client that runs beside misbehaving ones and detects any disruption."""
 
 import struct
 import threading

@@ -19,7 +19,7 @@ TIMEOUT_S = 20
 
 
 class Handler:
-    """Calls `answer(connection, frame)`; keeps what it saw. `changed` wakes a waiting test."""
+    """Calls `answer(connection, frame)` and records events; `changed` wakes a waiting test."""
 
     def __init__(self, answer: Callable[[Connection, bytes], None] | None = None) -> None:
         self.answer = answer
@@ -49,7 +49,7 @@ class Handler:
             self.answer(connection, bytes(frame))
 
     def wait(self, condition: Callable[["Handler"], bool]) -> None:
-        """Wait until the condition holds; it is asked whenever something was seen."""
+        """Wait until the condition holds; it is checked after every event."""
         with self.changed:
             assert self.changed.wait_for(lambda: condition(self), TIMEOUT_S), "waited in vain"
 

@@ -1,7 +1,7 @@
-"""Clients that pipeline, dawdle, half-close and reset, and know every byte that they must get.
+"""Clients that pipeline, read slowly, half-close and reset, and verify every byte that they receive.
 
-All of them live in one thread over one selector, so that hundreds are as cheap as one and a seed decides what
-each of them does (not when: that is the kernel's and the broker's part).
+All of them share one thread and one selector, so hundreds are cheap and a seed decides what each does. The
+timing still depends on the kernel and the broker.
 """
 
 import random
@@ -23,7 +23,7 @@ from harness.wire import LENGTH_BYTES, Wire, fetch_request, frame_of
 
 TOPIC, TAIL, DOOMED, SHRINKING = "bulk", "tail", "doomed", "shrinking"
 MAY_FAIL = {DOOMED: (3, 100), SHRINKING: (1,)}
-"""Errors that fetches of a topic may meet, which is deleted or loses its first records meanwhile."""
+"""Errors allowed for topics that are deleted or lose their first records during the test."""
 
 HANDSHAKE_TIMEOUT_S = 30
 FOR_EVER_MS = 600_000
@@ -53,7 +53,7 @@ class PartitionBytes:
 
 
 def read_partition(wire: Wire, topic: str, partition: int) -> PartitionBytes:
-    """Fetch a partition in good order."""
+    """Read a whole partition with well-behaved fetches."""
     content = bytearray()
     end = wire.end_offset(topic, partition)
     offset = 0
@@ -73,11 +73,11 @@ class Ending(Enum):
     HALF_CLOSE = auto()
     """Sends FIN at once and reads on."""
     RESET = auto()
-    """Hangs up in the middle of an answer."""
+    """Resets the connection in the middle of a response."""
 
 
 class Asked(NamedTuple):
-    """A request that is out: how to check its answer, and until when that must be there."""
+    """A request in flight, and the check for its response."""
 
     correlation_id: int
     request: m.Message
@@ -123,7 +123,7 @@ class Peer:
         self.sock.setblocking(False)
 
     def write(self) -> None:
-        """Send what the pipeline lets out, cut anywhere."""
+        """Send as many requests as the pipeline allows, split at a random byte."""
         while self.requests and len(self.waiting) < self.pipeline_max:
             asked = self.requests.popleft()
             self.unsent += frame_of(asked.request, asked.version, asked.correlation_id)
@@ -141,13 +141,13 @@ class Peer:
         return bool(self.unsent) or (bool(self.requests) and len(self.waiting) < self.pipeline_max)
 
     def read(self) -> None:
-        """Read a little, and check the answers that became whole."""
+        """Read some bytes, and check any responses that are now complete."""
         try:
             data = self.sock.recv(self.rng.choice((100, 4_000, READ_BYTES_MAX, READ_BYTES_MAX)))
         except ssl.SSLWantReadError:
             return
         while self.secured is not None and (held := self.secured.pending()):
-            data += self.secured.recv(held)  # the selector does not tell of it
+            data += self.secured.recv(held)  # the selector does not report these bytes
         assert data, f"the broker hung up with {len(self.waiting)} requests unanswered"
         self.received += data
         if self.answers == self.reset_after and len(self.received) > LENGTH_BYTES:
@@ -235,7 +235,7 @@ def _describe(peer: Peer) -> str:
 
 
 def fetch_of(topic: str, partitions: list[PartitionBytes], rng: random.Random, correlation_id: int) -> Asked:
-    """A fetch of a random place in a random size, and the check that every byte is right."""
+    """A fetch at a random offset with a random size, and the check of its bytes."""
     number = rng.randrange(len(partitions))
     whole = partitions[number]
     offset = rng.randrange(whole.end_offset)
@@ -267,7 +267,7 @@ def other_request(rng: random.Random, correlation_id: int) -> Asked:
 
 
 def waiting_fetch(offset: int, correlation_id: int) -> Asked:
-    """A fetch at the tail's end that only the next record can answer in time."""
+    """A fetch at the log end that only the next record can complete in time."""
 
     def check(answer: Any) -> None:
         data = answer.responses[0].partitions[0]
@@ -281,7 +281,7 @@ def waiting_fetch(offset: int, correlation_id: int) -> Asked:
 
 
 def parked_fetch(max_wait_ms: int, correlation_id: int) -> Asked:
-    """A fetch that no record can satisfy: it ends by its time or by a request of another kind behind it."""
+    """A fetch that no record can satisfy: it ends at its timeout or when a request of another API follows."""
 
     def check(answer: Any) -> None:
         assert answer.responses[0].partitions[0].error_code == 0

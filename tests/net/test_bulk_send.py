@@ -150,7 +150,7 @@ def test_a_cancelled_send_does_not_touch_the_socket():
         assert theirs.recv(100) == b"next"
 
 
-def test_an_unreadable_file_is_blamed_and_a_reset_is_not(server):
+def test_an_unreadable_file_is_reported_as_a_slice_failure_and_a_reset_is_not(server):
     write_only = OsFile("unreadable", os.open(server.log.file.path, os.O_WRONLY), PageCache())
     server.layouts[b"broken"] = [(server.log, 0, MIB), (LeasedFile(write_only), 0, MIB)]
     server.layouts[b"huge"] = [(server.log, 0, 5 * MIB)] * 8

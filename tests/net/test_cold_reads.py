@@ -1,6 +1,6 @@
-"""F44 on a real disk: a broker's files are pushed out of memory, and what its consumers read is the same.
+"""F44 on a real disk: consumers read the same bytes after the broker's files leave the page cache.
 
-Some file systems (tmpfs) keep everything in memory: these tests then say so and are skipped.
+These tests are skipped on file systems that keep everything in memory (tmpfs).
 """
 
 import os
@@ -45,10 +45,10 @@ def log_files(broker: BarnabasBroker) -> list[Path]:
 
 
 def evict(broker: BarnabasBroker) -> None:
-    """Push the partition's files out of memory, indexes and all; skip where they stay."""
+    """Evict the partition's files, including indexes, from the page cache; skip the test if that fails."""
     cache = PageCache()
     for path in (broker.data_dir / f"{TOPIC}-0").iterdir():
-        if path.suffix == ".tmp":  # on its way to another name
+        if path.suffix == ".tmp":  # about to be renamed
             continue
         with path.open("rb") as file:
             os.fsync(file.fileno())
@@ -75,7 +75,7 @@ def read_all(port: int, max_bytes: int = 1 << 20) -> bytes:
     return bytes(content)
 
 
-def test_f44_cold_records_are_read_by_helpers_and_are_the_same(broker: BarnabasBroker) -> None:
+def test_f44_cold_records_are_read_by_workers_and_are_unchanged(broker: BarnabasBroker) -> None:
     written = b"".join(path.read_bytes() for path in log_files(broker))
     assert len(log_files(broker)) > 3
     evict(broker)
@@ -88,7 +88,7 @@ def test_f44_cold_records_are_read_by_helpers_and_are_the_same(broker: BarnabasB
     assert found["read_bytes"] > 0
 
 
-def test_f44_a_start_finds_cold_indexes_and_headers_by_helpers(broker: BarnabasBroker) -> None:
+def test_f44_cold_indexes_and_headers_are_read_by_workers_after_a_restart(broker: BarnabasBroker) -> None:
     broker.stop()
     written = b"".join(path.read_bytes() for path in log_files(broker))
     broker.start()
@@ -99,7 +99,7 @@ def test_f44_a_start_finds_cold_indexes_and_headers_by_helpers(broker: BarnabasB
     assert found["failures"] == 0
 
 
-def test_f44_peers_that_leave_while_the_disk_is_read_leave_nothing_behind(broker: BarnabasBroker) -> None:
+def test_f44_disconnects_during_cold_reads_leave_no_pending_reads(broker: BarnabasBroker) -> None:
     written = b"".join(path.read_bytes() for path in log_files(broker))
     evict(broker)
     leaving = [

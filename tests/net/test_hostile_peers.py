@@ -1,7 +1,7 @@
-"""Peers that send what no client sends, against a broker process, while a calm client works beside them.
+"""Malformed and abusive traffic against a broker process, while a well-behaved client runs beside it.
 
-After each of them the broker must be as before: same descriptors, memory within a bound, no fault in its
-log, no work left to do.
+After each test the broker must be as before: the same descriptors, bounded memory, no internal error in its
+log, and idle.
 """
 
 import contextlib
@@ -46,7 +46,7 @@ def seed() -> int:
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker]:
-    """A broker whose descriptors suffice for all connections of these tests, as ours do."""
+    """A broker with enough descriptors for all connections of these tests; our limit is raised too."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = DESCRIPTORS_NEEDED if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS_NEEDED)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))
@@ -65,7 +65,7 @@ def rng(seed: int, request: pytest.FixtureRequest) -> random.Random:
 
 @pytest.fixture
 def beside_a_calm_client(broker: BarnabasBroker, request: pytest.FixtureRequest) -> Iterator[CalmClient]:
-    """A working client beside the test; what the test leaves of the broker is looked at when it ends."""
+    """Run a well-behaved client during the test, and check the broker's state afterwards."""
     topic = re.sub(r"[^a-z0-9_]", "-", request.node.name)
     with CalmClient(broker.port, topic) as calm:
         wait_until(lambda: len(calm.acknowledged) > 3, "the calm client starts")
@@ -112,7 +112,7 @@ def idle_cpu_share(pid: int) -> float:
 
 
 def throw(broker: BarnabasBroker, data: bytes, *, timeout_s: float = 30) -> Wire:
-    """Connect, send these bytes, return the connection; a peer may hang up on us meanwhile."""
+    """Connect, send these bytes and return the connection; the broker may close it meanwhile."""
     wire = Wire(broker.port, timeout_s)
     with contextlib.suppress(ConnectionError):
         wire.sock.sendall(data)
@@ -290,7 +290,7 @@ def test_fetches_that_wait_for_ever_and_their_clients_leave(broker: BarnabasBrok
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 def test_a_frame_of_the_largest_size_that_means_nothing(broker: BarnabasBroker) -> None:
-    """A batch length that lies, a frame full of partitions: work and memory end with the frame."""
+    """A false batch length, and a frame full of partitions: the frame's size bounds work and memory."""
     request = produce_request("nowhere", bytes(20 << 20))
     with throw(broker, frame_of(request, 9)) as wire:
         assert wire.receive_frame()
@@ -303,7 +303,7 @@ def test_a_frame_of_the_largest_size_that_means_nothing(broker: BarnabasBroker) 
 
 
 def session_fetch(rng: random.Random, session: tuple[int, int], partitions: int) -> m.FetchRequest:
-    """A fetch by name that continues, opens or ends a session, about partitions that are mostly not there."""
+    """A fetch by topic name that continues, opens or closes a session, mostly for unknown partitions."""
     numbers = (0, 1, -1, 2**31 - 1)
     asked = [
         m.FetchRequestFetchPartition(
@@ -326,7 +326,7 @@ def session_fetch(rng: random.Random, session: tuple[int, int], partitions: int)
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 def test_f35_sessions_that_make_no_sense(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
-    """Ids and epochs out of the air, partitions twice, forgotten ones that were never there, far too many."""
+    """Random ids and epochs, duplicate partitions, unknown forgotten partitions, and far too many."""
     odd = (0, 1, -1, 2, 7, 2**31 - 1, -(2**31))
     known = {0, 42, 70, 71, 106}
     live: list[tuple[int, int]] = []

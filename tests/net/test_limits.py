@@ -50,8 +50,8 @@ def test_max_connections_per_ip_closes_the_next_at_once() -> None:
 
 
 @pytest.mark.parametrize("where", ["broker", "listener"])
-def test_connections_that_come_too_fast_wait(where: str) -> None:
-    """The window's worth at once, the next when there is room for it; who is there is not disturbed."""
+def test_connections_above_the_creation_rate_are_delayed(where: str) -> None:
+    """One window's burst is accepted at once and the rest at the rate; open connections are unaffected."""
     rate = {"connection_creation_rate": 10}
     limits = ConnectionLimits(creation_window_ms=200, **(rate if where == "broker" else {}))
     running = Running(limits=limits)
@@ -100,7 +100,7 @@ def test_idle_connections_are_closed_and_busy_or_waiting_ones_are_not() -> None:
         assert running.on_loop(running.reactor.statistics).closed_idle == 1
 
 
-def test_without_descriptors_accepting_pauses_and_goes_on() -> None:
+def test_accepting_pauses_without_descriptors_and_then_resumes() -> None:
     running = Running()
     listener = running.listen(Handler(echo))
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -30,7 +30,7 @@ def framed(body):
     [framed(bytes(900_000))[:-1], framed(b"large"), framed(b"park"), framed(b"small") * 3000],
     ids=["partial request", "unread response", "parked request", "queued requests"],
 )
-def test_those_who_hold_memory_longest_make_room_for_a_working_client(monkeypatch, sent):
+def test_the_oldest_memory_holders_are_closed_to_make_room_for_a_working_client(monkeypatch, sent):
     monkeypatch.setattr(frame_memory, "POOL_BUFFERS_MAX", 0)
     running, handler = Running(limits=ConnectionLimits(memory_bytes_max=LIMIT)), Handler(serve)
     listener, memory = running.listen(handler), running.reactor.memory
@@ -40,7 +40,7 @@ def test_those_who_hold_memory_longest_make_room_for_a_working_client(monkeypatc
                 with suppress(ConnectionError):
                     stack.enter_context(client_of(listener, receive_buffer_bytes=4096)).socket.sendall(sent)
             handler.wait(lambda seen: len(seen.closed) >= 15)
-            time.sleep(0.2)  # gives the others an age, and waits for nothing
+            time.sleep(0.2)  # makes the other connections older; it is not a wait for a condition
             assert working.ask(bytes(1_000_000)) == bytes(8)
             assert idle.ask(b"hello") == b"hello"
             assert running.on_loop(lambda: memory.held_bytes) <= LIMIT
@@ -59,7 +59,7 @@ def test_the_oldest_tls_handshake_makes_room(tmp_path, monkeypatch):
         assert listener.traffic.handshaking == 2
 
 
-def test_slow_pipelined_requests_leave_the_loop_to_others():
+def test_slow_pipelined_requests_are_spread_over_iterations():
     running, turns = Running(), []
 
     def slow(connection, frame):

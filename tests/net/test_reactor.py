@@ -84,7 +84,7 @@ def test_the_connection_knows_its_addresses() -> None:
         ({"host": "no.such.host.invalid"}, "does not resolve"),
     ],
 )
-def test_what_cannot_be_bound_is_told_clearly(config: dict[str, str], words: str) -> None:
+def test_an_address_that_cannot_be_bound_gives_a_clear_error(config: dict[str, str], words: str) -> None:
     running = Running()
     with pytest.raises(ListenError, match=words):
         running.listen(Handler(), **config)
@@ -92,7 +92,7 @@ def test_what_cannot_be_bound_is_told_clearly(config: dict[str, str], words: str
         pass
 
 
-def test_a_port_in_use_is_told_and_a_restart_finds_it_free() -> None:
+def test_a_port_in_use_is_an_error_and_is_free_after_a_restart() -> None:
     running = Running()
     listener = running.listen(Handler(echo))
     other = Running()
@@ -169,7 +169,7 @@ def test_f42_a_file_truncated_in_mid_slice_closes_and_never_spins(mode: FetchMod
 
 @pytest.mark.parametrize("how", ["close", "reset", "shutdown"])
 @pytest.mark.parametrize("behind", [False, True])
-def test_f31_a_client_that_leaves_while_parked_is_noticed_at_once(how: str, behind: bool) -> None:
+def test_f31_a_disconnect_while_parked_is_noticed_immediately(how: str, behind: bool) -> None:
     running = Running()
     handler = Handler()
     listener = running.listen(handler)
@@ -179,7 +179,7 @@ def test_f31_a_client_that_leaves_while_parked_is_noticed_at_once(how: str, behi
         if behind:
             client.send(b"next")
             handler.wait(lambda seen: seen.waiting == [b"next"])
-            if HAS_EPOLL:  # the portable poller cannot see a close behind unread bytes
+            if HAS_EPOLL:  # the portable poller cannot see a close after unread bytes
                 client.send(b"later")
         handler.wait(lambda seen: len(seen.received) == 1)
         if how == "reset":
@@ -192,7 +192,7 @@ def test_f31_a_client_that_leaves_while_parked_is_noticed_at_once(how: str, behi
         client.close()
 
 
-def test_requests_without_answers_sent_before_leaving_are_all_handled() -> None:
+def test_requests_without_responses_sent_before_a_disconnect_are_all_handled() -> None:
     handler = Handler(lambda connection, frame: connection.complete_without_response())
     running = Running()
     listener = running.listen(handler)
@@ -244,7 +244,7 @@ def test_many_calls_do_not_starve_connections() -> None:
     client.close()
 
 
-def test_calls_timers_and_turn_ends() -> None:
+def test_callbacks_timers_and_end_of_iteration_hooks_run_in_order() -> None:
     running = Running()
     seen: list[str] = []
     done = threading.Event()
@@ -283,7 +283,7 @@ def test_calls_from_many_threads_all_run_in_each_threads_order() -> None:
         assert [number for owner, number in seen if owner == thread] == list(range(2000))
 
 
-def test_stopping_answers_what_is_in_hand_and_is_quick() -> None:
+def test_shutdown_completes_requests_in_flight_and_is_quick() -> None:
     running = Running()
     parked: list[Connection] = []
     handler = Handler(lambda connection, frame: parked.append(connection))
@@ -308,7 +308,7 @@ def test_stopping_answers_what_is_in_hand_and_is_quick() -> None:
 
 @contextmanager
 def slow_reader(tmp_path: Path) -> Iterator[Running]:
-    """A running loop with a peer that does not read its 32 MiB; who stops it finds the file's lease ended."""
+    """A running loop with a peer that does not read its 32 MiB response; stopping must release the lease."""
     (tmp_path / "log").write_bytes(bytes(32 * MIB))
     leased = LeasedFile(OsDisk().open_readonly(str(tmp_path / "log")))
     handler = Handler(lambda connection, frame: connection.respond([FileSlice(leased, 0, 32 * MIB)]))
@@ -322,14 +322,14 @@ def slow_reader(tmp_path: Path) -> Iterator[Running]:
     assert leased.holders == 1
 
 
-def test_stopping_cuts_slow_readers_at_the_deadline(tmp_path: Path) -> None:
+def test_shutdown_closes_slow_readers_at_the_deadline(tmp_path: Path) -> None:
     with slow_reader(tmp_path) as running:
         started = time.monotonic()
         running.stop(deadline_ms=150)
         assert 0.14 < time.monotonic() - started < 2
 
 
-def test_another_stop_does_not_wait_for_the_deadline_of_the_first(tmp_path: Path) -> None:
+def test_a_second_stop_does_not_wait_for_the_deadline_of_the_first(tmp_path: Path) -> None:
     with slow_reader(tmp_path) as running:
         started = time.monotonic()
         running.reactor.stop(deadline_ms=60_000)
@@ -337,7 +337,7 @@ def test_another_stop_does_not_wait_for_the_deadline_of_the_first(tmp_path: Path
         assert time.monotonic() - started < 30
 
 
-def test_a_fault_in_a_handler_closes_its_connection_only() -> None:
+def test_a_handler_exception_closes_only_its_connection() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         if frame == b"bug":
             raise KeyError("bug")
@@ -352,20 +352,20 @@ def test_a_fault_in_a_handler_closes_its_connection_only() -> None:
         assert good.ask(b"y") == b"y"
 
 
-def test_an_answer_that_cannot_be_sent_closes_its_connection_only(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_response_that_cannot_be_sent_closes_only_its_connection(caplog: pytest.LogCaptureFixture) -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         connection.respond([["no bytes"]] if frame == b"bug" else [frame])  # type: ignore[list-item]
 
     running = Running()
     listener = running.listen(Handler(answer))
     with running, client_of(listener) as good, client_of(listener) as bad:
-        bad.send(b"bug", b"x")  # two, so that the answer waits in the queue
+        bad.send(b"bug", b"x")  # two, so that the response waits in the queue
         assert bad.is_closed()
         assert good.ask(b"y") == b"y"
     assert "unexpected error" in caplog.text
 
 
-def test_hostile_bytes_disturb_nobody_and_hold_no_memory() -> None:
+def test_malformed_bytes_affect_no_other_connection() -> None:
     rng = random.Random(11)
     running = Running()
     handler = Handler(echo)
@@ -390,7 +390,7 @@ def test_hostile_bytes_disturb_nobody_and_hold_no_memory() -> None:
         assert running.on_loop(running.reactor.statistics).connections == 1
 
 
-def test_half_frames_held_open_are_small() -> None:
+def test_incomplete_frames_hold_little_memory() -> None:
     running = Running()
     handler = Handler(echo)
     listener = running.listen(handler)
@@ -433,7 +433,7 @@ def test_ten_thousand_connects_one_after_another() -> None:
         assert running.on_loop(running.reactor.statistics).connections == 1
 
 
-def test_an_idle_loop_turns_no_more() -> None:
+def test_an_idle_loop_does_not_iterate() -> None:
     running = Running()
     listener = running.listen(Handler(echo))
     with running, client_of(listener) as client:
@@ -451,7 +451,7 @@ def test_several_loops_in_one_process_share_nothing() -> None:
         assert (a.ask(b"?"), b.ask(b"?")) == (b"1", b"2")
 
 
-def test_an_unused_loop_gives_everything_back() -> None:
+def test_an_unused_loop_closes_all_its_descriptors() -> None:
     before = len(os.listdir("/proc/self/fd"))
     reactor = Reactor(timers=TimerWheel(0))
     listener = reactor.listen(ListenerConfig(host="127.0.0.1", port=0), Handler())

@@ -1,4 +1,4 @@
-"""Slow readers in numbers, against a broker process: every answer whole, in order, byte for byte.
+"""Many slow readers against a broker process: every response is complete, in order and byte-exact.
 
 The seed is printed with a failure; BARNABAS_SLOW_PEERS_SEED repeats what the peers do.
 """
@@ -59,7 +59,7 @@ def rng() -> random.Random:
 
 
 class Modes:
-    """A broker with a listener for each way that bytes can go out."""
+    """A broker with a listener for each fetch mode, and one for TLS."""
 
     def __init__(self, directory: Path) -> None:
         self.certificates = Certificates(directory / "certificates")
@@ -120,7 +120,7 @@ def append(wire: Wire, topic: str, partition: int, value: bytes) -> None:
 def plan(
     content: dict[str, list[PartitionBytes]], rng: random.Random, count: int, ending: Ending
 ) -> list[Asked]:
-    """What a peer asks for; who half-closes asks for nothing that waits: a FIN means it is gone (F31)."""
+    """Generate a peer's requests. One that half-closes sends none that park: a FIN cancels them (F31)."""
     asked: list[Asked] = []
     while len(asked) < count:
         kind = rng.random()
@@ -128,7 +128,7 @@ def plan(
             if rng.random() < 0.5:
                 asked.append(parked_fetch(rng.randrange(300), len(asked)))
             else:
-                # Answered at once for what comes behind it (F33).
+                # Completed immediately because another request follows it (F33).
                 asked.append(parked_fetch(FOR_EVER_MS, len(asked)))
                 asked.append(other_request(rng, len(asked)))
         elif kind < 0.4:
@@ -140,7 +140,7 @@ def plan(
 
 
 class Meanwhile:
-    """What others do: append at the tail, so that waiters are woken, and to the bulk; delete what is read."""
+    """Background load: append to wake parked fetches and to the bulk topic; delete data being read."""
 
     def __init__(self, port: int, appends: int, peers: list[Peer]) -> None:
         self.wire = Wire(port)
@@ -171,7 +171,7 @@ class Meanwhile:
         assert cut.topics[0].partitions[0].error_code == 0, cut
 
 
-def test_f40_every_answer_arrives_whole_and_in_order_in_every_mode(
+def test_f40_every_response_arrives_complete_and_in_order_in_every_mode(
     modes: Modes, rng: random.Random, slow: bool
 ) -> None:
     """Pipelined, stalled, half-closed and reset, under appends, and while segments in flight are deleted."""
@@ -203,7 +203,7 @@ def test_f40_every_answer_arrives_whole_and_in_order_in_every_mode(
 
 
 def deleted_files(pid: int) -> list[str]:
-    """Return the files that only descriptors of a process keep."""
+    """Return the deleted files that a process still has open."""
     found = []
     for number in os.listdir(f"/proc/{pid}/fd"):
         with suppress(FileNotFoundError):

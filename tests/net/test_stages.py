@@ -1,6 +1,6 @@
-"""Turns in stages: requests received, then handled, then answered; what breaks one breaks no other.
+"""The stages of an event loop iteration: receive, handle, respond. One failure does not affect others.
 
-A reactor is stepped turn by turn, so that all that the clients have sent by then is one turn's.
+The test steps the reactor, so everything that the clients have sent by then belongs to one iteration.
 """
 
 import socket
@@ -35,7 +35,7 @@ class Stepped:
         return self.listener.traffic.output.sends
 
     def all_ask(self, *requests: bytes) -> None:
-        """Let each client send one, and wait until all are there, in their order."""
+        """Send one request from each client in order, waiting for each to arrive."""
         for client, request in zip(self.clients, requests, strict=True):
             client.send(request)
             self._wait_for(self.handler.opened[self.clients.index(client)].fd)
@@ -58,7 +58,7 @@ def stepped(clients: int, answer: Callable[[Connection, bytes], None] | None = e
         yield made
 
 
-def test_requests_of_a_turn_are_handled_before_the_first_answer_is_sent() -> None:
+def test_requests_of_a_stage_are_handled_before_the_first_response_is_sent() -> None:
     reads: list[int] = []
     sends: list[int] = []
 
@@ -77,7 +77,7 @@ def test_requests_of_a_turn_are_handled_before_the_first_answer_is_sent() -> Non
             assert client.receive() == b"%d" % number
 
 
-def test_who_was_closed_meanwhile_is_delivered_nothing() -> None:
+def test_a_connection_closed_earlier_in_the_stage_is_not_handled() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         if frame == b"closes":
             made.handler.opened[1].close("by the first")
@@ -94,7 +94,7 @@ def test_who_was_closed_meanwhile_is_delivered_nothing() -> None:
         assert made.clients[2].is_closed()
 
 
-def test_an_answer_goes_out_before_what_its_handler_does_next() -> None:
+def test_a_response_is_sent_even_if_its_handler_then_closes_or_raises() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         connection.respond([frame])
         if frame == b"close":
@@ -112,7 +112,7 @@ def test_an_answer_goes_out_before_what_its_handler_does_next() -> None:
         assert [connection.is_open for connection in made.handler.opened] == [False, False, False, True]
 
 
-def test_a_small_answer_does_not_wait_for_a_large_one() -> None:
+def test_a_small_response_does_not_wait_for_a_large_one() -> None:
     large = bytes(8_000_000)
     sends: list[int] = []
 
@@ -130,7 +130,7 @@ def test_a_small_answer_does_not_wait_for_a_large_one() -> None:
         assert made.clients[2].receive() == b"after"
 
 
-def test_a_peer_that_is_gone_does_not_keep_the_others_from_their_answers() -> None:
+def test_a_reset_peer_does_not_block_the_other_responses() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         if frame == b"first":
             leaving.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
@@ -147,7 +147,7 @@ def test_a_peer_that_is_gone_does_not_keep_the_others_from_their_answers() -> No
         assert not made.handler.opened[1].is_open
 
 
-def test_what_came_before_pipelined_requests_is_handled_before_them() -> None:
+def test_an_earlier_request_is_handled_before_another_connections_pipelined_ones() -> None:
     with stepped(3) as made:
         made.all_ask(b"1", b"2", b"4")
         made.clients[1].send(b"3")
@@ -158,7 +158,7 @@ def test_what_came_before_pipelined_requests_is_handled_before_them() -> None:
         assert [made.clients[1].receive(), made.clients[1].receive()] == [b"2", b"3"]
 
 
-def test_answers_that_a_call_makes_go_out_sixteen_at_a_time() -> None:
+def test_responses_from_a_callback_are_sent_in_groups_of_sixteen() -> None:
     sends: list[int] = []
     with stepped(GATHERED_RESPONSES_MAX + 3, None) as made:
         made.all_ask(*[b"%d" % number for number in range(len(made.clients))])
@@ -175,7 +175,7 @@ def test_answers_that_a_call_makes_go_out_sixteen_at_a_time() -> None:
         assert [client.receive() for client in made.clients] == [b"woken"] * len(made.clients)
 
 
-def test_that_an_answer_is_out_is_told_when_its_stage_was_sent() -> None:
+def test_the_sent_callback_runs_after_its_stage_is_sent() -> None:
     told: list[tuple[str, int]] = []
 
     def answer(connection: Connection, frame: bytes) -> None:

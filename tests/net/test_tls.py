@@ -1,4 +1,4 @@
-"""TLS on real sockets: the same bytes as in plain, handshakes that fail and whom they leave alone."""
+"""TLS on real sockets: the same bytes as plaintext, and failed handshakes that affect no other client."""
 
 import logging
 import random
@@ -92,8 +92,8 @@ def test_small_large_and_pipelined_requests_are_echoed(
         assert client.exchange(bodies) == bodies
 
 
-def test_bytes_that_openssl_holds_are_not_forgotten(certificates: Certificates) -> None:
-    """A record brings the end of a large frame and whole ones behind it: epoll tells of none of them."""
+def test_bytes_buffered_in_openssl_are_processed(certificates: Certificates) -> None:
+    """One TLS record holds the end of a large frame and further whole frames, which epoll does not report."""
     rng = random.Random(8)
     running = Running()
     listener = running.listen(Handler(echo), tls=certificates.config())
@@ -150,8 +150,8 @@ def test_f41_slices_are_the_same_bytes_whatever_the_mode(
     assert leased.holders == 1
 
 
-def test_a_record_that_was_begun_is_finished_with_the_same_bytes(certificates: Certificates) -> None:
-    """What is brought behind a full socket may be cut otherwise than before, and shorter."""
+def test_a_partly_sent_tls_record_is_finished_with_the_same_bytes(certificates: Certificates) -> None:
+    """After a full socket, the retry may pass data that is split differently, and shorter."""
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
     transport = TlsTransport(ours, make_context(certificates.config()))
@@ -268,9 +268,7 @@ def test_a_failed_handshake_is_logged_once_and_disturbs_nobody(
 
 
 @pytest.mark.parametrize("begun", [b"", b"\x16\x03\x01\x02\x00\x01\x00"])
-def test_a_handshake_that_is_not_finished_in_time_is_hung_up_on(
-    certificates: Certificates, begun: bytes
-) -> None:
+def test_a_handshake_that_times_out_is_closed(certificates: Certificates, begun: bytes) -> None:
     running = Running()
     listener = running.listen(
         Handler(echo), tls=certificates.config(handshake_timeout_ms=100), max_connections=2
@@ -287,7 +285,7 @@ def test_a_handshake_that_is_not_finished_in_time_is_hung_up_on(
         assert listener.traffic.handshaking == 0
 
 
-def test_handshakes_under_way_do_not_hold_up_a_stop(certificates: Certificates) -> None:
+def test_pending_handshakes_do_not_delay_shutdown(certificates: Certificates) -> None:
     running = Running()
     listener = running.listen(Handler(echo), tls=certificates.config())
     with running, client_of(listener) as lazy:
@@ -297,7 +295,9 @@ def test_handshakes_under_way_do_not_hold_up_a_stop(certificates: Certificates) 
 
 
 @pytest.mark.parametrize("client_auth", [ClientAuth.REQUESTED, ClientAuth.REQUIRED])
-def test_a_client_is_known_by_its_certificate(certificates: Certificates, client_auth: ClientAuth) -> None:
+def test_a_clients_distinguished_name_comes_from_its_certificate(
+    certificates: Certificates, client_auth: ClientAuth
+) -> None:
     running = Running()
     handler = Handler(
         lambda connection, _: connection.respond([str(connection.peer_distinguished_name).encode()])
@@ -313,7 +313,7 @@ def test_a_client_is_known_by_its_certificate(certificates: Certificates, client
                 assert client.ask(b"who am I?") == b"None"
 
 
-def test_new_connections_get_a_new_certificate_and_old_ones_go_on(
+def test_new_connections_get_a_reloaded_certificate_and_old_ones_continue(
     certificates: Certificates, tmp_path: Path
 ) -> None:
     def shown(client: TlsClient) -> str:
@@ -333,7 +333,7 @@ def test_new_connections_get_a_new_certificate_and_old_ones_go_on(
             assert shown(client) == "newer"
             assert client.ask(b"new") == b"new"
         assert old.ask(b"old") == b"old"
-        # The same names, other files behind them.
+        # The same paths with new contents.
         newest = Certificates(tmp_path / "again", name="newest")
         newest.keystore.replace(newer.keystore)
         assert running.on_loop(lambda: tls.renew(newer.config()))
@@ -342,7 +342,7 @@ def test_new_connections_get_a_new_certificate_and_old_ones_go_on(
 
 
 @pytest.mark.parametrize("goodbye", ["close_notify", "fin", "reset"])
-def test_a_peer_that_leaves_is_gone(certificates: Certificates, goodbye: str) -> None:
+def test_every_kind_of_disconnect_closes_the_connection(certificates: Certificates, goodbye: str) -> None:
     running = Running()
     handler = Handler(lambda connection, frame: None)  # parks everything
     listener = running.listen(handler, tls=certificates.config())
@@ -351,7 +351,7 @@ def test_a_peer_that_leaves_is_gone(certificates: Certificates, goodbye: str) ->
         handler.wait(lambda seen: len(seen.received) == 1)
         if goodbye == "close_notify":
             client.secured.setblocking(False)
-            with suppress(ssl.SSLWantReadError):  # unless the answer is there already
+            with suppress(ssl.SSLWantReadError):  # unless the broker's close_notify has already arrived
                 client.secured.unwrap()
         elif goodbye == "fin":
             socket.socket.shutdown(client.socket, socket.SHUT_WR)
@@ -361,7 +361,7 @@ def test_a_peer_that_leaves_is_gone(certificates: Certificates, goodbye: str) ->
 
 
 @pytest.mark.parametrize("refusals", [0, 2])
-def test_the_last_answer_arrives_before_the_goodbye(certificates, monkeypatch, refusals) -> None:
+def test_the_last_response_arrives_before_close_notify(certificates, monkeypatch, refusals) -> None:
     unwrap, full = ssl.SSLSocket.unwrap, [ssl.SSLWantWriteError()] * refusals
 
     def unwrap_when_there_is_room(secured):

@@ -11,7 +11,7 @@ Call = Callable[[], object]
 
 
 class OvertakenCalls(deque[Call]):
-    """Lets the loop run a turn, and so take the call, before the calling thread comes to wake it."""
+    """Runs a loop iteration, which takes the call, before the calling thread has woken the loop."""
 
     reactor: Reactor
     is_overtaking = True
@@ -22,7 +22,7 @@ class OvertakenCalls(deque[Call]):
             self.reactor.run_turn()
 
 
-def test_a_call_taken_before_its_thread_wakes_the_loop_leaves_the_next_one_its_wake() -> None:
+def test_a_call_taken_before_its_wakeup_does_not_lose_the_next_calls_wakeup() -> None:
     reactor = Reactor(timers=TimerWheel(SystemClock().monotonic_ms()))
     calls = reactor._calls_from_threads = OvertakenCalls()
     calls.reactor = reactor
@@ -31,7 +31,7 @@ def test_a_call_taken_before_its_thread_wakes_the_loop_leaves_the_next_one_its_w
         reactor.call_soon_threadsafe(lambda: seen.append("overtaken"))
         assert seen == ["overtaken"]
         calls.is_overtaking = False
-        reactor.run_turn()  # for the wake that came late
+        reactor.run_turn()  # consumes the late wakeup
         reactor.call_soon_threadsafe(lambda: seen.append("next"))
         assert reactor._poller.poll(0, 1), "the loop would sleep through this call"
         reactor.run_turn()
