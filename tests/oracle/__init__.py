@@ -1,1 +1,1 @@
-"""A real Apache Kafka as the judge: its jars, its broker, its tools and its Java client."""
+"""A real Apache Kafka as the reference: its jars, its broker, its tools and its Java client."""

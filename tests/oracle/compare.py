@@ -1,9 +1,9 @@
-"""Compare what two brokers answer to the same request, field by field.
+"""Compare two brokers' responses to the same request, field by field.
 
-A decoded message, or the plain data that a test made of one, is flattened to
-`topics[0].partitions[1].error_code -> value`; what differs between the two flat forms is a difference unless
-a rule allows it, and every rule has a reason. Comparing bytes was rejected: two right answers differ in ids,
-times and the order of what is a set, and a byte offset tells nobody which field it is.
+A decoded message, or plain data made from one, is flattened to `topics[0].partitions[1].error_code -> value`.
+Any mismatch is a difference unless a rule allows it, and every rule has a reason. Bytes are not compared,
+because two correct responses differ in ids, times and the order of sets, and a byte offset does not name a
+field.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ IDENTITY_FIELDS = (
     "key",
     "error_code",
 )
-"""What tells elements of an unordered list apart; fields a struct does not have are passed over."""
+"""The fields that identify elements of an unordered list; those that a struct lacks are skipped."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Allowed:
-    """A difference that is right.
+    """A difference that is allowed.
 
     Args:
         reason: for people; why both brokers are right.
@@ -80,7 +80,7 @@ class Allowed:
 
 
 class Difference(NamedTuple):
-    """One field in which the answers differ; ABSENT where one of them has no such field."""
+    """One field in which the responses differ; ABSENT where one of them has no such field."""
 
     path: str
     theirs: object
@@ -135,7 +135,7 @@ def differences(
     allowed: Sequence[Allowed] = (),
     unordered: Collection[str] = (),
 ) -> list[Difference]:
-    """Return the fields in which two answers differ and no rule says they may.
+    """Return the fields in which two responses differ without a rule that allows it.
 
     Args:
         theirs: Apache Kafka's; like `ours` a message, or plain data.

@@ -1,4 +1,4 @@
-"""The oracle itself: it starts, its tools work, and its dump-log verdicts are not blind."""
+"""Tests of the oracle itself: it starts, its tools work, and its dump-log detects corruption."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ def test_a_topic_made_with_its_own_tool_is_described_by_it(kafka: KafkaBroker) -
     assert "PartitionCount: 3" in tools.run(TOPICS, *server, "--describe", "--topic", "oracle").out
 
 
-def test_dump_log_refuses_a_damaged_segment_and_a_lying_index(tmp_path: Path) -> None:
+def test_dump_log_refuses_a_corrupt_segment_and_a_wrong_index(tmp_path: Path) -> None:
     with running(tmp_path / "kafka") as broker:
         pass
     log = broker.data_dir / "__cluster_metadata-0" / "00000000000000000000.log"
