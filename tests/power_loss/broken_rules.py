@@ -1,8 +1,8 @@
-"""Rules of durability, each broken by hand: what a simulation is worth shows in what it does not overlook.
+"""Mutations of the durability rules, which show that the simulation detects their violation.
 
-Each entry changes one thing in the broker's code that a tired programmer could get wrong, and nothing of the
-simulation. `test_power_loss.py` runs seeds until one of them fails. That a start syncs what a killed process
-wrote is not among them, since three thousand seeds do not need it: test_group_commit.py tests it alone.
+Each entry introduces one plausible bug into the broker's code and leaves the simulation unchanged.
+`test_power_loss.py` runs seeds until one fails. The rule that startup syncs what a killed process wrote is
+not included, because three thousand seeds do not depend on it; test_group_commit.py tests it directly.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ DURABLE_WRITERS = (
 
 
 def nothing(*_: Any, **__: Any) -> None:
-    """Leave it out."""
+    """Do nothing, in place of the patched call."""
 
 
 def appended_names_are_not_synced() -> Patches:
@@ -220,7 +220,7 @@ RULES: dict[str, Callable[[], Patches]] = {
 
 @contextmanager
 def broken(rule: Callable[[], Patches]) -> Iterator[None]:
-    """Break a rule for a while."""
+    """Apply a mutation for the duration of the block."""
     with ExitStack() as stack:
         for target, name, replacement in rule():
             stack.enter_context(mock.patch.object(target, name, replacement))

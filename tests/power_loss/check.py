@@ -1,9 +1,9 @@
-"""What must hold after each crash, looked at from outside and from inside of the broker.
+"""The invariants checked after each crash, from outside and inside the broker.
 
-Just before the power goes the checker takes stock: what every log's files hold as the page cache has them.
-After the start each log must hold a prefix of that, byte for byte, and with it everything that clients were
-promised. Indexes, producer states, leader epochs and bounds must say the same as the batches. Then, once the
-coordinators have loaded, come metadata, committed offsets and transactions.
+Just before a crash the checker records every log's files as the page cache has them. After startup each log
+must hold a byte-exact prefix of that, including everything guaranteed to clients. Indexes, producer states,
+leader epochs and log bounds must agree with the batches. Metadata, committed offsets and transactions are
+checked once the coordinators have loaded.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
     from tests.power_loss.world import World
 
 _COMPACTED = ("__", "keyed")
-"""How the names of compacted topics begin."""
+"""Name prefixes of compacted topics."""
 
 _NO_OFFSET = 1 << 63
 LogKey = tuple[str, bytes | None]
 _FETCHES_MAX = 100
 _RETENTION_MS_MAX = 60_000
 _RETENTION_MS = 6000
-"""More than retention waits between its checks, and deleted files until they go."""
+"""Longer than the retention check interval and the file deletion delay."""
 
 
 class Stock(NamedTuple):
@@ -52,7 +52,7 @@ class Stock(NamedTuple):
 
 
 def log_batches(log: Log) -> list[StoredBatch]:
-    """Return all batches of an open log; nothing may lie behind the last one of a segment."""
+    """Return all batches of an open log, checking that no bytes follow a segment's last batch."""
     found: list[StoredBatch] = []
     for segment in log.segments:
         content = segment.leased.file.read_at(0, segment.size + 1000)
@@ -72,7 +72,7 @@ def log_batches(log: Log) -> list[StoredBatch]:
 
 
 class Checker:
-    """Looks after each crash.
+    """Checks the invariants after each crash.
 
     Attributes:
         stock: of the last crash.
@@ -141,20 +141,20 @@ class Checker:
         return path.rpartition("/")[2], topic_id
 
     def _segment_goes(self, path: str) -> None:
-        """Remember what a segment holds that is deleted: a power loss may undo that."""
+        """Record the content of a segment being deleted: a power loss may undo the deletion."""
         file = self._world.machine.disk.open_readonly(path)
         gone = self._gone.setdefault(self._key_of(path.rpartition("/")[0]), {})
         gone.update((batch.base_offset, batch) for batch in split_batches(file.read_at(0, file.size())))
 
-    # After a start -----------------------------------------------------------------------------------
+    # After startup -----------------------------------------------------------------------------------
 
     def before_start(self) -> None:
-        """Note up to where logs may have been compacted: only what a checkpoint calls synced is."""
+        """Record how far logs may have been compacted: only up to their checkpointed recovery points."""
         disk = self._world.machine.disk
         self._synced_to = dict(read_offsets(disk, f"{ROOT}/{RECOVERY_POINT_FILE}"))
 
     def check_recovered(self) -> dict[str, Any]:
-        """Check logs and metadata as they are before anything is appended; return what they come to."""
+        """Check logs and metadata before anything is appended; return a digest of them."""
         world = self._world
         broker = world.broker
         directory = broker.logs.directories[0]
@@ -190,7 +190,7 @@ class Checker:
         return digest
 
     def _check_log(self, log: Log, batches: list[StoredBatch]) -> None:
-        """Compare a log with what was written to it, and what it knows with what it holds."""
+        """Compare a log with what was written to it, and its in-memory state with its batches."""
         written = self._stock.logs.get((log.name, log.topic_id), [])
         gone = self._gone.get((log.name, log.topic_id), {})
         self._gone[log.name, log.topic_id] = {
@@ -224,7 +224,7 @@ class Checker:
             )
         expect(log.recovery_point <= log.log_end_offset, f"{log.name}: the recovery point is beyond the end")
         last: dict[int, StoredBatch] = {}
-        # Of deleted records the epochs are forgotten at once, the records themselves perhaps later.
+        # The epochs of deleted records are dropped immediately, the records themselves perhaps later.
         deleted_below = max(log.log_start_offset, self._deleted_below.get((log.name, log.topic_id), 0))
         for batch in batches:
             producer_id = batch.header.producer_id
@@ -233,7 +233,7 @@ class Checker:
             elif (
                 producer_id in last and batch.header.producer_epoch > last[producer_id].header.producer_epoch
             ):
-                del last[producer_id]  # a marker that raises the epoch: sequences begin anew
+                del last[producer_id]  # a marker that bumps the epoch resets the sequence
             epoch = log.leader_epochs.epoch_for(batch.base_offset)
             expect(
                 batch.base_offset < deleted_below or epoch == batch.header.partition_leader_epoch,
@@ -289,7 +289,7 @@ class Checker:
         history.check_content(batches, start)
 
     def check_settled(self) -> None:
-        """Check what coordinators know, now that they have loaded."""
+        """Check the coordinators' state after they have loaded."""
         world = self._world
         for client in (*world.committers, *world.transactional):
             found = self._committed_offset(client.group)
@@ -325,7 +325,7 @@ class Checker:
     # At the end --------------------------------------------------------------------------------------
 
     def check_at_the_end(self) -> None:
-        """Let every transaction end, then read everything as a committed reader does."""
+        """Let every transaction end, then read everything with read_committed."""
         world = self._world
         world.machine.preempt = None
         for _ in range(5):
@@ -385,7 +385,7 @@ class Checker:
             offset, visible = check_fetched(history, told, isolation=1)
             seen += visible
         expect(offset == stable, f"{history.name}: reading ends at {offset}, not at {stable}")
-        # A transaction that began before the log's start is not told of any more where its records are gone.
+        # A transaction that began before the log start is no longer reported where its records are gone.
         wanted = [batch.raw for batch in committed if batch.base_offset >= log.log_start_offset]
         got = [batch.raw for batch in seen if batch.base_offset >= log.log_start_offset]
         expect(

@@ -1,7 +1,7 @@
 """Clients of the simulated broker: producers, consumers, committers.
 
-What a client does is a generator: it yields a request and gets the answer, or None when the connection broke
-because the power went. Each tells its histories what it sent and what it was told.
+Each client action is a generator: it yields a request and receives the response, or None if a power loss
+broke the connection. Each client records what it sent and received in its histories.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ PASSING = frozenset(
         ErrorCode.NOT_ENOUGH_REPLICAS,
     )
 )
-"""What passes, or comes of a topic that is deleted."""
+"""Errors that are transient or caused by a topic deletion."""
 
 
 class Ask(NamedTuple):
-    """A client asks."""
+    """A request that a client yields."""
 
     request: m.Message
     version: int
@@ -57,7 +57,7 @@ Action = Generator[Ask, Any, None]
 
 
 class Client:
-    """Somebody with a connection who does one thing after the other.
+    """A client with one connection that performs one action at a time.
 
     Attributes:
         is_busy: an action is under way.
@@ -71,11 +71,11 @@ class Client:
         self.is_busy = False
 
     def action(self) -> Action:
-        """The next thing it does."""
+        """Return the client's next action."""
         raise NotImplementedError
 
     def reconnected(self) -> None:
-        """The power came back; whatever was under way is not any more."""
+        """Reconnect after a crash, abandoning the action in progress."""
         self.connection = SimulatedConnection(self.name)
         self.is_busy = False
 
@@ -96,7 +96,7 @@ class Producing(Client):
         sequence: int = -1,
         transaction: Transaction | None = None,
     ) -> tuple[Attempt, bytes]:
-        """Make a batch that no other equals."""
+        """Build a unique batch."""
         count = self.random.randrange(1, 4)
         builder = BatchBuilder(
             producer_id=producer_id,
@@ -140,7 +140,7 @@ class Producing(Client):
         )
 
     def told(self, history: PartitionHistory, attempt: Attempt, answer: Any) -> ErrorCode:
-        """Take an answer in; return its code."""
+        """Record a produce response; return its error code."""
         result = answer.responses[0].partition_responses[0]
         code = ErrorCode(result.error_code)
         expect(code is not ErrorCode.UNKNOWN_SERVER_ERROR, f"{history.name}: a fault of the broker")
@@ -150,7 +150,7 @@ class Producing(Client):
 
 
 class PlainProducer(Producing):
-    """Without a producer id: what is not answered may be there or not, and is not sent again."""
+    """A producer without an id: an unacknowledged batch may be stored or not, and is not retried."""
 
     def action(self) -> Action:
         history = self.world.any_partition()
@@ -165,7 +165,7 @@ class PlainProducer(Producing):
 
 
 class IdempotentProducer(Producing):
-    """With a producer id: what is not answered is sent again until it is."""
+    """An idempotent producer: a batch is retried until it gets a response."""
 
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
@@ -204,7 +204,7 @@ class IdempotentProducer(Producing):
             return
         self._pending = None
         if code is not ErrorCode.NONE:
-            # Something before it was lost: legal where that was not promised, and the end of this producer.
+            # An earlier batch was lost. That is legal if it was not guaranteed, and it ends this producer.
             expect(
                 code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER and history.has_lost,
                 f"{history.name}: {self.name} got {code.name} for sequence {attempt.sequence}",
@@ -315,7 +315,7 @@ class TransactionalProducer(Producing):
         )
 
     def _lose(self, transaction: Transaction, offset: int) -> None:
-        """Nobody will end it but the broker."""
+        """Abandon the transaction, so that only the broker can end it."""
         transaction.outcome = "lost"
         self._producer = None
         self._withdraw(offset)
@@ -339,7 +339,8 @@ class TransactionalProducer(Producing):
             5,
         )
         if answer is None or answer.error_code:
-            # Whether it is decided only the broker knows; an error that is no loss is one of the load.
+            # Only the broker knows whether it is decided; other errors than a lost connection come from
+            # loading.
             return
         transaction.outcome = "committed" if commit else "aborted"
         transaction.is_durable = self.world.internal_durable
@@ -349,7 +350,7 @@ class TransactionalProducer(Producing):
 
 
 class Consumer(Client):
-    """Reads anything from anywhere, and remembers up to where it has seen records."""
+    """Fetches random partitions and offsets, and records how far it has read."""
 
     def action(self) -> Action:
         history = self.world.any_partition()
@@ -395,7 +396,7 @@ def fetch(history: PartitionHistory, offset: int, *, isolation: int, wait_ms: in
 
 
 def check_fetched(history: PartitionHistory, told: Any, *, isolation: int) -> tuple[int, list[StoredBatch]]:
-    """Check what a fetch got, count it as seen; return where the next one begins and what a client shows."""
+    """Check and record a fetch response; return the next fetch offset and the batches a client would show."""
     bound = told.last_stable_offset if isolation else told.high_watermark
     expect(
         told.log_start_offset <= told.high_watermark and told.last_stable_offset <= told.high_watermark,

@@ -1,7 +1,7 @@
-"""What clients were told, and so what has to be there after the power came back.
+"""What clients were guaranteed, and therefore what must exist after a power loss.
 
-A history keeps facts of clients only: what was sent, what was acknowledged and under which promise, what a
-consumer has seen. It never looks into the broker. What it says of a disk is an error of the broker.
+A history holds only client-side facts: what was sent, what was acknowledged under which guarantee, and what a
+consumer has seen. It never inspects the broker, so any violation that it finds is a broker bug.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from barnabas.protocol.records import Record
 
 
 class RuleBrokenError(AssertionError):
-    """What must never happen did."""
+    """An invariant was violated."""
 
 
 def expect(holds: bool, what: str) -> None:
@@ -33,7 +33,7 @@ def expect(holds: bool, what: str) -> None:
 
 
 class StoredBatch(NamedTuple):
-    """A batch as it lies in a log."""
+    """A batch as stored in a log."""
 
     header: BatchHeader
     raw: bytes
@@ -58,7 +58,7 @@ class StoredBatch(NamedTuple):
 
     @property
     def committed(self) -> bool | None:
-        """What a marker says; None for what is no marker, or was emptied by compaction."""
+        """Whether a marker commits; None if the batch is not a marker or compaction emptied it."""
         records = self.records if self.header.is_control else None
         if not records:
             return None
@@ -66,7 +66,7 @@ class StoredBatch(NamedTuple):
 
 
 def split_batches(content: bytes) -> list[StoredBatch]:
-    """Return the good batches that bytes begin with."""
+    """Return the valid batches at the start of the bytes."""
     found = []
     position = 0
     while len(content) - position >= HEADER_BYTES:
@@ -82,7 +82,7 @@ def split_batches(content: bytes) -> list[StoredBatch]:
 
 
 def fetched_batches(records: Any) -> list[StoredBatch]:
-    """Return the whole batches of a fetch's answer; each must be right."""
+    """Return the complete batches of a fetch response, checking that each is valid."""
     content = bytes(records) if records is not None else b""
     found = []
     for position, header in iter_batches(content, allow_partial_tail=True):
@@ -190,14 +190,14 @@ class PartitionHistory:
         return f"{self.topic}-{self.partition}"
 
     def sent(self, attempt: Attempt) -> None:
-        """A batch goes out."""
+        """Record that a batch was sent."""
         attempt.sends += 1
         self.attempts[attempt.tail] = attempt
         if self.is_compacted:
             self.values.update(dict.fromkeys(attempt.values, attempt))
 
     def acknowledged(self, attempt: Attempt, offset: int) -> None:
-        """A batch was answered without an error."""
+        """Record that a batch was acknowledged."""
         expect(offset >= 0, f"{self.name}: acknowledged at offset {offset}")
         if attempt.offset >= 0:
             expect(attempt.offset == offset or offset not in self.acked, f"{self.name}: moved")
@@ -215,12 +215,12 @@ class PartitionHistory:
             self.durable_end = max(self.durable_end, end)
 
     def promise(self, is_durable: bool) -> None:
-        """From now on acknowledged records survive everything, or do not."""
+        """Set whether records acknowledged from now on must survive a power loss."""
         self.is_durable = is_durable
         self.is_settled = self.is_settled and is_durable
 
     def cut(self, end: int) -> None:
-        """A power loss took what lies at or beyond `end`."""
+        """Record that a power loss removed everything at or after `end`."""
         for offset in [o for o, attempt in self.acked.items() if o + attempt.records > end]:
             self.acked.pop(offset).offset = -1
         self.seen_end = min(self.seen_end, end)
@@ -291,7 +291,7 @@ class PartitionHistory:
                 )
 
     def check_end(self, end: int, *, all_kept: bool) -> None:
-        """Check that nothing that was promised is behind the log's end."""
+        """Check that no guaranteed record is beyond the log end."""
         expect(
             end >= self.durable_end,
             f"{self.name}: ends at {end}, but {self.durable_end} was promised to stay",
@@ -324,7 +324,7 @@ def visible_batches(batches: list[StoredBatch]) -> tuple[list[StoredBatch], list
 
 
 class CommittedOffset:
-    """What may be the committed offset of a group on a partition.
+    """The possible values of a group's committed offset for a partition.
 
     Attributes:
         is_durable: what is acknowledged now survives everything.
@@ -343,29 +343,29 @@ class CommittedOffset:
         self.history: list[int] = [-1]
 
     def sent(self, offset: int) -> None:
-        """A commit goes out."""
+        """Record that a commit was sent."""
         self.later.append(offset)
         self.history.append(offset)
 
     def acknowledged(self, offset: int) -> None:
-        """It was answered without an error; those sent before it are overtaken."""
+        """Record an acknowledged commit, which supersedes those sent before it."""
         del self.later[: self.later.index(offset) + 1]
         self.acked = offset
         if self.is_durable:
             self.promised = offset
 
     def withdrawn(self, offset: int) -> None:
-        """It was refused, or its transaction aborted."""
+        """Record that a commit was refused or its transaction aborted."""
         if offset in self.later:
             self.later.remove(offset)
             self.history.remove(offset)
 
     def check(self, found: int, *, all_kept: bool, what: str) -> None:
-        """Check what a group is told after a restart, and go on from there."""
+        """Check the offset that the group gets after a restart, and continue from it."""
         if all_kept or (self.is_durable and self.promised == self.acked):
             allowed = {self.acked, *self.later}
         else:
-            # Offsets ascend, so what lies before the last promise in history is older.
+            # Offsets ascend, so entries before the last guaranteed one are older.
             allowed = {offset for offset in self.history if offset >= self.promised}
         expect(found in allowed, f"{what} is {found}, allowed are {sorted(allowed)}")
         self.acked = found

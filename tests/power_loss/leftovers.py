@@ -1,4 +1,4 @@
-"""What may lie in a log directory once everything is quiet: nothing that nobody needs."""
+"""Checks that an idle broker's log directory holds no unneeded files."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def check_leftovers(disk: MemoryDisk, logs: Any) -> None:
     open_logs = {log.name: log for log in logs.logs.values()}
     for name in disk.list_dir(ROOT):
         path = f"{ROOT}/{name}"
-        # What was on its way when the power went is overwritten the next time: one file at most.
+        # A temporary file left by a power loss is overwritten by the next write, so there is at most one.
         if not disk.is_dir(path):
             expect(name.removesuffix(".tmp") in _ROOT_FILES | {".kafka_cleanshutdown"}, f"{path} is left")
         elif name == "__cluster_metadata-0" or name.endswith("-stray"):

@@ -1,13 +1,12 @@
-"""A machine that loses power, and a broker on it that needs no sockets.
+"""A simulated machine that loses power, running a broker without sockets.
 
-The broker is `server.Broker` as it is, with its handlers, coordinators, chores and its clean stop; only the
-event loop and the helper thread are replaced by ones that the simulation steps. Frames go in at the
-dispatcher and come out at a connection, as bytes. What the helper thread does is put off and done
-at a seeded moment, and within it the loop goes on between any two operations on the disk, as it does while
-a real thread waits for a sync.
+The broker is the real `server.Broker`, with its handlers, coordinators, periodic tasks and clean shutdown;
+only the event loop and the worker threads are replaced by ones that the simulation steps. Frames enter at the
+dispatcher and leave at a connection, as bytes. Worker jobs run at a seeded later moment, and the event loop
+may run between any two of their disk operations, as it does while a real thread waits for a sync.
 
-Power goes before the n-th operation that changes the disk. PowerLossError is no Exception, so that nobody
-can catch it and live on.
+The power fails before the n-th operation that changes the disk. PowerLossError is not an Exception, so that
+no handler can catch it and continue.
 """
 
 from __future__ import annotations
@@ -44,11 +43,11 @@ _TURNS_MAX = 10_000
 
 
 class PowerLossError(BaseException):
-    """The machine is without power: nothing that ran goes on."""
+    """The machine lost power: all running code stops."""
 
 
 class SimulatedLoop:
-    """Stands where the reactor is: calls, timers and the ends of turns, and no connections of its own."""
+    """A fake reactor with callbacks, timers and end-of-iteration hooks, but no connections."""
 
     def __init__(self, *, timers: Any, clock: Any, limits: Any = None, on_slice_error: Any = None) -> None:
         self._timers = timers
@@ -65,13 +64,13 @@ class SimulatedLoop:
         return SimpleNamespace(port=9092, traffic=SimpleNamespace(tls=None), handler=handler)
 
     def limit_connections(self, limits: Any) -> None:
-        """There are none."""
+        """Do nothing: the simulated loop has no connections."""
 
     def limit_listener(self, listener: Any, max_connections: int, creation_rate: int = 0) -> None:
         """There is none."""
 
     def call_soon(self, callback: Callable[[], object]) -> None:
-        """Call in the next turn."""
+        """Call in the next iteration."""
         self._calls.append(callback)
 
     call_soon_threadsafe = call_soon
@@ -81,11 +80,11 @@ class SimulatedLoop:
         return self._timers.add(self._clock.monotonic_ms() + delay_ms, callback)
 
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
-        """Call when this turn's requests are handled."""
+        """Call after this iteration's requests are handled."""
         self._at_turn_end.append(callback)
 
     def add_stopping_hook(self, callback: Callable[[], object]) -> None:
-        """Call when a stop begins."""
+        """Call when shutdown begins."""
         self._stopping_hooks.append(callback)
 
     def close(self) -> None:
@@ -93,7 +92,7 @@ class SimulatedLoop:
 
     @property
     def is_idle(self) -> bool:
-        """Whether a turn would do nothing before time passes."""
+        """Whether an iteration would do nothing until time advances."""
         return not self._calls and not self._at_turn_end
 
     def run_turn(self) -> None:
@@ -109,14 +108,14 @@ class SimulatedLoop:
             call()
 
     def begin_stopping(self) -> None:
-        """As the reactor does when it is told to stop."""
+        """Run the shutdown hooks, as the reactor does."""
         self.is_stopping = True
         for hook in self._stopping_hooks:
             hook()
 
 
 class SimulatedThreads:
-    """Stands where a helper thread is, or a pool of them: does what it was given when it is told to.
+    """A fake worker thread or pool that runs its jobs when the simulation steps it.
 
     Args:
         deliver: brings a call to the loop.
@@ -136,11 +135,11 @@ class SimulatedThreads:
         return len(self._queue)
 
     def run(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
-        """Take work."""
+        """Queue a job."""
         self._queue.append((work, done))
 
     def step(self) -> None:
-        """Do some work; what follows it is brought to the loop."""
+        """Run one job and deliver its completion callback to the loop."""
         machine = self._machine
         number = 0 if self._is_ordered else machine.random.randrange(len(self._queue))
         work, done = self._queue.pop(number)
@@ -155,7 +154,7 @@ class SimulatedThreads:
         self._deliver(partial(done, error))
 
     def close(self, *, wait: bool = True, drain: bool = False) -> None:
-        """One thread finishes what it was given; of several only what was begun is done."""
+        """Stop the workers: a single thread drains its queue, a pool finishes only jobs that had begun."""
         while self._queue:
             if drain or self._machine.random.randrange(2):
                 self.step()
@@ -164,7 +163,7 @@ class SimulatedThreads:
 
 
 class SimulatedConnection(SocketlessConnection):
-    """A client's connection; an answer goes to whoever asked.
+    """A client connection that passes each response to its request's callback.
 
     Attributes:
         closed: why the broker closed it.
@@ -196,7 +195,7 @@ class SimulatedConnection(SocketlessConnection):
         """Report no reason to copy file slices."""
 
     def respond(self, parts: list[Any], when_sent: Callable[[], None]) -> None:
-        """Decode an answer, hand it on."""
+        """Decode a response and pass it to the callback."""
         raw = b""
         for part in parts:
             if isinstance(part, FileSlice):
@@ -216,7 +215,7 @@ class SimulatedConnection(SocketlessConnection):
         self._answered(None)
 
     def close(self, reason: str) -> None:
-        """Remember why; whoever waits for an answer gets none."""
+        """Record the reason; a pending request gets None as its response."""
         self.closed = reason
         if self.requests_in_flight:
             self.requests_in_flight = 0
@@ -225,7 +224,7 @@ class SimulatedConnection(SocketlessConnection):
 
 @contextmanager
 def simulated_parts(machine: Machine) -> Iterator[None]:
-    """Put the simulation's loop and threads where a broker's modules find the real ones."""
+    """Patch the simulated loop and threads into the broker's modules."""
     threads = partial(SimulatedThreads, machine)
 
     def pool(deliver: Any, name: str = "", **_: Any) -> SimulatedThreads:
@@ -301,11 +300,11 @@ class SimulatedBroker(Broker):
 
     @property
     def dispatcher(self) -> Any:
-        """Where frames go in."""
+        """The dispatcher, which receives request frames."""
         return self._dispatcher
 
     def settle(self) -> None:
-        """Let everything happen that needs no time."""
+        """Run the loop and the workers until they are idle, without advancing time."""
         for _ in range(_TURNS_MAX):
             if self._machine.step_threads():
                 continue
@@ -316,19 +315,19 @@ class SimulatedBroker(Broker):
         raise AssertionError("the broker never comes to rest")
 
     def stop_cleanly(self) -> bool:
-        """What SIGTERM does, with requests in hand answered first; return whether all was flushed."""
+        """Shut down as on SIGTERM, completing requests in flight; return whether everything was flushed."""
         self.loop.begin_stopping()
         self.settle()
         return self._shut_down()
 
     def stop_at_once(self) -> bool:
-        """The same before the loop has made its first turn."""
+        """Shut down before the loop's first iteration."""
         self.loop.begin_stopping()
         return self._shut_down()
 
 
 class Machine:
-    """Disk, clock and entropy of one machine, and the moment at which its power goes.
+    """The disk, clock and entropy of one machine, and the operation at which it loses power.
 
     Attributes:
         operations: that changed the disk, so far.
@@ -380,18 +379,18 @@ class Machine:
                 self.is_off_loop = True
 
     def step_threads(self) -> bool:
-        """Let one of the helper threads do some work; False when none has any."""
+        """Run one job of a random worker; return False if none has any."""
         busy = [threads for threads in self.threads if threads]
         if busy:
             self.random.choice(busy).step()
         return bool(busy)
 
     def lose_power(self, *, keep_all: bool) -> None:
-        """Nothing runs any more, and the disk keeps what it keeps; with `keep_all` only the process dies."""
+        """Stop the broker and drop unsynced data at random; with `keep_all`, only the process dies."""
         self.crash_at = NEVER
         self.kill(keep_all=keep_all)
 
     def kill(self, *, keep_all: bool = True) -> None:
-        """As `lose_power`, but the power may still go when it was about to."""
+        """Like `lose_power`, but a scheduled power loss stays scheduled."""
         self.broker = None
         self.disk.crash(self.random, keep_all=keep_all)

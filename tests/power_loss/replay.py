@@ -20,7 +20,7 @@ STORY_LINES = 60
 
 
 class FaultLines(logging.Handler):
-    """Keeps the errors that the broker logs: on a disk that works there is no reason for one."""
+    """Collects the errors that the broker logs: with a working disk there should be none."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)

@@ -1,9 +1,9 @@
-"""Power loss under a whole broker: what was promised is there, what is there is right.
+"""Power loss under a whole broker: guaranteed data survives, and all surviving data is correct.
 
 Each seed runs producers of all kinds, consumers, groups, transactions and an administrator against the broker
-as the server wires it, on a disk that keeps, drops, tears and reorders what was not synced. The power goes
-between any two operations on the disk, those of a start and of a stop included; in a quarter of the crashes
-only the process dies. After each, `check.py` compares what is there with what clients were told.
+as the server wires it, on a disk that keeps, drops, tears and reorders unsynced writes. The power fails
+between any two disk operations, including those of startup and shutdown; in a quarter of the crashes only the
+process dies. After each, `check.py` compares the broker's state with what clients were guaranteed.
 """
 
 import pytest
@@ -23,11 +23,11 @@ QUICKLY_NOTICED = (
     "producer_ids_are_not_reserved",
     "replaced_files_are_not_synced",
 )
-"""Those that one of the first seeds finds; the others take up to a minute."""
+"""Mutations that one of the first seeds detects; the others take up to a minute."""
 
 
 @pytest.mark.parametrize("seed", range(CI_SEEDS))
-def test_after_power_loss_the_broker_has_what_it_promised(seed: int) -> None:
+def test_after_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
     run_seed(seed)
 
 
@@ -40,7 +40,7 @@ def test_after_power_loss_the_broker_has_what_it_promised(seed: int) -> None:
         for name in RULES
     ],
 )
-def test_a_broken_rule_is_noticed(rule: str) -> None:
+def test_a_durability_mutation_is_detected(rule: str) -> None:
     with broken(RULES[rule]), pytest.raises(AssertionError, match="replay:"):
         run_until_noticed()
 

@@ -1,7 +1,7 @@
-"""Topics as their administrator knows them, and the administrator: creates, deletes, grows, alters, cuts.
+"""The administrator's view of topics, and the administrator: it creates, deletes, grows, alters and trims.
 
-What was acknowledged must be there after any crash, since metadata are synced before they are answered; of
-what was asked and not answered either may be found.
+An acknowledged change must survive any crash, since metadata is synced before the response. An unacknowledged
+one may or may not have taken effect.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class TopicHistory:
         )
 
     def is_there(self, topic_id: bytes) -> None:
-        """It exists under that id."""
+        """Record that the topic exists with this id."""
         self.state, self.topic_id = "there", topic_id
         self.follow()
 
@@ -121,7 +121,7 @@ class TopicHistory:
 
 
 class Administrator(Client):
-    """Changes what there is."""
+    """A client that changes topics."""
 
     def action(self) -> Action:
         choice = self.random.randrange(10)
@@ -143,7 +143,7 @@ class Administrator(Client):
             yield from self._delete_records()
 
     def find_coordinators(self) -> Action:
-        """Ask where a group and a transactional id are coordinated, which makes their topics."""
+        """Send FindCoordinator for a group and a transactional id, which creates their internal topics."""
         for kind in (_GROUP, _TRANSACTION):
             answer = yield Ask(m.FindCoordinatorRequest(key_type=kind, coordinator_keys=["any"]), 4)
             if answer is None:

@@ -1,8 +1,8 @@
-"""The world of the simulation: one machine, one broker, its clients, and crashes.
+"""The simulation: one machine, one broker, its clients, and crashes.
 
-A seed decides the configuration, what every client does, how the helper thread's work and the loop's turns
-lie in time, where the power goes and what the disk keeps. Between crashes the clients check what they are
-told; after each crash `check.py` compares what is there with what was promised, and the load goes on.
+A seed decides the configuration, every client's actions, the interleaving of worker jobs and event loop
+iterations, when the power fails and what the disk keeps. Between crashes the clients check their responses;
+after each crash `check.py` compares the broker's state with what was guaranteed, and the load continues.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from tests.power_loss.topics import Administrator, TopicHistory
 STEPS_MAX = 70
 CRASHES = 4
 STOP_AGAIN_EVERY = 12
-"""Starts that are stopped at once, one in so many: a clean stop syncs what other rules are tried by."""
+"""One in this many startups is shut down at once; more would sync data that other checks need unsynced."""
 
 OFFSETS_TOPIC = "plain"
 
@@ -57,7 +57,7 @@ class World:
     def __init__(self, seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES) -> None:
         self.seed = seed
         self.random = random.Random(seed)
-        self._stops = random.Random(f"stops {seed}")  # of its own, so that other seeds stay what they are
+        self._stops = random.Random(f"stops {seed}")  # separate, so other seeds are unaffected
         self.machine = Machine(self.random)
         self.internal_durable = self.random.randrange(2) == 0
         self.settings = self._make_settings()
@@ -108,10 +108,10 @@ class World:
             overrides["log.flush.interval.messages"] = "1"
         return load_settings(overrides=[f"{key}={value}" for key, value in overrides.items()])
 
-    # What clients ask --------------------------------------------------------------------------------
+    # Used by the clients -----------------------------------------------------------------------------
 
     def any_partition(self, *, compacted: bool = True) -> PartitionHistory | None:
-        """Return a partition of a topic that is there."""
+        """Return a partition of an existing topic."""
         there = [
             history
             for topic in self.topics
@@ -138,7 +138,7 @@ class World:
         return self.machine.broker
 
     def run(self) -> None:
-        """Live through all crashes, stop cleanly, start once more, and check all there is at the end."""
+        """Run through all crashes, shut down cleanly, restart, and run the final checks."""
         with simulated_parts(self.machine):
             self._run()
 
@@ -162,7 +162,7 @@ class World:
         self.checker.check_at_the_end()
 
     def _crash_point(self, *, is_first: bool) -> int:
-        """Draw the operation before which the power goes; some crashes hit the start itself."""
+        """Choose the operation before which the power fails; some crashes hit startup itself."""
         span = self.random.choice((60, 400, 1500) if not is_first else (300, 1500))
         return self.machine.operations + 1 + self.random.randrange(span)
 
@@ -183,7 +183,7 @@ class World:
         self.checker.check_settled()
 
     def _start_again(self, found: dict[str, Any]) -> None:
-        """Kill it at once and start anew: recovery must come to the same."""
+        """Kill the broker immediately and restart it: recovery must give the same result."""
         self.tell("killed and started again")
         self.machine.kill()
         self.checker.before_start()
@@ -197,7 +197,7 @@ class World:
         )
 
     def _stop_again(self) -> None:
-        """Stop it at once and start anew: what this start had to do is done by the next one."""
+        """Shut down immediately and restart: the next startup must finish this one's work."""
         self.tell("stopped at once and started again")
         expect(self.broker.stop_at_once(), "the stop was not clean")
         self.checker.before_start()
@@ -213,7 +213,7 @@ class World:
         self.tell("stopped")
 
     def _crash(self, *, stopped: bool) -> None:
-        """Take stock, lose power, break all connections."""
+        """Record the logs' contents, lose power, and break all connections."""
         self._break_connections()
         keep_all = not stopped and not self.random.randrange(4)
         self.tell(f"crash{' of the process only' if keep_all else ''}{' after the stop' if stopped else ''}")
@@ -237,7 +237,7 @@ class World:
                 self._deliver()
 
     def _step(self) -> None:
-        """One thing happens: somebody acts, an answer arrives, the helper thread or the loop goes on."""
+        """Run one random event: a client action, a response, a worker job or an event loop iteration."""
         choice = self.random.randrange(12)
         if choice < 7:
             self._act_somebody()
@@ -250,7 +250,7 @@ class World:
             self._deliver()
 
     def _preempted(self) -> None:
-        """The helper thread waits for the disk: the loop goes on."""
+        """Let the event loop run while a worker waits for the disk."""
         if self.random.randrange(4):
             return
         self.machine.preempt = None
@@ -288,7 +288,8 @@ class World:
         connection = client.connection
 
         def answered(response: Any) -> None:
-            # In the moment of the answer it counts as told, even if the power goes before it is heard.
+            # A response counts as given when it is sent, even if the power fails before the client receives
+            # it.
             self._answers.append(lambda: self._resume(client, action, response))
 
         self.tell(f"{client.name} asks {type(asked.request).__name__}")
@@ -297,12 +298,12 @@ class World:
         )
 
     def _deliver(self) -> None:
-        """Let clients hear their answers, and ask on."""
+        """Deliver responses to the clients, which then send their next requests."""
         for _ in range(len(self._answers)):
             self._answers.popleft()()
 
     def _break_connections(self) -> None:
-        """Answers that left before the power went are heard; what clients ask then, nobody gets."""
+        """Deliver responses sent before the power loss, and drop the requests that follow them."""
         self._is_dead = True
         self._deliver()
         for client, action in list(self._under_way.items()):
