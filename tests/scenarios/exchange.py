@@ -1,4 +1,4 @@
-"""What was asked and answered, as the frames that went over the wire."""
+"""Requests and responses, as the frames that went over the wire."""
 
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -13,7 +13,7 @@ from tests.support.asker import CLOSED
 
 
 class Exchange(NamedTuple):
-    """A request and its answer.
+    """A request and its response.
 
     Args:
         asked: what a person calls it.
@@ -30,7 +30,7 @@ class Exchange(NamedTuple):
 
 
 class Told(NamedTuple):
-    """All that one broker was asked and answered in one situation.
+    """All of one broker's exchanges in one scenario.
 
     Args:
         known: value that is this broker's own -> the name under which it is compared.
@@ -55,7 +55,7 @@ def _recoded(rows: Sequence[Any], code: Callable[[Any], Any]) -> list[Exchange]:
 
 
 def decoded_request(exchange: Exchange) -> m.Message:
-    """Return what was asked, decoded to the frame's last byte."""
+    """Return the request, decoded to the frame's last byte."""
     header = decode_request_header(memoryview(exchange.request))
     message, end = m.BY_KEY[exchange.key].request.decode_from(
         exchange.request, exchange.version, header.body_offset

@@ -1,6 +1,6 @@
-"""Which differences between Apache Kafka's answers to the administration script and ours are right, and why.
+"""The allowed differences between Apache Kafka's responses to the admin script and ours, with reasons.
 
-A rule that no difference needs any more is itself an error, so the list stays what it says.
+A rule that no difference needs is an error, which keeps the list accurate.
 """
 
 from __future__ import annotations
@@ -70,4 +70,4 @@ UNORDERED: Final = frozenset(
         "topics[].configs",
     )
 )
-"""Lists that Apache Kafka answers in the order of a hash table."""
+"""Lists that Apache Kafka returns in hash table order."""

@@ -1,4 +1,4 @@
-"""One step of the administration script, and what the answers before it have told."""
+"""One step of the admin script, and the values learned from earlier responses."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ NODE_ID = 1
 
 @dataclass(slots=True)
 class Known:
-    """What only the broker can tell: the ids of its topics, its log directory."""
+    """Values that come from the broker: its topic ids and its log directory."""
 
     topic_ids: dict[str, bytes] = field(default_factory=dict)
     log_dir: str = ""

@@ -1,8 +1,8 @@
-"""Administration as a script: some two hundred requests, errors among them, for any broker that speaks Kafka.
+"""The admin script: some two hundred requests, including invalid ones, for any Kafka-compatible broker.
 
-The same steps are asked of Apache Kafka and of Barnabas; what a request depends on and no script can know
-(topic ids, directories) is taken from the answers before it. Steps build on each other, so a broker that does
-something else than it says is found by the steps that follow.
+The same steps are sent to Apache Kafka and to Barnabas; broker-specific values (topic ids, directories) are
+taken from earlier responses. Steps build on each other, so later steps detect a broker whose state does not
+match its responses.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ SHARED_OVERRIDES: Final = {
     "unstable.api.versions.enable": "false",
     "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
 }
-"""What both brokers are told, so that DescribeConfigs can be compared whole."""
+"""Settings for both brokers, so that whole DescribeConfigs responses can be compared."""
 
 OUR_OVERRIDES: Final = {
     **SHARED_OVERRIDES,
-    # The records are years old, and ours is quick enough to have them before its first look for what expired.
+    # The records are years old, and Barnabas is fast enough to have them before its first retention check.
     "log.initial.task.delay.ms": "600000",
     "controller.quorum.bootstrap.servers": "127.0.0.1:19093",
     "advertised.listeners": "PLAINTEXT://127.0.0.1:19092",

@@ -1,1 +1,1 @@
-"""The same requests asked of Barnabas and of Apache Kafka, and their answers side by side."""
+"""The same core API requests sent to Barnabas and to Apache Kafka, and their responses compared."""

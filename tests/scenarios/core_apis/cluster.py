@@ -9,7 +9,7 @@ from tests.support.asker import UNKNOWN_ID, Asker
 NODE_ID = 1
 LONGEST = 249
 SERVED = frozenset((0, 1, 2, 3, 10, 18, 19, 20, 21, 22, 23, 60))
-"""The APIs compared here; ApiVersions of either broker may tell of more."""
+"""The APIs compared here; either broker's ApiVersions may list more."""
 
 
 ODD_PLACES: tuple[tuple[str, list[tuple[int, list[int]]]], ...] = (
@@ -236,7 +236,7 @@ def producer_ids(asker: Asker) -> None:
                 request.producer_id, request.producer_epoch = producer_id, epoch
             answer = asker.exchange(version, request)
             if isinstance(answer, m.InitProducerIdResponse) and answer.producer_id >= 0:
-                answer.producer_id = 1  # which one is nobody's business, only that there is one
+                answer.producer_id = 1  # only the presence of an id is compared
             situation = f"{transactional_id!r} {timeout_ms} {producer_id} {epoch}"
             asker.keep(f"InitProducerId v{version} {situation}", answer)
 

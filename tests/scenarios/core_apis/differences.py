@@ -1,4 +1,4 @@
-"""Where the answers of Barnabas and Apache Kafka 4.4 differ and may: every entry has its reason."""
+"""The allowed differences between Barnabas and Apache Kafka 4.4, each with its reason."""
 
 from functools import partial
 

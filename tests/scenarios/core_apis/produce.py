@@ -1,4 +1,4 @@
-"""Produce, right and wrong; each version has a topic of its own so that one difference stays one."""
+"""Valid and invalid Produce requests; each version has its own topic, so a difference does not spread."""
 
 # ruff: noqa: B023 - the short ways to ask are used up within their turn of the loop
 
@@ -21,7 +21,7 @@ INT32_MAX = 2**31 - 1
 
 
 def records_right_and_wrong(asker: Asker) -> None:
-    """What a partition takes and what it refuses; read back at the end."""
+    """Records that a partition accepts and refuses; read back at the end."""
     for version in versions(0):
         name = f"produce-{version}"
         topic_id = asker.make_topic(name, 2)
@@ -97,7 +97,7 @@ def records_right_and_wrong(asker: Asker) -> None:
 
 
 def acks_0(asker: Asker) -> None:
-    """No answer, and a closed connection after an error."""
+    """No response, and a closed connection after an error."""
     for version in versions(0):
         name = f"acks-0-{version}"
         topic_id = asker.make_topic(name)
@@ -164,7 +164,7 @@ def sequences(asker: Asker) -> None:
 
 
 def topic_configs(asker: Asker) -> None:
-    """Topics that ask more of records than others."""
+    """Topics whose configs put extra requirements on records."""
     compacted = asker.make_topic("compacted", cleanup_policy="compact")
     appended = asker.make_topic("append-time", message_timestamp_type="LogAppendTime")
     bounded = asker.make_topic(
@@ -209,7 +209,7 @@ def _no_records() -> bytes:
 
 
 def refused_by_one(asker: Asker) -> None:
-    """What the two brokers do not agree on, each in a partition of its own."""
+    """Cases on which the two brokers differ, each in its own partition."""
     for version in (3, 8, 13):
         name = f"disagreed-{version}"
         topic_id = asker.make_topic(name, 2)

@@ -1,4 +1,4 @@
-"""Short ways to say the requests and the batches, right and wrong, that the situations are made of."""
+"""Builders for the valid and invalid requests and batches that the scenarios use."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -24,7 +24,7 @@ def batch(values: Iterable[bytes | None] = (b"a", b"bb", b"ccc"), **fields: Any)
 
 
 def sealed(data: bytes, **fields: int) -> bytes:
-    """The batch with header fields changed and its checksum right again."""
+    """The batch with changed header fields and a recomputed checksum."""
     header = BatchHeader._make(HEADER.unpack_from(data))._replace(**fields)
     rest = data[HEADER.size :]
     head = HEADER.pack(*header)
@@ -70,7 +70,7 @@ def part(
 def fetch(
     version: int, *topics: tuple[str, bytes, list[m.FetchRequestFetchPartition]], **fields: int
 ) -> m.FetchRequest:
-    """A fetch; it waits for nothing unless told so, and has no session."""
+    """A fetch, by default without a wait or a session."""
     asked = []
     for name, topic_id, parts in topics:
         topic = m.FetchRequestFetchTopic(partitions=parts)

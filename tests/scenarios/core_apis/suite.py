@@ -16,12 +16,12 @@ SITUATIONS: dict[str, Callable[[Asker], None]] = {
 
 
 def play(port: int, name: str) -> dict[str, Plain]:
-    """Return the answers by what was asked."""
+    """Return the responses by request label."""
     with closing(Asker(port)) as asker:
         SITUATIONS[name](asker)
     answers: dict[str, Plain] = {}
     for number, (situation, answer) in enumerate(asker.answers):
-        # What is asked before and after something else bears one name.
+        # A request that is repeated later has the same label, so it is numbered.
         answers[situation if situation not in answers else f"{situation} ({number})"] = answer
     return answers
 

@@ -1,1 +1,1 @@
-"""Fetch, asked in every way of Barnabas and of Apache Kafka over the same logs."""
+"""Fetch scenarios, run against Barnabas and Apache Kafka over the same logs."""

@@ -1,4 +1,4 @@
-"""Where Barnabas and Apache Kafka 4.4 answer a Fetch differently and may: every entry has its reason."""
+"""The allowed differences in Fetch responses between Barnabas and Apache Kafka 4.4, each with its reason."""
 
 from functools import partial
 

@@ -1,4 +1,4 @@
-"""The logs that both brokers serve: written by Apache Kafka itself, then started on by either.
+"""The logs that both brokers serve: written by Apache Kafka, then opened by either.
 
 Transactions, several leader epochs, compaction and a moved log start are only there when a broker that has
 all of them wrote the directory. Writing it anew in each broker was rejected: what Barnabas cannot write yet
@@ -35,7 +35,7 @@ ARCHIVE = Path(__file__).parents[2] / "golden" / "fetch_logs.tar.gz"
 
 NODE_ID = 1
 NOW_EPOCH = 6
-"""Leader epoch of every partition of the first start once a broker has started on the logs."""
+"""The leader epoch of every partition from the first startup, once a broker has started on the logs."""
 HOUR_MS = 3_600_000
 FOREVER = str(2**63 - 1)
 KEEP = {"retention_ms": "-1", "segment_ms": FOREVER}
@@ -45,7 +45,7 @@ WRITER_OVERRIDES = {
     "log.cleaner.backoff.ms": "200",
     "transaction.partition.verification.enable": "false",
 }
-"""Markers are written here without a coordinator, whose timer would end what is to stay open."""
+"""Markers are written without a coordinator, whose timeout would abort transactions meant to stay open."""
 
 
 def write_logs(directory: Path, archive: Path = ARCHIVE) -> None:
@@ -65,7 +65,7 @@ def write_logs(directory: Path, archive: Path = ARCHIVE) -> None:
 
 
 def unpack_logs(directory: Path, archive: Path = ARCHIVE) -> Path:
-    """Return a data directory of one's own that holds the logs."""
+    """Extract the logs into a private data directory and return it."""
     with tarfile.open(archive) as tar:
         tar.extractall(directory, filter="data")
     return directory / "data"

@@ -1,4 +1,4 @@
-"""One request each, in the versions that can say it: offsets, limits, isolation, order, odd values.
+"""Single requests, in the versions that support them: offsets, limits, isolation, order, odd values.
 
 A line is a situation. Sizes: the first batch of plain-0 has 82 bytes, each record there 16 or 17 more.
 """
@@ -19,7 +19,7 @@ TELLING_VERSIONS = (4, 7, 11, 12, 13, 18)
 
 
 def once(*parts: Part, since: int = 4, until: int = 18, **fields: Any) -> Situation:
-    """The same request in the telling versions from `since` to `until`, and in these two."""
+    """The same request in `since`, `until` and the TELLING_VERSIONS between them."""
     versions = sorted({since, until, *(v for v in TELLING_VERSIONS if since <= v <= until)})
 
     def ask(talk: Talk) -> None:

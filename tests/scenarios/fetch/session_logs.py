@@ -148,7 +148,7 @@ def the_old_id_is_forgotten(talk: Talk, version: int) -> None:
 
 @_situations.in_all
 def old_epochs_after_records(talk: Talk, version: int) -> None:
-    """A client that lost an answer asks again with the epoch before."""
+    """A client that lost a response retries with the previous epoch."""
     talk.open(version, p("plain", 0, 15), p("plain", 1))
     talk.more(version, p("plain", 0, 21))
     talk.fetch(version, p("plain", 0, 21), session_id=talk.session_id, session_epoch=1)

@@ -1,4 +1,4 @@
-"""Partitions of a fetch session: added, changed, forgotten; which are answered, and in which order."""
+"""Partitions of a fetch session: added, changed, forgotten; which are returned, and in which order."""
 
 from tests.scenarios.fetch.logs import NOW_EPOCH
 from tests.scenarios.fetch.reading import COMMITTED
@@ -127,7 +127,7 @@ def forgotten_with_a_wrong_epoch(talk: Talk, version: int) -> None:
     talk.more(version)
 
 
-# Which partitions are answered, in which order ---------------------------------------------------
+# Which partitions are returned, in which order ---------------------------------------------------
 
 
 @_situations.in_all

@@ -1,4 +1,4 @@
-"""The versions in which situations with sessions are played.
+"""The Fetch versions in which session scenarios are played.
 
 They are four: the first with sessions, the last with names, the first with ids and the last.
 """
@@ -14,7 +14,7 @@ InVersion = Callable[[Talk, int], None]
 
 
 class SessionSituations:
-    """Collects functions as situations; the function's name says which."""
+    """Collects functions as scenarios, named after the function."""
 
     def __init__(self) -> None:
         self.by_name: dict[str, Situation] = {}

@@ -1,4 +1,4 @@
-"""Fetch sessions: opened, continued, closed, and asked for wrongly."""
+"""Fetch sessions: opened, continued, closed, and requested with wrong ids or epochs."""
 
 from tests.scenarios.fetch.reading import COMMITTED, IDS_FROM, INT32_MAX
 from tests.scenarios.fetch.session_versions import SessionSituations

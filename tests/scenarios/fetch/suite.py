@@ -32,10 +32,10 @@ SITUATIONS: dict[str, Situation] = (
 )
 
 WAITING_AT_ONCE_MAX = 4
-"""Few enough for those that are answered at once to be so on a busy machine."""
+"""Few enough that immediate responses are still immediate on a busy machine."""
 
 SMALL_SESSION_ID = 1000
-"""Session ids below are the situations' own invention; those that brokers draw are never that small."""
+"""Session ids below this are made up by the scenarios; brokers' random ids are never that small."""
 
 
 def play(port: int, name: str) -> Any:

@@ -1,7 +1,7 @@
-"""One situation: a conversation with a broker, of which every Fetch and its answer are kept as frames.
+"""One fetch scenario's connection to a broker, which records every Fetch and its response as frames.
 
-Requests name topics and sessions; their ids are the broker's own, so a session id in a request is always one
-that the same broker gave before. What is to be compared is made of the frames afterwards (recorded.py).
+Topic and session ids are broker-specific, so a request only uses a session id that the same broker returned
+before. The data to compare is derived from the frames afterwards.
 """
 
 import contextlib
@@ -38,7 +38,7 @@ def p(
     topic: str, partition: int, offset: int = 0, max_bytes: int = 1 << 20, *, epoch: int = -1, last: int = -1,
     **fields: Any,
 ) -> Part:  # fmt: skip
-    """Ask for a partition.
+    """Build one partition of a fetch request.
 
     Args:
         epoch: the leader's as the client knows it; -1 none.
@@ -57,12 +57,12 @@ def p(
 
 
 def all_of(topic: str, partitions: Iterable[int], offset: int = 0, max_bytes: int = 1 << 20) -> list[Part]:
-    """Ask for several partitions of a topic from one offset."""
+    """Build several partitions of a topic, all from one offset."""
     return [p(topic, partition, offset, max_bytes) for partition in partitions]
 
 
 class Talk(Asker):
-    """A connection to one broker, and what was said on it.
+    """A connection to one broker, and its recorded exchanges.
 
     Attributes:
         exchanges: all that is compared, in order.
@@ -93,7 +93,7 @@ class Talk(Asker):
         """Compare an id under another name than its topic's, which has a new id by now."""
         self.known[f"topic_id:{topic_id.hex()}"] = name
 
-    # Asking --------------------------------------------------------------------------------------
+    # Requests ------------------------------------------------------------------------------------
 
     def request(self, version: int, parts: Iterable[Part], **fields: Any) -> m.FetchRequest:
         """Make a request without a session; partitions of one topic in a row are one topic of it.
@@ -150,7 +150,7 @@ class Talk(Asker):
         timed: bool = False,
         meanwhile: Callable[["Talk"], None] | None = None,
     ) -> m.FetchResponse | None:
-        """Ask and keep the exchange; None when the broker closed the connection.
+        """Send a request and record the exchange; None if the broker closed the connection.
 
         Args:
             timed: keep, too, whether the broker waited about as long as it was allowed to.
@@ -170,7 +170,7 @@ class Talk(Asker):
             Exchange(f"{number} {asked}".strip(), ApiKey.FETCH, version, self.sent, self.received, waited)
         )
         assert answer is None or isinstance(answer, m.FetchResponse)
-        # What is only said back, as with some errors, was not drawn by the broker.
+        # An id that is only echoed, as with some errors, was not allocated by the broker.
         if answer is not None and answer.session_id not in (0, request.session_id):
             sessions = sum(name.startswith("session_id:") for name in self.known)
             self.known.setdefault(f"session_id:{answer.session_id}", f"session {sessions + 1}")
@@ -202,7 +202,7 @@ class Talk(Asker):
     # Sessions ------------------------------------------------------------------------------------
 
     def open(self, version: int, *parts: Part, **fields: Any) -> None:
-        """Fetch all of it and get a session."""
+        """Send a full fetch that opens a session."""
         answer = self.send(version, self.request(version, parts, **{"session_epoch": 0} | fields), "opens")
         assert answer is not None
         self.session_id, self.next_epoch = answer.session_id, 1
@@ -226,10 +226,10 @@ class Talk(Asker):
         session = {"session_id": self.session_id, "session_epoch": -1}
         self.send(version, self.request(version, parts, **session), "closes")
 
-    # What changes the logs: topics of the situation's own --------------------------------------------
+    # Changing the logs of the scenario's own topics --------------------------------------------------
 
     def own_topic(self, name: str, partitions: int = 1, batches: int = 0, **configs: str) -> str:
-        """Make a topic that no other situation knows, with some batches of one record in each partition."""
+        """Create a topic private to this scenario, with some one-record batches in each partition."""
         self.make_topic(name, partitions, **OWN_TOPIC_CONFIGS | configs)
         for partition in range(partitions):
             for _ in range(batches):
@@ -252,7 +252,7 @@ class Talk(Asker):
         assert answer.topics[0].partitions[0].error_code == 0, answer
 
     def delete_topic(self, name: str) -> None:
-        """Delete a topic and return once the broker has forgotten it."""
+        """Delete a topic and wait until it is gone from the metadata."""
         answer = self.exchange(5, m.DeleteTopicsRequest(topic_names=[name], timeout_ms=10_000))
         assert isinstance(answer, m.DeleteTopicsResponse)
         assert answer.responses[0].error_code == 0, answer

@@ -1,7 +1,7 @@
-"""How long a broker waits for more to send, told coarsely: at once, or about as long as it may.
+"""How long a broker delays a fetch, classified coarsely: not at all, or for about its max wait.
 
-Only a handful really waits, which takes WAIT_MS each. All others are to be answered at once, or woken; they
-may wait for so long that no busy machine makes the one look like the other.
+Only a few scenarios really wait, for WAIT_MS each. All others must complete immediately or be woken; their
+max wait is so long that a busy machine cannot make one outcome look like the other.
 """
 
 from collections.abc import Callable

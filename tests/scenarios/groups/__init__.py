@@ -1,1 +1,1 @@
-"""Named conversations about groups, played against Barnabas and against Apache Kafka 4.4."""
+"""Named group scenarios, played against Barnabas and against Apache Kafka 4.4."""

@@ -1,8 +1,8 @@
-"""Conversations that a seed draws: members of both protocols that behave well, badly, and not at all.
+"""Seeded random scenarios: members of both protocols that behave well, badly, or go silent.
 
-Both brokers are asked the same at every turn, and what is asked next follows from what they answered, so the
-first difference ends a conversation. Consumers wish the assignor `range`, whose outcome leaves nothing open;
-where the other one decides freely two brokers may differ and be right.
+Both brokers get the same request at every step, and the next request depends on their responses, so the first
+difference ends a scenario. Consumers request the deterministic `range` assignor; with `uniform`, two correct
+brokers may differ.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ TOPICS = ("one", "three", "six")
 MEMBERS = ("a", "b", "c", "d")
 CLASSIC = ("x", "y")
 INSTANCES = {"c": "i", "d": "i"}
-"""Two members that are the same static one, as when a client is started anew."""
+"""Two members with the same instance id, as when a client is restarted."""
 
 REBALANCE_MS = 60_000
 SESSION_MS = 30_000
@@ -28,7 +28,7 @@ Owned = dict[str, list[int]]
 
 
 class Difference(NamedTuple):
-    """The turn at which two brokers parted."""
+    """The step at which the two brokers diverged."""
 
     asked: str
     theirs: Any
@@ -36,7 +36,7 @@ class Difference(NamedTuple):
 
 
 class Conversation:
-    """One group, asked about by turns.
+    """One group, driven step by step on both brokers.
 
     Args:
         brokers: Apache Kafka and Barnabas, in this order.
@@ -51,7 +51,7 @@ class Conversation:
         self._told: dict[str, Owned] = {}
 
     def run(self, turns: int) -> Difference | None:
-        """Take so many turns; return the first difference."""
+        """Run this many steps; return the first difference."""
         acts = [self._enter, self._beat, self._beat, self._beat, self._beat, self._change, self._leave]
         acts += [self._describe, self._commit, self._join, self._classic_turn, self._classic_turn]
         for _ in range(turns):
@@ -60,7 +60,7 @@ class Conversation:
                 return difference
         return self._describe()
 
-    # Asking
+    # Requests
 
     def _ask(self, version: int, *requests: m.Message) -> tuple[Any, Difference | None]:
         answers = [
@@ -118,7 +118,7 @@ class Conversation:
         return self._draw.sample(TOPICS, self._draw.randint(1, len(TOPICS)))
 
     def _beat(self) -> Difference | None:
-        """Go on: give up or take over at once what was told, or some of it, or say nothing of it."""
+        """Heartbeat, acknowledging all, part or none of the last assignment."""
         who = self._draw.choice(MEMBERS)
         epoch = self._epochs.get(who, 1)
         if self._draw.random() < 0.1:
@@ -179,7 +179,7 @@ class Conversation:
         ]
         return self._ask(10, *requests)[1]
 
-    # Members of the classic protocol. They come with an id of their own, since those of newcomers are drawn.
+    # Classic members. They bring their own ids, because the ids that brokers assign are random.
 
     def _join(self) -> Difference | None:
         who = self._draw.choice(CLASSIC)

@@ -14,7 +14,7 @@ FIND_STEPS = tuple(range(7))
 
 
 def describe(talk: Talk, *groups: str, operations: bool = False) -> None:
-    """DescribeGroups of the situation's group unless others are named."""
+    """DescribeGroups of the scenario's group unless others are named."""
     request = m.DescribeGroupsRequest(groups=list(groups) or [talk.group])
     if operations and talk.v(ApiKey.DESCRIBE_GROUPS) >= AUTHORIZED_FROM[ApiKey.DESCRIBE_GROUPS]:
         request.include_authorized_operations = True
@@ -32,7 +32,7 @@ def listed(talk: Talk, states: tuple[str, ...] = (), types: tuple[str, ...] = ()
 
 
 def delete(talk: Talk, *groups: str) -> None:
-    """DeleteGroups of the situation's group unless others are named."""
+    """DeleteGroups of the scenario's group unless others are named."""
     talk.ask("x", m.DeleteGroupsRequest(groups_names=list(groups) or [talk.group]))
 
 

@@ -1,4 +1,4 @@
-"""JoinGroup and SyncGroup: who is let in, who leads, by which protocol, and what is refused."""
+"""JoinGroup and SyncGroup: admission, leader and protocol selection, and errors."""
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey

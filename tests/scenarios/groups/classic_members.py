@@ -1,4 +1,4 @@
-"""Heartbeat and LeaveGroup, sessions that end, and what the others notice of it."""
+"""Heartbeat and LeaveGroup, session timeouts, and their effect on other members."""
 
 from barnabas.protocol import messages as m
 from tests.scenarios.groups.situations import ALL, Situations
@@ -114,7 +114,7 @@ def leaving_while_one_waits_itself(talk: Talk) -> None:
 
 
 def _member_of(talk: Talk, who: str) -> str:
-    """The id of a member that may not have been told it yet."""
+    """The id of a member that may not have received it yet."""
     if who not in talk.ids:
         known = set(talk.ids.values())
         found = talk.aside(m.DescribeGroupsRequest(groups=[talk.group]), 5).groups[0].members

@@ -87,7 +87,7 @@ def negative(talk: Talk) -> None:
 
 @situations.in_steps(LAST)
 def of_the_group_without_a_name(talk: Talk) -> None:
-    """One conversation over all versions: there is but one such group."""
+    """One scenario for all versions, since only one group has the empty id."""
     for step in ALL:
         talk.step = step
         talk.commit("a", NOBODY, {"six": {0: step}}, group_id="")

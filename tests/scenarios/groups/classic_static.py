@@ -1,4 +1,4 @@
-"""Static members (KIP-345): they come back without a rebalance, and their double is fenced."""
+"""Static members (KIP-345): they rejoin without a rebalance, and a duplicate instance is fenced."""
 
 from barnabas.protocol import messages as m
 from tests.scenarios.groups.situations import STATIC, Situations

@@ -1,4 +1,4 @@
-"""KIP-848: members that come, are reconciled and go, static ones, and what is refused."""
+"""KIP-848: joining, reconciliation, leaving, static members, and errors."""
 
 from collections.abc import Callable
 from typing import Any
@@ -175,7 +175,7 @@ def partitions_are_added(talk: Talk) -> None:
     answer = enter(talk, "a", topic)
     epochs = settle(talk, {"a": answer.member_epoch})
     talk.add_partitions(topic, 2)
-    # Which heartbeat brings it is chance, so that one is none of those that are compared.
+    # Which heartbeat gets the new epoch is random, so these are not compared.
     talk.until(lambda: _beat_aside(talk, "a", epochs["a"]) and _epoch(talk) > epochs["a"], "a new epoch")
     full(talk, "a", _epoch(talk), {topic: [0]}, topic)
     describe(talk)

@@ -1,4 +1,4 @@
-"""Members of KIP-848 groups: what they say, and the rounds it takes until nothing moves any more."""
+"""Helpers for KIP-848 members: their heartbeats, and the rounds needed until the group is stable."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ from barnabas.protocol import messages as m
 from tests.scenarios.groups.talk import Talk
 
 BOTH = (0, 1)
-"""Steps that differ to a consumer's heartbeat: in version 1 it draws its member id itself."""
+"""The steps with distinct heartbeat versions: in version 1 the member generates its own id."""
 
 REBALANCE_MS = 30_000
 ROUNDS_MAX = 8
@@ -15,7 +15,7 @@ Owned = dict[str, list[int]]
 
 
 def owned_of(talk: Talk, owned: Owned) -> list[m.ConsumerGroupHeartbeatRequestTopicPartitions]:
-    """Partitions as a heartbeat tells them."""
+    """Partitions in the form that a heartbeat reports them."""
     return [
         m.ConsumerGroupHeartbeatRequestTopicPartitions(
             topic_id=talk.topic_ids[name], partitions=list(numbers)
@@ -46,7 +46,7 @@ def beat_request(talk: Talk, who: str, epoch: int, **fields: Any) -> m.ConsumerG
 
 
 def beat(talk: Talk, who: str, epoch: int, **fields: Any) -> Any:
-    """Heartbeat and hear."""
+    """Send a heartbeat and return its response."""
     return talk.ask(who, beat_request(talk, who, epoch, **fields))
 
 
@@ -57,13 +57,13 @@ def enter(talk: Talk, who: str, *topics: str, **fields: Any) -> Any:
 
 
 def full(talk: Talk, who: str, epoch: int, owned: Owned, *topics: str, **fields: Any) -> Any:
-    """A heartbeat that tells everything."""
+    """A full heartbeat, with every field set."""
     told = {"topics": list(topics) or ["six"], "owned": owned, "rebalance_timeout_ms": REBALANCE_MS}
     return beat(talk, who, epoch, **told | fields)
 
 
 def assigned(talk: Talk, answer: Any) -> Owned | None:
-    """What an answer assigns, by topic name; None when it says nothing of it."""
+    """A response's assignment by topic name, or None if it has none."""
     if answer.assignment is None:
         return None
     names = {topic_id: name for name, topic_id in talk.topic_ids.items()}
@@ -73,7 +73,7 @@ def assigned(talk: Talk, answer: Any) -> Owned | None:
 
 
 def settle(talk: Talk, epochs: dict[str, int]) -> dict[str, int]:
-    """Let members beat in turn, taking over what they are assigned, until nothing new is said.
+    """Heartbeat in rounds, acknowledging each assignment, until nothing changes.
 
     Returns:
         Their epochs.
@@ -105,7 +105,7 @@ def leave(talk: Talk, who: str, epoch: int = -1, **fields: Any) -> Any:
 
 
 def describe(talk: Talk, *groups: str, operations: bool = False) -> Any:
-    """ConsumerGroupDescribe of the situation's group unless others are named."""
+    """ConsumerGroupDescribe of the scenario's group unless others are named."""
     request = m.ConsumerGroupDescribeRequest(
         group_ids=list(groups) or [talk.group], include_authorized_operations=operations
     )

@@ -1,4 +1,4 @@
-"""Where Barnabas and Apache Kafka 4.4 answer about groups differently and may: each entry has its reason."""
+"""The allowed differences in group responses between Barnabas and Apache Kafka 4.4, each with its reason."""
 
 from functools import partial
 

@@ -1,4 +1,4 @@
-"""How a function becomes a situation, played in some or all steps."""
+"""Registers functions as scenarios, played in some or all steps."""
 
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
@@ -9,7 +9,7 @@ Play = Callable[[Talk], None]
 
 ALL = tuple(range(LAST_STEP + 1))
 STATIC = tuple(range(5, LAST_STEP + 1))
-"""Steps whose JoinGroup can tell an instance id."""
+"""Steps whose JoinGroup version has an instance id."""
 LAST = (LAST_STEP,)
 
 
@@ -21,7 +21,7 @@ class Situation(NamedTuple):
 
 
 class Situations:
-    """Collects functions; what a function is called is what the situation is called.
+    """Collects functions as scenarios, named after the function.
 
     Args:
         topic: what all of them are about.

@@ -35,10 +35,10 @@ SITUATIONS: dict[str, Situation] = (
 )
 
 TOPICS = {"one": 1, "three": 3, "six": 6}
-"""Topics with their partitions that no situation changes."""
+"""Topics, with their partition counts, that no scenario changes."""
 
 GROUPS_AT_ONCE_MAX = 8
-"""Situations share nothing, and much of them is waiting."""
+"""Scenarios share nothing and spend most of their time waiting."""
 
 OVERRIDES = {
     "offsets.topic.num.partitions": "5",
@@ -52,7 +52,7 @@ OVERRIDES = {
     "group.consumer.assignor.offload.enable": "false",
     "offset.metadata.max.bytes": "100",
 }
-"""So small that limits are reached and sessions end within a test; assignments are there at once."""
+"""Small enough that limits are reached and sessions expire within a test; assignments are immediate."""
 
 STEPS = [f"{name}, step {step}" for name in SITUATIONS for step in SITUATIONS[name].steps]
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
@@ -90,7 +90,7 @@ def plain(told: Told, message: m.Message) -> Any:
 
 
 def _named(value: str, told: Told) -> str:
-    """Return the name of a member id, with the part of it that is not drawn."""
+    """Return the name of a member id, with its non-random part."""
     name = told.known.get(value)
     if name is None:
         return _UUID.sub("(uuid)", value)

@@ -1,8 +1,8 @@
-"""One situation: what members of a group ask over their connections, and what each is answered.
+"""One group scenario: the members' requests on their connections, and their responses.
 
-A step stands for an age of clients: in step 0 each API is spoken in its first version, in step 1 in its
-second, and so on until its last. Ids that a broker draws go into later requests as that broker gave them;
-what is to be compared is made of the frames afterwards (recorded.py).
+A step selects the protocol versions: in step 0 each API uses its first version, in step 1 its second, and so
+on until its last. Ids that a broker generates are used unchanged in later requests to it; the data to compare
+is derived from the frames afterwards.
 """
 
 import time
@@ -22,7 +22,7 @@ LAST_STEP = 9
 
 SETTLES_WITHIN_S = 30
 WAITS_S = 0.3
-"""How long nothing is heard of who waits; an answer that is due comes sooner."""
+"""How long a request must stay unanswered to count as waiting; a due response comes sooner."""
 
 AUTHORIZED_FROM = {ApiKey.DESCRIBE_GROUPS: 3}
 
@@ -43,7 +43,7 @@ def version_at(step: int, key: int) -> int:
 
 
 def subscription(*topics: str, owned: Mapping[str, list[int]] | None = None, version: int = 1) -> bytes:
-    """What a consumer tells of itself in JoinGroup."""
+    """A consumer's subscription, as sent in JoinGroup."""
     kept = [
         m.ConsumerProtocolSubscriptionTopicPartition(topic=name, partitions=numbers)
         for name, numbers in (owned or {}).items()
@@ -63,7 +63,7 @@ def assignment(version: int = 1, **topics: list[int]) -> bytes:
 
 
 class Talk:
-    """All connections of one situation, and what was said on them.
+    """All connections of one scenario, and their recorded exchanges.
 
     Attributes:
         group: the group's name, of no other situation.
@@ -85,7 +85,7 @@ class Talk:
         self.learn_topics()
 
     def close(self) -> None:
-        """Hang up everywhere."""
+        """Close all connections."""
         for line in self._lines.values():
             line.close()
 
@@ -93,10 +93,10 @@ class Talk:
         """The version of an API in this step."""
         return version_at(self.step, key)
 
-    # Asking ------------------------------------------------------------------------------------------
+    # Requests ----------------------------------------------------------------------------------------
 
     def send(self, who: str, request: m.Message, version: int | None = None) -> None:
-        """Ask over someone's connection and leave the answer for `hear`."""
+        """Send a request on a member's connection; `hear` receives the response."""
         key = request.api_key
         assert key is not None
         spoken = self.v(key) if version is None else version
@@ -110,7 +110,7 @@ class Talk:
         )
 
     def hear(self, who: str) -> Any:
-        """Return the answer to what someone asked last; None when the broker closed the connection."""
+        """Return the response to a member's last request; None if the broker closed the connection."""
         place = self._open.pop(who)
         answer = self._line(who).receive_or_none()
         if answer is None:
@@ -123,23 +123,23 @@ class Talk:
         return answer
 
     def ask(self, who: str, request: m.Message, version: int | None = None) -> Any:
-        """Ask and return the answer."""
+        """Send a request and return its response."""
         self.send(who, request, version)
         return self.hear(who)
 
     def expect_waiting(self, *names: str) -> None:
-        """Assert that none of them is answered for a while."""
+        """Assert that none of these members gets a response for a while."""
         deadline = time.monotonic() + WAITS_S
         for who in names:
             left_s = max(0.0, deadline - time.monotonic())
             assert not self._line(who).is_readable(left_s), f"{who} does not have to wait"
 
     def aside(self, request: m.Message, version: int) -> Any:
-        """Ask what is not compared."""
+        """Send a request that is not recorded or compared."""
         return self._line(" aside").ask(request, version)
 
     def hang_up(self, who: str) -> None:
-        """End someone's connection, whatever is under way on it."""
+        """Close a member's connection, even with a request in flight."""
         self._lines.pop(who).close()
         place = self._open.pop(who, None)
         if place is not None:
@@ -153,11 +153,11 @@ class Talk:
     # Waiting for the broker ----------------------------------------------------------------------------
 
     def until(self, holds: Callable[[], bool], what: str) -> None:
-        """Return when it holds."""
+        """Wait until the condition holds."""
         wait_until(holds, what, SETTLES_WITHIN_S)
 
     def until_state(self, state: str, members: int | None = None) -> None:
-        """Return when the classic group is in a state, with so many members."""
+        """Wait until the classic group has this state and number of members."""
 
         def holds() -> bool:
             asked = m.DescribeGroupsRequest(groups=[self.group])
@@ -167,7 +167,7 @@ class Talk:
         self.until(holds, f"{state} with {members} members")
 
     def until_listed(self, state: str) -> None:
-        """Return when ListGroups tells this state of the group, whatever its type."""
+        """Wait until ListGroups reports this state for the group, whatever its type."""
 
         def holds() -> bool:
             listed = self.aside(m.ListGroupsRequest(), 4).groups
@@ -184,7 +184,7 @@ class Talk:
             self.known[bytes(topic.topic_id).hex()] = f"id of {topic.name}"
 
     def own_topic(self, name: str, partitions: int = 1) -> str:
-        """Make a topic that no other situation knows and return its name."""
+        """Create a topic private to this scenario and return its name."""
         full = f"{self.group}.{name}"
         topic = m.CreateTopicsRequestCreatableTopic(
             name=full, num_partitions=partitions, replication_factor=1
@@ -223,7 +223,7 @@ class Talk:
         assert answer.results[0].error_code == 0, answer
 
     def delete_topic(self, topic: str) -> None:
-        """Delete a topic and return when the broker has forgotten it."""
+        """Delete a topic and wait until it is gone from the metadata."""
         answer = self.aside(m.DeleteTopicsRequest(topic_names=[topic], timeout_ms=10_000), 5)
         assert answer.responses[0].error_code == 0, answer
 
@@ -287,7 +287,7 @@ class Talk:
         self.send(who, self.join_request(who, **fields))
 
     def join(self, who: str, **fields: Any) -> Any:
-        """Enter and hear."""
+        """Send JoinGroup and return its response."""
         self.enter(who, **fields)
         return self.hear(who)
 
@@ -317,7 +317,7 @@ class Talk:
         return request
 
     def sync(self, who: str, generation: int, **fields: Any) -> Any:
-        """SyncGroup and hear."""
+        """Send SyncGroup and return its response."""
         return self.ask(who, self.sync_request(who, generation, **fields))
 
     def heartbeat(self, who: str, generation: int, **fields: Any) -> Any:
@@ -345,9 +345,9 @@ class Talk:
         return self.ask(who, request)
 
     def form(self, *names: str, **fields: Any) -> int:
-        """Let members join in this order and sync, each with its share of `six`; return the generation.
+        """Join members in this order and sync, each with its share of `six`; return the generation.
 
-        Only the first is answered at its first JoinGroup: each one that comes makes the others join anew.
+        Only the first member's first JoinGroup completes immediately: each later one makes the others rejoin.
         """
         answer = self.join(names[0], **fields)
         for number, who in enumerate(names[1:], 2):

@@ -1,4 +1,4 @@
-"""Both protocols on one group: what the one says to members of the other, upgrade and downgrade."""
+"""Both protocols in one group: responses to members of the other protocol, upgrade and downgrade."""
 
 from barnabas.protocol import messages as m
 from tests.scenarios.groups import classic_admin

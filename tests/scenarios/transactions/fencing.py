@@ -1,4 +1,4 @@
-"""Producers that come again, and those they fence."""
+"""Producers that are initialised again, and the earlier instances that they fence."""
 
 from typing import Any
 

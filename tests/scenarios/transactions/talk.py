@@ -1,11 +1,11 @@
-"""One conversation: what producers ask, and what each is answered, as plain data that two brokers share.
+"""One transaction scenario: producers' requests and their responses, as plain data for comparison.
 
-An age stands for what clients of a time speak. Up to the last one they add partitions and offsets to their
-transactions themselves; in the last one the broker does (KIP-890). Producer ids that a broker draws become
-names, clocks are told apart from -1 only, words are not compared.
+An age is a set of protocol versions. In all but the last, clients add partitions and offsets to their
+transactions themselves; in the last the broker does (KIP-890). Producer ids are replaced by names, timestamps
+are only distinguished from -1, and error messages are not compared.
 
-Apache Kafka writes markers behind its answers and says CONCURRENT_TRANSACTIONS, or what stands for it, until
-they are written. How often is chance, so such a request is asked again, and only the last answer kept.
+Apache Kafka writes markers after it responds, and returns CONCURRENT_TRANSACTIONS or its equivalent until
+they are written. How often is random, so such a request is retried and only the last response is kept.
 """
 
 import time
@@ -51,7 +51,7 @@ class Producer:
 
 
 class Talk:
-    """One situation in one age.
+    """One scenario with one set of protocol versions.
 
     Attributes:
         told: (what was asked, the plain answer), in order.
@@ -72,22 +72,22 @@ class Talk:
         wait_until(self._is_led, "the topic has leaders", SETTLES_WITHIN_S)
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._line.close()
 
     @property
     def adds_itself(self) -> bool:
-        """Whether clients of this age add partitions to transactions themselves."""
+        """Whether clients of these versions add partitions to transactions themselves."""
         return self.age < NEWEST
 
-    # Asking ------------------------------------------------------------------------------------------
+    # Requests ----------------------------------------------------------------------------------------
 
     def aside(self, request: m.Message, version: int) -> Any:
-        """Ask what is not compared."""
+        """Send a request that is not recorded or compared."""
         return self._line.ask(request, version)
 
     def ask(self, request: m.Message, *, version: int | None = None, patient: bool = True) -> Any:
-        """Ask, keep the answer, and return it; None when the broker hung up.
+        """Send a request, record its response and return it; None if the broker closed the connection.
 
         Args:
             patient: ask again while the answer is of what passes soon.
@@ -125,7 +125,7 @@ class Talk:
         return made
 
     def init(self, producer: Producer, *, patient: bool = True, **fields: Any) -> Any:
-        """InitProducerId; the producer goes on with what it gets."""
+        """Send InitProducerId; the producer adopts the returned id and epoch."""
         request = m.InitProducerIdRequest(
             transactional_id=producer.transactional_id, transaction_timeout_ms=60_000
         )
@@ -188,7 +188,7 @@ class Talk:
         return self.ask(request, **asking)
 
     def begin(self, producer: Producer, *partitions: int) -> None:
-        """Write one record to each partition, added as clients of this age do."""
+        """Write one record to each partition, adding the partitions first if these versions require it."""
         if self.adds_itself:
             self.add(producer, *partitions)
         self.write(producer, *partitions)
@@ -266,10 +266,10 @@ class Talk:
         request = m.OffsetFetchRequest(groups=[group], require_stable=require_stable)
         return self.ask(request, version=9, patient=patient)
 
-    # Looking -----------------------------------------------------------------------------------------
+    # Inspection --------------------------------------------------------------------------------------
 
     def look(self) -> None:
-        """Keep what the partitions hold: batches, bounds, aborted transactions, producers."""
+        """Record what the partitions hold: batches, bounds, aborted transactions, producers."""
         for number in range(3):
             asked = m.FetchRequestFetchPartition(partition=number, partition_max_bytes=1_000_000)
             request = m.FetchRequest(
@@ -317,7 +317,7 @@ class Talk:
         return sorted(answer.topics[0].partitions, key=lambda one: one.partition_index)
 
     def _is_led(self) -> bool:
-        # A leader that Metadata tells of may not know yet that it is one; asked for producers, it says so.
+        # A leader listed in Metadata may not be ready yet; DescribeProducers returns an error until it is.
         return all(partition.error_code == 0 for partition in self._described())
 
     # Plain data --------------------------------------------------------------------------------------
@@ -347,7 +347,7 @@ class Talk:
 
 
 def _codes(value: Any) -> set[int]:
-    """Return all error codes in an answer."""
+    """Return all error codes in a response."""
     found: set[int] = set()
     if isinstance(value, m.Struct):
         for name in value.__slots__:
