@@ -1,4 +1,4 @@
-"""Gives the setups of `login_cases.py` to Apache Kafka or Barnabas, and finds out who gets in, and as whom.
+"""Runs the setups of `login_cases.py` on Apache Kafka or Barnabas, and records who logs in as whom.
 
 Both brokers get the same properties, JAAS file and KAFKA_OPTS. The principal is taken from the request log.
 `python -m tests.security.login_matrix` records Kafka's results.

@@ -79,7 +79,7 @@ def test_a_waiting_share_fetch_acquires_nothing_that_was_revoked_meanwhile(tmp_p
         assert acquired(secured.connect("alice").ask(other, 2)) == [(0, 0, 1)]
 
 
-def test_a_waiting_join_learns_nothing_after_its_permission_is_revoked(tmp_path):
+def test_a_waiting_join_gets_no_group_data_after_its_permission_is_revoked(tmp_path):
     with Secured(tmp_path, {"group.initial.rebalance.delay.ms": "100000"}) as secured:
         secured.admin.ask(m.FindCoordinatorRequest(coordinator_keys=["g"]), 4)
         wait_until(
@@ -162,7 +162,7 @@ def test_allow_everyone_ends_with_a_resources_first_acl_and_survives_a_restart(t
 
 
 @pytest.mark.parametrize("field", ["resource_type", "resource_pattern_type", "operation", "permission_type"])
-def test_an_acl_takes_no_filter_value(logins, field):
+def test_an_acl_with_a_filter_only_value_is_rejected(logins, field):
     request = acl_request("bob allow read topic a")
     setattr(request.creations[0], field, 1)
     assert logins.admin.ask(request, 3).results[0].error_code == ErrorCode.INVALID_REQUEST

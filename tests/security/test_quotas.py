@@ -247,7 +247,7 @@ def test_partition_changes_are_rejected_while_the_client_is_in_debt(secured):
     assert create(7, "e") == ([0], True)
 
 
-def test_an_address_over_its_connection_rate_is_turned_away(secured):
+def test_an_address_over_its_connection_rate_is_rejected(secured):
     def is_admitted():
         with secured.connect() as wire:
             wire.send(m.ApiVersionsRequest(), 0)

@@ -84,7 +84,7 @@ def test_an_unknown_user_fails_like_a_wrong_password(logins, mechanism, request_
     assert "mistyped" not in request_log.text
 
 
-def test_a_request_sent_behind_a_failed_login_is_not_served(logins):
+def test_a_request_pipelined_after_a_failed_login_is_not_served(logins):
     wire = logins.connect()
     wire.ask(m.SaslHandshakeRequest(mechanism="PLAIN"), 1)
     attempts = [m.SaslAuthenticateRequest(auth_bytes=f"\0alice\0{one}".encode()) for one in ("x", PASSWORD)]
@@ -93,7 +93,7 @@ def test_a_request_sent_behind_a_failed_login_is_not_served(logins):
     assert wire.sock.recv(1) == b""
 
 
-def test_kerberos_and_delegation_tokens_are_told_what_to_use(logins):
+def test_kerberos_and_delegation_token_logins_fail_with_a_suggested_alternative(logins):
     with pytest.raises(AuthenticationError, match="offers PLAIN, SCRAM-SHA-256"):
         logins.connect(Credentials("GSSAPI"))
     wire = logins.connect()
@@ -224,7 +224,7 @@ def test_keys_rotate_while_other_clients_are_served(logins):
         logins.connect(old)
 
 
-def test_a_certificate_is_mapped_to_a_principal_or_turned_away(logins):
+def test_a_certificate_is_mapped_to_a_principal_or_rejected(logins):
     with Wire(logins.ports["SSL"], tls=logins.certificates.client_context(with_certificate=True)) as wire:
         assert visible(wire) == ["hers"]
     unmapped = logins.certificates.client_context()

@@ -141,7 +141,7 @@ def test_a_token_endpoint_is_verified_with_the_modules_trust_store(tmp_path):
     "secret", ["hush", "hush.hush", "aHush==", "hush hush", "hush:x", "hush.x=y\nhush.y=z"]
 )
 @pytest.mark.parametrize("key", ["ssl.key.password=", "ssl.key.password=the-start", "sasl.jaas.config=x"])
-def test_a_secret_on_a_line_of_its_own_is_known_only_by_its_number(tmp_path, caplog, key, secret):
+def test_a_secret_on_its_own_line_is_reported_only_by_line_number(tmp_path, caplog, key, secret):
     path = tmp_path / "server.properties"
     path.write_text(f"{key}\n{secret}\nnum.partition=3\nplugin.key=1\n")
     result = CliRunner().invoke(root, ["serve", str(path), "--print-config", "--output", "json"])
@@ -165,7 +165,7 @@ def test_a_password_in_a_url_is_not_printed():
     assert "https://[hidden]@127.0.0.1/keys" in [entry.value for entry in settings.entries()]
 
 
-def test_a_command_names_what_it_does_not_use(tmp_path, secured):
+def test_a_command_warns_about_unused_client_properties(tmp_path, secured):
     module = jaas("PLAIN", username="alice", password="s3cret-pw", serviceName="kafka")
     properties = client_properties("alice") | {
         "sasl.jaas.config": module,

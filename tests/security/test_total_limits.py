@@ -80,7 +80,7 @@ def test_connections_that_never_log_in_evict_only_each_other(tmp_path, monkeypat
         assert parked.receive().responses[0].partitions[0].records
 
 
-def test_a_login_has_few_requests(secured):
+def test_the_number_of_requests_before_a_login_is_limited(secured):
     wire = secured.connect()
     for _ in range(limits.LOGIN_REQUESTS_MAX):
         assert wire.ask(m.ApiVersionsRequest(), 0).error_code == 0
@@ -142,7 +142,7 @@ def test_a_closed_connection_counts_until_its_work_on_a_worker_thread_ends(secur
     wait_until(lambda: memory.held_bytes == 0, "the end of the request")
 
 
-def test_a_fetch_session_keeps_few_partitions_that_it_cannot_read(secured):
+def test_a_fetch_session_keeps_a_limited_number_of_unreadable_partitions(secured):
     wire, most = secured.connect("bob"), limits.FAILED_SESSION_PARTITIONS_MAX
     assert fetch(wire, 1, most + 1).session_id == 0
     assert fetch(wire, 2, 1, text=lambda n: str(n) * 20_000).session_id == 0
@@ -152,7 +152,7 @@ def test_a_fetch_session_keeps_few_partitions_that_it_cannot_read(secured):
     assert secured.running.broker.services.fetch_sessions.statistics().partition_count == 0
 
 
-def test_a_fetch_session_keeps_no_room_for_forgotten_partitions(secured):
+def test_a_fetch_session_frees_the_memory_of_forgotten_partitions(secured):
     session_id = fetch(secured.admin, 1, 1).session_id
     request = request_of(ApiKey.FETCH, 12, 1, 5000, session_id=session_id, session_epoch=1)
     request.forgotten_topics_data = [m.FetchRequestForgottenTopic(topic="a", partitions=[*range(1, 5000)])]
@@ -269,7 +269,7 @@ def test_the_share_state_of_one_group_is_bounded(tmp_path):
         fill(secured.admin, start_partition)
 
 
-def test_results_of_the_assignor_that_nobody_collects_are_bounded(secured, monkeypatch):
+def test_uncollected_assignor_results_are_bounded(secured, monkeypatch):
     monkeypatch.setattr("barnabas.coordinator.consumer.assigning.INLINE_ASSIGNMENT_SIZE_MAX", 0)
     monkeypatch.setattr("barnabas.coordinator.consumer.assigning.PENDING_ASSIGNMENTS_SIZE_MAX", 6)
     wire = secured.admin
@@ -398,7 +398,7 @@ def test_members_with_large_subscriptions_can_wait_for_a_rebalance_together(tmp_
         assert [wire.receive().generation_id for wire in wires] == [1] * 10
 
 
-def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
+def test_an_evicted_fetch_releases_its_segment(tmp_path, monkeypatch):
     slices, go_on = [], threading.Event()
 
     def blocked(_version, _partitions, results, _failed):
@@ -424,7 +424,7 @@ def test_an_evicted_fetch_gives_its_segment_back(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "PLAIN", "SCRAM-SHA-256"])
-def test_a_login_keeps_nothing_after_its_connection(tmp_path, mechanism):
+def test_a_login_holds_no_memory_after_its_connection_closes(tmp_path, mechanism):
     """It waits for a key set, for the delay of a failure, or for the client's second message."""
     padding = "x" * 400_000
     with IdentityProvider(tmp_path).serving() as provider:
