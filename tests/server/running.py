@@ -1,4 +1,4 @@
-"""A broker's process that is killed when the test is through: what a stop does is tested elsewhere."""
+"""A broker process that is killed when the test ends; shutdown is tested elsewhere."""
 
 import contextlib
 from collections.abc import Iterator, Mapping

@@ -13,7 +13,7 @@ from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 
 
-def test_a_clean_stop_keeps_everything(tmp_path):
+def test_a_clean_shutdown_keeps_everything(tmp_path):
     with ThreadedBroker(tmp_path) as first:
         first.create("kept")
         before = first.topic_ids()
@@ -35,7 +35,7 @@ def topic_ids(broker):
     }
 
 
-def test_deleted_topics_stay_deleted_and_a_new_one_of_the_name_is_another():
+def test_deleted_topics_stay_deleted_and_a_recreated_topic_gets_a_new_id():
     with KafkaBroker(topics={"again": 2}) as broker:
         first_id = topic_ids(broker)["again"]
         gone = ask(broker, messages.DeleteTopicsRequest(topic_names=["again", "never"]), 5)
@@ -48,7 +48,7 @@ def test_deleted_topics_stay_deleted_and_a_new_one_of_the_name_is_another():
         assert topic_ids(broker) == {"again": second_id}
 
 
-def test_producer_ids_are_never_given_twice_across_restarts():
+def test_producer_ids_are_never_reused_across_restarts():
     seen = []
     with KafkaBroker() as broker:
         for start in range(3):
@@ -59,19 +59,19 @@ def test_producer_ids_are_never_given_twice_across_restarts():
     assert len(set(seen)) == len(seen)
 
 
-def test_brokers_live_side_by_side(tmp_path):
+def test_two_brokers_in_one_process_are_independent(tmp_path):
     with ThreadedBroker(tmp_path / "a") as one, ThreadedBroker(tmp_path / "b") as other:
         one.create("only-here")
         assert set(one.topic_ids()) == {"only-here"}
         assert other.topic_ids() == {}
 
 
-def test_a_directory_in_use_is_one_clear_line(tmp_path):
+def test_a_directory_in_use_fails_startup_with_a_clear_error(tmp_path):
     with ThreadedBroker(tmp_path), pytest.raises(StartError, match="in use by another process"):
         ThreadedBroker(tmp_path)
 
 
-def test_a_taken_port_is_one_clear_line_and_leaves_the_directory_free(tmp_path):
+def test_a_port_in_use_fails_startup_and_leaves_the_directory_unlocked(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(StartError, match=str(port)):
@@ -109,13 +109,13 @@ def test_auto_creation_can_be_turned_off():
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a" * 250, "white space", "slash/y"])
-def test_names_that_are_no_topics(name):
+def test_metadata_rejects_invalid_topic_names(name):
     with KafkaBroker() as broker:
         asked = messages.MetadataRequest(topics=[messages.MetadataRequestMetadataRequestTopic(name=name)])
         assert ask(broker, asked, 9).topics[0].error_code == 17
 
 
-def test_the_metadata_tells_in_which_directory_a_partition_lies(tmp_path):
+def test_the_metadata_records_each_partitions_directory(tmp_path):
     with ThreadedBroker(tmp_path, f"log.dirs={tmp_path / 'a'},{tmp_path / 'b'}") as running:
         running.create("spread")
         ids = running.broker.directory_ids

@@ -1,4 +1,4 @@
-"""A cleaning in a process of its own: its answer, its end, and what is left when it is killed."""
+"""A cleaning in a child process: its result, its termination, and what remains when it is killed."""
 
 import os
 import threading
@@ -34,7 +34,7 @@ def names(folder: Path) -> list[str]:
 
 
 def run_aside(cleaning: ProcessCleaning) -> Callable[[], CleaningResult]:
-    """Run it on a thread; return what waits for the result."""
+    """Run a cleaning on a thread; return a function that waits for its result."""
     results: list[CleaningResult] = []
     thread = threading.Thread(target=lambda: results.append(cleaning.run()))
     thread.start()
@@ -46,7 +46,7 @@ def run_aside(cleaning: ProcessCleaning) -> Callable[[], CleaningResult]:
     return result
 
 
-def test_a_process_makes_the_same_files_as_this_one(tmp_path: Path) -> None:
+def test_a_child_process_writes_the_same_files_as_an_in_process_cleaning(tmp_path: Path) -> None:
     log = CompactedLog(LogMaker(7).make())
     task = on_disk(log, tmp_path)
     result = ProcessCleaning(task, OsDisk()).run()
@@ -75,7 +75,7 @@ def test_a_task_and_a_result_pass_the_pipe_unchanged() -> None:
     assert decode_answer(encode_result(failed)) == failed
 
 
-def test_an_abort_kills_the_process_and_removes_what_it_made(tmp_path: Path) -> None:
+def test_an_abort_kills_the_process_and_removes_its_files(tmp_path: Path) -> None:
     log = CompactedLog(LogMaker(7).make())
     # So slow that it would take days.
     task = replace(on_disk(log, tmp_path), io_bytes_per_second_max=0.5, io_buffer_bytes=100)
@@ -94,7 +94,7 @@ def test_an_abort_kills_the_process_and_removes_what_it_made(tmp_path: Path) -> 
         os.kill(pid, 0)
 
 
-def test_an_interrupt_at_the_terminal_is_the_brokers_to_act_on(tmp_path: Path) -> None:
+def test_the_cleaner_has_its_own_process_group_so_ctrl_c_reaches_only_the_broker(tmp_path: Path) -> None:
     task = replace(
         on_disk(CompactedLog(LogMaker(7).make()), tmp_path), io_bytes_per_second_max=0.5, io_buffer_bytes=100
     )
@@ -117,7 +117,7 @@ def test_an_abort_before_the_start_starts_nothing(tmp_path: Path) -> None:
     assert cleaning.pid == 0
 
 
-def test_a_process_that_dies_is_a_failure_of_its_own_kind(tmp_path: Path) -> None:
+def test_a_killed_process_is_reported_as_crashed(tmp_path: Path) -> None:
     log = CompactedLog(LogMaker(7).make())
     task = replace(on_disk(log, tmp_path), io_bytes_per_second_max=0.5, io_buffer_bytes=100)
     cleaning = ProcessCleaning(task, OsDisk())
@@ -129,7 +129,9 @@ def test_a_process_that_dies_is_a_failure_of_its_own_kind(tmp_path: Path) -> Non
     assert failure.kind is FailureKind.CRASHED
 
 
-def test_a_process_that_cannot_start_is_one_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_process_that_cannot_start_is_reported_as_crashed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(cleaning_process, "MODULE", "barnabas.storage.nothing_of_that_name")
     task = on_disk(CompactedLog(LogMaker(7).make()), tmp_path)
     failure = ProcessCleaning(task, OsDisk()).run().failure
@@ -137,7 +139,7 @@ def test_a_process_that_cannot_start_is_one_too(tmp_path: Path, monkeypatch: pyt
     assert failure.kind is FailureKind.CRASHED
 
 
-def test_damage_is_told_from_the_process_too(tmp_path: Path) -> None:
+def test_corruption_is_reported_by_the_child_process(tmp_path: Path) -> None:
     log = CompactedLog(LogMaker(7).make())
     task = on_disk(log, tmp_path)
     before = names(tmp_path)
@@ -149,10 +151,10 @@ def test_damage_is_told_from_the_process_too(tmp_path: Path) -> None:
     assert names(tmp_path) == before
 
 
-def test_an_orphan_ends(tmp_path: Path) -> None:
-    """The process of a broker that was killed neither writes beside the next one nor takes its files away."""
+def test_an_orphaned_cleaner_process_exits(tmp_path: Path) -> None:
+    """The cleaner of a killed broker must not write or delete files while the next broker runs."""
     log = CompactedLog(LogMaker(7).make())
-    # So slow that it would take an hour: it sleeps when the broker goes.
+    # So slow that it would take an hour, so it is sleeping when the broker dies.
     task = replace(on_disk(log, tmp_path), io_bytes_per_second_max=10.0, io_buffer_bytes=100)
     pid_file = tmp_path / "pid"
     others = tmp_path / f"{10**9:020d}.log.cleaned"
@@ -165,7 +167,7 @@ def test_an_orphan_ends(tmp_path: Path) -> None:
             pid_file.write_text(str(child.pid))
             others.write_bytes(b"of the next broker")
         finally:
-            os._exit(9)  # without a word to the child
+            os._exit(9)  # without notifying the child
     os.waitpid(broker, 0)
     pid = int(pid_file.read_text())
     wait_until(lambda: not _runs(pid), "its process is gone")
@@ -185,7 +187,7 @@ def test_small_runs_share_a_process_at_normal_priority(tmp_path: Path) -> None:
     groups = first.run().groups
     pid = idle[0].pid
     try:
-        first.abort()  # too late to concern the process
+        first.abort()  # too late to affect the process
         assert ProcessCleaning(task, OsDisk(), idle).run().groups == groups != ()
         assert [child.pid for child in idle] == [pid]
         assert os.getpriority(os.PRIO_PROCESS, pid) == os.getpriority(os.PRIO_PROCESS, 0)

@@ -1,4 +1,4 @@
-"""Compaction in a broker's process: while clients produce and read, of coordinators' topics, and ended early.
+"""Compaction in a broker process: under client load, of internal topics, and interrupted.
 
 Segments are a few kilobytes here, so that what takes days takes seconds.
 """
@@ -121,7 +121,7 @@ def read(broker: BarnabasBroker, topic: str) -> Reader:
 
 
 def cleaner(broker: BarnabasBroker) -> dict[str, Any]:
-    """Return the figures of the cleaner; empty while there is none."""
+    """Return the cleaner's statistics; empty if there is no cleaner yet."""
     told = ask(socket_path(str(broker.data_dir)), "statistics", {"partitions": False})
     return dict(told["log_cleaner"] or {})
 
@@ -145,7 +145,7 @@ def cleaned_to(directory: Path, topic: str) -> int:
 
 
 def children(broker: BarnabasBroker) -> list[int]:
-    """Return the processes of cleanings under way."""
+    """Return the process ids of the running cleanings."""
     found = []
     for task in Path(f"/proc/{broker.pid}/task").iterdir():
         with contextlib.suppress(OSError):
@@ -182,7 +182,7 @@ def test_a_topic_is_compacted_while_it_is_produced_to_and_read(tmp_path: Path) -
 def test_a_consumer_far_behind_reads_all_that_is_left_while_retention_and_compaction_run(
     tmp_path: Path,
 ) -> None:
-    """Fifty segments, half of them taken away and the rest compacted under its reading."""
+    """Of fifty segments, half are deleted and the rest compacted while the consumer reads."""
     slow = {"log_retention_check_interval_ms": "200", "log_initial_task_delay_ms": "200"}
     with quick_broker(tmp_path, log_cleaner_backoff_ms="3600000", **slow) as broker:
         policy = {
@@ -191,7 +191,7 @@ def test_a_consumer_far_behind_reads_all_that_is_left_while_retention_and_compac
             "retention.ms": "-1",
             "internal.segment.bytes": "10000",
         }
-        time.sleep(1.2)  # the first look finds nothing, and the next would come in an hour
+        time.sleep(1.2)  # the first scan finds nothing, and the next would come in an hour
         create(broker, "history", policy)
         # Each key twice, far apart: compaction leaves the later ones, retention takes from the first half.
         produce(broker, "history", range(8_000), keys=4_000)
@@ -244,7 +244,7 @@ def test_committed_offsets_are_the_same_after_their_topic_was_compacted(tmp_path
 
 
 def coordinate(asking: Wire) -> None:
-    """Wait until the groups' coordinator is there."""
+    """Wait until the group coordinator is available."""
 
     def is_there() -> bool:
         answer: Any = asking.ask(messages.FindCoordinatorRequest(coordinator_keys=["group-0"]), 4)
@@ -271,7 +271,7 @@ def committed(asking: Wire, group: str) -> int | None:
     return None if told.error_code else int(told.topics[0].partitions[0].committed_offset)
 
 
-def test_transactions_go_on_after_their_topic_was_compacted(tmp_path: Path) -> None:
+def test_transactions_continue_after_their_topic_was_compacted(tmp_path: Path) -> None:
     topic, rounds, ids = "__transaction_state", 40, 3
     with quick_broker(tmp_path, transaction_state_log_num_partitions="1") as broker:
         create(broker, "money", {})
@@ -315,7 +315,7 @@ def transact(broker: BarnabasBroker, transactional_id: str, values: list[bytes])
         producer.commit_transaction(DEADLINE_S)
 
 
-# Ended early -----------------------------------------------------------------------------------
+# Interrupted cleanings -------------------------------------------------------------------------
 
 
 @contextlib.contextmanager
@@ -341,7 +341,7 @@ def test_a_topic_is_deleted_in_the_middle_of_its_cleaning(tmp_path: Path) -> Non
         assert read(broker, "slow").offsets == list(range(10))
 
 
-def test_a_cleaning_process_that_is_killed_is_followed_by_another_and_told_once(tmp_path: Path) -> None:
+def test_a_killed_cleaning_process_is_replaced_and_logged_once(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         for _ in range(2):
             (pid,) = children(broker)
@@ -353,7 +353,7 @@ def test_a_cleaning_process_that_is_killed_is_followed_by_another_and_told_once(
         assert read(broker, "slow").last == {b"k%d" % key: 4_900 + key for key in range(100)}
 
 
-def test_a_stop_does_not_wait_for_a_cleaning(tmp_path: Path) -> None:
+def test_shutdown_does_not_wait_for_a_cleaning(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         (pid,) = children(broker)
         broker.stop()
@@ -364,7 +364,7 @@ def test_a_stop_does_not_wait_for_a_cleaning(tmp_path: Path) -> None:
         assert read(broker, "slow").offsets[-1] == 4_999
 
 
-def test_a_broker_that_is_killed_takes_its_cleanings_along(tmp_path: Path) -> None:
+def test_cleaning_processes_exit_when_the_broker_is_killed(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         (pid,) = children(broker)
         broker.kill()
@@ -375,14 +375,14 @@ def test_a_broker_that_is_killed_takes_its_cleanings_along(tmp_path: Path) -> No
 
 
 def is_running(pid: int) -> bool:
-    """Whether a process is there, and no zombie whose parent is gone."""
+    """Whether a process exists and is not a zombie."""
     try:
         return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
     except OSError:
         return False
 
 
-def test_a_log_moves_in_the_middle_of_its_cleaning_and_is_cleaned_where_it_goes(tmp_path: Path) -> None:
+def test_a_log_moved_during_its_cleaning_is_cleaned_in_its_new_directory(tmp_path: Path) -> None:
     homes = [tmp_path / "data", tmp_path / "other"]
     with cleaning_slowly(tmp_path, log_dirs=",".join(map(str, homes))) as broker:
         (home,) = [path for path in homes if (path / "slow-0").exists()]
@@ -403,7 +403,7 @@ def test_a_log_moves_in_the_middle_of_its_cleaning_and_is_cleaned_where_it_goes(
         assert len(reader.offsets) < 2_000
 
 
-def test_nothing_is_compacted_where_it_is_switched_off(tmp_path: Path) -> None:
+def test_nothing_is_compacted_with_the_cleaner_disabled(tmp_path: Path) -> None:
     with quick_broker(tmp_path, log_cleaner_enable="false") as broker:
         create(broker, "table")
         produce(broker, "table", range(5_000))

@@ -16,7 +16,7 @@ from tools.demo.experiments import OWN_READS_BYTES_MAX, Pace, Step
 pytestmark = pytest.mark.xdist_group("experiments")
 
 LATE_MS = 20_000.0
-"""On a loaded machine an answer may be late by this; whatever it tells apart lasts longer."""
+"""How late a response may be on a loaded machine; the waits that the tests distinguish are longer."""
 
 SHORT = Pace(
     wait_ms=600,
@@ -53,7 +53,7 @@ def broker(
 
 
 def waited(step: Step, wait_ms: int) -> bool:
-    """Whether the broker says that all the time went by in waiting."""
+    """Whether the request log attributes all the time to waiting (remote time)."""
     assert step.times is not None, f"{step.experiment} is not in the request log"
     return step.times.remote_ms >= wait_ms - 5 and step.times.local_ms < LATE_MS
 
@@ -89,7 +89,7 @@ def test_e2_a_parked_fetch_costs_nothing(broker: BarnabasBroker, pace: Pace) -> 
 def test_e3_no_record_byte_passes_through_the_process(tmp_path: Path) -> None:
     with make_broker(tmp_path, {"fetch.mode": "zero_copy"}) as broker:
         topic_id = experiments.fill(broker.port, "e3")
-        broker.restart()  # what it remembers of the newest batches is gone: it looks in index and headers
+        broker.restart()  # drops the cached positions of recent batches, so the index and headers are read
         experiments.warm_up(broker.port, "e3-warm")
         side = side_of(broker)
         read = experiments.large_read(
@@ -126,8 +126,8 @@ def test_e3_over_tls_all_is_read_and_encrypted(tmp_path: Path) -> None:
     assert read.counted.read_bytes >= read.slice_bytes
 
 
-def test_e3_read_through_the_process_is_told_apart(tmp_path: Path) -> None:
-    """The counters see what they are to see: the same read with fetch.mode=heap fails the experiment."""
+def test_e3_fails_when_records_are_copied_through_the_process(tmp_path: Path) -> None:
+    """A control for the counters: the same read with fetch.mode=heap fails the experiment."""
     with make_broker(tmp_path, {"fetch.mode": "heap"}) as broker:
         topic_id = experiments.fill(broker.port, "e3")
         side = side_of(broker)
@@ -137,7 +137,7 @@ def test_e3_read_through_the_process_is_told_apart(tmp_path: Path) -> None:
             )
 
 
-def test_calls_of_several_threads_are_told_apart() -> None:
+def test_strace_output_of_interleaved_threads_is_counted_correctly() -> None:
     lines = [
         '10 pread64(9</data/t-0/0.log>, ""..., 61, 0) = 61',
         "10 sendfile(7<TCP:[1->2]>, 9</data/t-0/0.log>, [0] => [100], 400) = 100",

@@ -1,4 +1,4 @@
-"""`barnabas explain fetch` against what a real Fetch gets: a running broker, its files, what a crash left."""
+"""`barnabas explain fetch` compared with real fetches: on a running broker, its files, and after a crash."""
 
 import hashlib
 import json
@@ -67,7 +67,7 @@ def fingerprint(directory: Path) -> dict[str, tuple[str, int]]:
 
 @contextmanager
 def frozen(broker: BarnabasBroker) -> Iterator[None]:
-    """Hold a broker's process still: what changes in its files meanwhile is not its doing."""
+    """Suspend a broker's process, so that it cannot be the cause of any change to its files."""
     os.kill(broker.pid, signal.SIGSTOP)
     try:
         yield
@@ -75,7 +75,7 @@ def frozen(broker: BarnabasBroker) -> Iterator[None]:
         os.kill(broker.pid, signal.SIGCONT)
 
 
-def test_a_running_broker_explains_what_it_answers(broker: BarnabasBroker, client: Wire) -> None:
+def test_a_running_brokers_explanation_matches_its_response(broker: BarnabasBroker, client: Wire) -> None:
     topic_id = topic_id_of(client)
     end = end_of(client, topic_id)
     rng = random.Random(7)
@@ -85,7 +85,9 @@ def test_a_running_broker_explains_what_it_answers(broker: BarnabasBroker, clien
         check(explained, fetch(client, topic_id, question), question)
 
 
-def test_the_files_of_a_running_broker_explain_it_too(broker: BarnabasBroker, client: Wire) -> None:
+def test_an_explanation_from_a_running_brokers_files_matches_its_response(
+    broker: BarnabasBroker, client: Wire
+) -> None:
     topic_id = topic_id_of(client)
     end = end_of(client, topic_id)
     rng = random.Random(8)
@@ -98,7 +100,7 @@ def test_the_files_of_a_running_broker_explain_it_too(broker: BarnabasBroker, cl
         assert fingerprint(broker.data_dir) == before
 
 
-def test_f37_a_session_that_goes_on_is_told_whether_there_is_news(
+def test_f37_an_incremental_fetch_is_explained_as_changed_or_unchanged(
     broker: BarnabasBroker, client: Wire
 ) -> None:
     topic_id = topic_id_of(client)
@@ -111,7 +113,7 @@ def test_f37_a_session_that_goes_on_is_told_whether_there_is_news(
     nothing = FetchQuestion(
         topic=TOPIC, partition=0, offset=end, max_wait_ms=0, session=(opened.session_id, 1)
     )
-    for _ in range(2):  # to look changes nothing
+    for _ in range(2):  # explaining changes nothing
         explained = ask(path, "explain", {"fetch": arguments(nothing)})
         assert explained["answer"]["in_response"] is False
     assert fetch(client, topic_id, nothing).responses == []
@@ -125,7 +127,7 @@ def test_f37_a_session_that_goes_on_is_told_whether_there_is_news(
     assert fetch(client, topic_id, stale).error_code == explained["answer"]["error_code"]
 
 
-def test_looking_leaves_no_trace_in_the_broker(broker: BarnabasBroker, client: Wire) -> None:
+def test_explaining_does_not_change_the_brokers_statistics(broker: BarnabasBroker, client: Wire) -> None:
     end = end_of(client, topic_id_of(client))
     path = socket_path(str(broker.data_dir))
 
@@ -153,7 +155,7 @@ def test_looking_leaves_no_trace_in_the_broker(broker: BarnabasBroker, client: W
         ({"topic": TOPIC}, "under `fetch`"),
     ],
 )  # fmt: skip
-def test_what_no_fetch_could_ask_is_refused(
+def test_invalid_explain_arguments_are_refused(
     broker: BarnabasBroker, wrong: dict[str, Any], words: str
 ) -> None:
     with pytest.raises(CommandError, match=re.escape(words)):
@@ -165,7 +167,7 @@ def run(*line: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_after_a_crash_the_files_explain_what_the_next_start_serves(tmp_path: Path) -> None:
+def test_after_a_crash_the_files_explain_what_the_next_startup_serves(tmp_path: Path) -> None:
     crashed = BarnabasBroker(tmp_path)
     crashed.start()
     with Wire(crashed.port, client_id="setup") as client:
@@ -178,7 +180,7 @@ def test_after_a_crash_the_files_explain_what_the_next_start_serves(tmp_path: Pa
     before = fingerprint(crashed.data_dir)
     rng = random.Random(9)
     questions = [random_question(rng, end) for _ in range(25)]
-    # What is told of epochs differs: the start after a crash raises the leader's.
+    # Epochs differ, because startup after a crash bumps the leader epoch.
     questions = [q for q in questions if q.leader_epoch < 0 and q.last_fetched_epoch < 0]
     explained = [from_directory(crashed.data_dir, question) for question in questions]
     line = ("orders", "0", "3", "--data-dir", str(crashed.data_dir), "--output", "json")
@@ -193,7 +195,7 @@ def test_after_a_crash_the_files_explain_what_the_next_start_serves(tmp_path: Pa
             check(told, fetch(client, topic_id, question), question)
 
 
-def test_f5_files_tell_which_transaction_holds_back_readers_of_committed_records(tmp_path: Path) -> None:
+def test_f5_the_files_show_which_transaction_blocks_read_committed(tmp_path: Path) -> None:
     with BarnabasBroker(tmp_path) as stopped:
         with Wire(stopped.port, client_id="setup") as client:
             produce_orders(client, 3)
@@ -205,7 +207,7 @@ def test_f5_files_tell_which_transaction_holds_back_readers_of_committed_records
         producer.begin_transaction()
         producer.produce(TOPIC, value=b"v", partition=0)
         producer.flush(30)
-        # A stop in good order leaves it open; the producer's process would end it later.
+        # A clean shutdown leaves the transaction open; the producer's process would end it later.
         stopped.stop()
     line = (TOPIC, "0", str(end), "--data-dir", str(stopped.data_dir), "--output", "json")
     looked = run(*line, "--isolation", "read_committed")
@@ -220,7 +222,7 @@ def test_f5_files_tell_which_transaction_holds_back_readers_of_committed_records
     assert "transaction" not in [step["step"] for step in uncommitted["steps"]]
 
 
-def test_the_command_asks_the_broker_at_an_address(broker: BarnabasBroker) -> None:
+def test_the_command_queries_the_broker_at_a_bootstrap_address(broker: BarnabasBroker) -> None:
     found = run(TOPIC, "0", "3", "-b", broker.bootstrap, "--output", "json")
     assert found.returncode == 0, found.stderr
     document = json.loads(found.stdout)
@@ -248,7 +250,7 @@ def test_the_sessions_of_a_running_broker_are_listed(broker: BarnabasBroker) -> 
         assert "keeps a session" in table.output
 
 
-def test_without_a_word_the_broker_of_the_users_data_directory_is_asked(
+def test_the_command_defaults_to_the_broker_of_the_users_data_directory(
     broker: BarnabasBroker, tmp_path: Path
 ) -> None:
     (tmp_path / "barnabas").symlink_to(broker.data_dir)
@@ -270,7 +272,9 @@ def test_without_a_word_the_broker_of_the_users_data_directory_is_asked(
         ((TOPIC, "0", "1", "--version", "8", "--leader-epoch", "1", "--data-dir", "."), 2, "since version 9"),
     ],
 )  # fmt: skip
-def test_what_goes_wrong_is_one_clear_line(line: tuple[str, ...], status: int, words: str) -> None:
+def test_errors_print_a_clear_message_without_a_traceback(
+    line: tuple[str, ...], status: int, words: str
+) -> None:
     found = CliRunner().invoke(root, ["explain", "fetch", *line])
     assert found.exit_code == status
     assert words in found.output

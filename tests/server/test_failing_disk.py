@@ -1,6 +1,6 @@
-"""F43 end to end: one directory's disk fails under a running broker; its partitions say so, the others go on.
+"""F43 end to end: when one directory's disk fails, its partitions return errors and the others keep working.
 
-The disk is the real one, save that reads or writes under one directory are refused once a test says so.
+The disk is real, except that a test can make reads or writes under one directory fail.
 """
 
 import errno
@@ -22,7 +22,7 @@ STORAGE_ERROR = 56
 FETCH_VERSION = 12
 TOPIC = "t"
 LONG_MS = 60_000
-"""How long fetches are ready to wait: a test that passes waits for none of it."""
+"""The fetches' max wait; a passing test never waits that long."""
 DEADLINE_S = 30
 
 BIG_BYTES = 300_000
@@ -64,13 +64,13 @@ class FailingFile(OsFile):
 
 
 class FailingDisk(OsDisk):
-    """The real disk; what a test puts into `refused` answers EIO."""
+    """The real disk, except that the operation in `refused` fails with EIO."""
 
     __slots__ = ("refused",)
 
     def __init__(self) -> None:
         super().__init__()
-        self.refused: tuple[str, str] | None = None  # what, below which directory
+        self.refused: tuple[str, str] | None = None  # operation, directory
 
     def check(self, what: str, path: str) -> None:
         if self.refused is not None and what == self.refused[0] and path.startswith(self.refused[1]):
@@ -136,7 +136,7 @@ def parked_at_end(port: int, number: int) -> Wire:
 
 
 def the_other_goes_on(scene: Scene, waiting: Wire) -> None:
-    """See that the other directory's parked consumer gets its record, and anybody all of them."""
+    """Check that the other directory still serves its parked consumer and new fetches."""
     producer = Wire(scene.port)
     assert producer.produce_values(TOPIC, [b"after"], partition=scene.fine) == 0
     found = answer_of(waiting)
@@ -147,7 +147,7 @@ def the_other_goes_on(scene: Scene, waiting: Wire) -> None:
 
 
 @pytest.mark.parametrize("max_bytes", [100, 1 << 20], ids=["copied", "sendfile"])
-def test_f43_a_disk_that_cannot_read_answers_what_is_parked_there_with_56(
+def test_f43_a_read_failure_completes_parked_fetches_with_kafka_storage_error(
     scene: Scene, max_bytes: int
 ) -> None:
     parked, other = parked_at_end(scene.port, scene.failing), parked_at_end(scene.port, scene.fine)
@@ -166,7 +166,7 @@ def test_f43_a_disk_that_cannot_read_answers_what_is_parked_there_with_56(
         peer.close()
 
 
-def test_f43_a_disk_that_cannot_write_answers_producer_and_consumers_with_56(scene: Scene) -> None:
+def test_f43_a_write_failure_returns_kafka_storage_error_to_producers_and_consumers(scene: Scene) -> None:
     parked, other = parked_at_end(scene.port, scene.failing), parked_at_end(scene.port, scene.fine)
     scene.refuse("write")
     producer = Wire(scene.port)

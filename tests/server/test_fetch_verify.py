@@ -1,7 +1,7 @@
-"""fetch.verify.crc in a whole broker: what is damaged on disk is refused over TLS and plaintext, and no more.
+"""fetch.verify.crc in a whole broker: only corrupt batches are refused, over TLS and plaintext.
 
-The files are changed under the running broker. It reads them through the page cache, as it would read what a
-disk has changed.
+The files are modified under the running broker, which reads them through the page cache as it would read
+corruption from a disk.
 """
 
 import os
@@ -34,7 +34,7 @@ Batches = list[tuple[int, int]]  # position and length of each in the log file
 
 
 class Served:
-    """A broker with two topics of the same content, one of them to be damaged."""
+    """A broker with two topics of the same content, one of which will be corrupted."""
 
     def __init__(self, running: ThreadedBroker, data: Path, certificates: Certificates) -> None:
         self.port = running.port
@@ -86,7 +86,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
 
 
 def read_by_tls(served: Served, topic: str, *, until_s: float = 20) -> tuple[dict[int, Any], bool]:
-    """Return what librdkafka gets over TLS, and whether it was told of damage."""
+    """Return the records that librdkafka gets over TLS, and whether it received a corruption error."""
     consumer = Consumer(
         {
             "bootstrap.servers": f"localhost:{served.tls_port}",
@@ -119,7 +119,7 @@ def read_by_tls(served: Served, topic: str, *, until_s: float = 20) -> tuple[dic
         consumer.close()
 
 
-def test_damage_is_refused_with_the_batches_before_it_served(served: Served) -> None:
+def test_a_corrupt_batch_is_refused_and_the_batches_before_it_are_served(served: Served) -> None:
     number = 20
     position, length = served.batches[number]
     byte = position + length - 5
@@ -153,7 +153,7 @@ def test_damage_is_refused_with_the_batches_before_it_served(served: Served) -> 
     assert read_by_tls(served, DAMAGED) == (served.records, False)
 
 
-def test_what_lies_outside_of_the_checksum_is_refused_too(served: Served) -> None:
+def test_corruption_outside_the_checksum_is_refused_too(served: Served) -> None:
     position, _ = served.batches[30]
     for at, content in (
         (0, struct.pack(">q", 30 * RECORDS + 1)),

@@ -1,6 +1,6 @@
-"""flush.messages=1 end to end: a slow disk holds up those who wait for it and nobody else; they share syncs.
+"""flush.messages=1 end to end: appends share syncs, and a slow disk delays only requests that need it.
 
-The disk is the real one, save that a test decides when syncs of one topic's files end, and how.
+The disk is real, except that the test decides when and how syncs of one topic's files complete.
 """
 
 import errno
@@ -124,7 +124,7 @@ def send_produce(client: Wire, *, acks: int = 1) -> None:
 
 
 def produced(client: Wire) -> tuple[int, int]:
-    """Error code and base offset of the next answer."""
+    """Error code and base offset of the next response."""
     answer = client.receive()
     partition = answer.responses[0].partition_responses[0]
     return partition.error_code, partition.base_offset
@@ -139,7 +139,7 @@ def fetched(client: Wire, topic: str) -> tuple[int, int]:
     return found.high_watermark, len(found.records)
 
 
-def test_a_slow_sync_holds_up_only_those_who_wait_for_it(scene: Scene) -> None:
+def test_a_slow_sync_delays_only_requests_that_need_it(scene: Scene) -> None:
     waiting, other = scene.client(), scene.client()
     send_produce(waiting)
     scene.wait_for_sync()
@@ -152,7 +152,7 @@ def test_a_slow_sync_holds_up_only_those_who_wait_for_it(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("acks", [1, -1])
-def test_connections_share_syncs_and_each_is_answered_in_order(scene: Scene, acks: int) -> None:
+def test_connections_share_syncs_and_each_gets_its_responses_in_order(scene: Scene, acks: int) -> None:
     first = scene.client()
     send_produce(first, acks=acks)
     scene.wait_for_sync()
@@ -251,7 +251,7 @@ def test_f33_any_mix_of_pipelined_requests_takes_effect_in_order(scene, is_throt
         assert [one.responses[0].partition_responses[0].base_offset for one in responses] == expected
 
 
-def test_a_sync_that_fails_is_told_with_56_and_acknowledges_nothing(scene: Scene) -> None:
+def test_a_failed_sync_returns_kafka_storage_error_and_acknowledges_nothing(scene: Scene) -> None:
     waiting = [scene.client() for _ in range(3)]
     for client in waiting:
         send_produce(client)
@@ -261,12 +261,14 @@ def test_a_sync_that_fails_is_told_with_56_and_acknowledges_nothing(scene: Scene
     assert [produced(client) for client in waiting] == [(STORAGE_ERROR, -1)] * 3
 
 
-def test_a_stop_answers_after_the_sync_and_a_start_finds_the_record(scene: Scene, tmp_path: Path) -> None:
+def test_shutdown_acknowledges_after_the_sync_and_startup_finds_the_record(
+    scene: Scene, tmp_path: Path
+) -> None:
     waiting = scene.client()
     send_produce(waiting)
     scene.wait_for_sync()
     scene.broker.stop()
-    scene.wait_for_sync()  # the stop syncs by itself
+    scene.wait_for_sync()  # shutdown runs its own sync
     scene.disk.gate.set()
     assert produced(waiting) == (0, 0)
     scene.wait()

@@ -1,4 +1,4 @@
-"""Groups in one broker: their topic, restarts and stops. Real sockets and files."""
+"""Groups in one broker: the offsets topic, restarts and shutdown. Real sockets and files."""
 
 import time
 from pathlib import Path
@@ -31,7 +31,7 @@ def commit(running: ThreadedBroker | Wire, group: str, offset: int) -> int:
 
 
 def committed(running: ThreadedBroker, group: str) -> int:
-    """Ask until the group is loaded."""
+    """Fetch the committed offset, retrying until the group is loaded."""
     request = messages.OffsetFetchRequest(
         groups=[messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=group, topics=None)]
     )
@@ -57,7 +57,7 @@ def join(member_id: str = "", version: int = 3) -> messages.JoinGroupRequest:
     )
 
 
-def test_the_first_who_asks_for_a_coordinator_has_the_topic_made_and_is_told_at_once(tmp_path: Path) -> None:
+def test_the_first_find_coordinator_creates_the_offsets_topic_and_succeeds(tmp_path: Path) -> None:
     with ThreadedBroker(tmp_path, "offsets.topic.num.partitions=3") as running:
         (found,) = find(running, "g")
         assert (found.error_code, found.port, found.error_message) == (0, running.port, "")
@@ -75,7 +75,7 @@ def test_the_first_who_asks_for_a_coordinator_has_the_topic_made_and_is_told_at_
         }
 
 
-def test_a_topic_that_cannot_be_made_is_told_with_the_reason() -> None:
+def test_a_failure_to_create_the_offsets_topic_is_returned_with_its_reason() -> None:
     config = {"offsets.topic.replication.factor": 3}
     with KafkaBroker(config=config) as broker, Wire(broker.brokers[0].port) as wire:
         (found,) = find(wire, "g")
@@ -96,7 +96,7 @@ def test_offsets_survive_a_restart(tmp_path: Path) -> None:
         assert (committed(third, "g"), committed(third, "h")) == (7, 6)
 
 
-def test_groups_are_loaded_behind_a_start_without_being_asked_for(tmp_path: Path) -> None:
+def test_groups_are_loaded_after_startup_without_a_request(tmp_path: Path) -> None:
     with ThreadedBroker(tmp_path) as first:
         first.create(TOPIC)
         find(first, "g")
@@ -116,7 +116,7 @@ def test_a_broker_without_groups_does_not_load_their_code(tmp_path: Path) -> Non
         assert running.broker.coordinators.groups is None
 
 
-def test_a_stop_answers_who_waits_in_a_group(tmp_path: Path) -> None:
+def test_shutdown_fails_a_pending_join_with_not_coordinator(tmp_path: Path) -> None:
     with ThreadedBroker(tmp_path, "group.initial.rebalance.delay.ms=60000") as running:
         find(running, "g")
         peer = Wire(running.port)

@@ -1,6 +1,6 @@
-"""Log directories of a running broker: disks that fill up or vanish, moves under load, starts on the rest.
+"""Log directories of a running broker: full or missing disks, moves under load, and degraded startup.
 
-The disks are real where the machine lets us mount some; else those tests are skipped, with the reason.
+The disks are real mounts; where mounting is not allowed, those tests are skipped with the reason.
 """
 
 import json
@@ -66,7 +66,7 @@ def create(peer: Wire, topic: str = TOPIC, partitions: int = PARTITIONS) -> None
 
 
 def places(peer: Wire) -> dict[tuple[str, int], str]:
-    """In which directory each partition lies; copies are not told."""
+    """The directory of each partition, ignoring future replicas."""
     told = peer.ask(messages.DescribeLogDirsRequest(topics=None), 5)
     return {
         (topic.name, one.partition_index): result.log_dir
@@ -128,14 +128,14 @@ def values(peer: Wire, number: int, offset: int = 0) -> list[bytes]:
 
 
 def produce_in_the_end(peer: Wire, number: int) -> None:
-    """A partition may take a moment after a start."""
+    """Produce with retries: a partition may be unavailable for a moment after startup."""
     wait_until(lambda: peer.produce_values(TOPIC, [b"w"], partition=number) == 0, "it is served")
 
 
 # Disks that fail ---------------------------------------------------------------------------------
 
 
-def test_f43_a_full_disk_goes_offline_and_is_back_at_work_when_there_is_room(
+def test_f43_a_full_disk_goes_offline_and_works_again_when_space_is_freed(
     start: Callable[..., ThreadedBroker], small_disk: Path
 ) -> None:
     running = start()
@@ -193,7 +193,7 @@ def test_f43_a_disk_that_became_read_only_goes_offline(
         create(peer)
         (number, _), fine = partitions_in(peer, "b"), partitions_in(peer, "a")[0]
         assert peer.produce_values(TOPIC, [b"kept"], partition=number) == 0
-        # What a kernel does of a file system whose disk fails: everything from now on is refused.
+        # Abort the file system, as the kernel does when its disk fails: all later writes fail.
         shut = subprocess.run(
             ["mount", "-o", "remount,abort", str(mount)], capture_output=True, text=True, check=False
         )
@@ -222,7 +222,7 @@ def test_f43_a_disk_that_became_read_only_goes_offline(
 
 
 @pytest.mark.parametrize("replaced", [False, True], ids=["gone", "another"])
-def test_f43_a_directory_taken_away_goes_offline_and_nothing_is_made_in_its_place(
+def test_f43_a_removed_directory_goes_offline_and_is_not_recreated(
     start: Callable[..., ThreadedBroker], tmp_path: Path, replaced: bool
 ) -> None:
     running = start()
@@ -240,7 +240,7 @@ def test_f43_a_directory_taken_away_goes_offline_and_nothing_is_made_in_its_plac
     peer.close()
     running.stop()
     assert not (tmp_path / "b").exists() or os.listdir(tmp_path / "b") == []
-    # The mount point without its disk: what lies there is not given up for lost by accident.
+    # An empty mount point must not make the broker treat the disk's partitions as lost.
     (tmp_path / "b").mkdir(exist_ok=True)
     with pytest.raises(StartError, match="is its disk mounted"):
         start()
@@ -282,7 +282,7 @@ def test_f43_groups_whose_partition_is_lost_have_no_coordinator(
     peer.close()
 
 
-def test_f43_a_broker_without_its_metadata_log_stops_with_a_word(
+def test_f43_losing_the_metadata_directory_shuts_the_broker_down_with_a_message(
     start: Callable[..., ThreadedBroker], tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     running = start()
@@ -295,7 +295,7 @@ def test_f43_a_broker_without_its_metadata_log_stops_with_a_word(
     assert not (tmp_path / "away" / ".kafka_cleanshutdown").exists()
 
 
-def test_f43_a_directory_that_does_not_work_at_the_start_hides_only_what_it_holds(
+def test_f43_a_directory_that_fails_at_startup_affects_only_its_partitions(
     start: Callable[..., ThreadedBroker], tmp_path: Path
 ) -> None:
     running = start()
@@ -326,10 +326,10 @@ def test_f43_a_directory_that_does_not_work_at_the_start_hides_only_what_it_hold
     peer.close()
 
 
-def test_of_two_directories_of_a_partition_that_counts_which_the_metadata_name(
+def test_of_two_copies_of_a_partition_the_one_in_the_metadata_is_used(
     start: Callable[..., ThreadedBroker], tmp_path: Path
 ) -> None:
-    """As a move leaves it whose last step the disk refused, before the power failed."""
+    """This state results from a move whose last step failed, followed by a power loss."""
     running = start()
     peer = Wire(running.port)
     create(peer)
@@ -390,7 +390,7 @@ def test_a_partition_moves_while_it_is_produced_to_and_consumed(
     peer.close()
 
 
-def test_log_dirs_of_the_command_line(start: Callable[..., ThreadedBroker], tmp_path: Path) -> None:
+def test_the_log_dirs_command(start: Callable[..., ThreadedBroker], tmp_path: Path) -> None:
     from barnabas.cli.root import root
 
     running = start()

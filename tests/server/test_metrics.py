@@ -64,7 +64,7 @@ class Served:
 
 
 def exists(pid: int) -> bool:
-    """Whether a process runs; one that only waits for its parent's word does not."""
+    """Whether a process is running; a zombie is not."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
@@ -110,7 +110,7 @@ def fetch(topic: str, max_wait_ms: int) -> messages.FetchRequest:
     )
 
 
-def test_f32_parked_fetches_are_gauged_exactly(served, asking):
+def test_f32_the_parked_fetch_gauge_is_exact(served, asking):
     asking.make_topic("parked")
     purgatory = "kafka_server_delayedoperationpurgatory"
     waiting, size = (f"{purgatory}_numdelayedoperations", "Fetch"), (f"{purgatory}_purgatorysize", "Fetch")
@@ -158,7 +158,7 @@ def test_requests_are_counted_by_path(served, asking):
     assert [counted(*row) - count for row, count in zip(rows, before, strict=True)] == [1, 2, 1, 1]
 
 
-def test_what_was_written_and_read_is_counted_by_topic(served, asking):
+def test_produced_and_fetched_data_is_counted_by_topic(served, asking):
     asking.make_topic("counted")
     before = served.samples()
     assert asking.produce_values("counted", [b"one", b"two"]) == 0
@@ -178,7 +178,7 @@ def test_what_was_written_and_read_is_counted_by_topic(served, asking):
     assert after[total] == told[total]
 
 
-def test_times_of_requests_are_told_by_api(served, asking):
+def test_request_times_are_exported_by_api(served, asking):
     asking.make_topic("timed")
     asking.ask(fetch("timed", 300), 11)
     told = served.samples()
@@ -193,7 +193,7 @@ def test_times_of_requests_are_told_by_api(served, asking):
     assert told[f"{prefix}_totaltimems", "0.999", "Fetch"] >= told[f"{prefix}_localtimems", "0.50", "Fetch"]
 
 
-def test_other_gauges_fit_the_broker(served, asking):
+def test_other_gauges_match_the_brokers_state(served, asking):
     told = served.samples()
     assert told["kafka_server_kafkaserver_brokerstate",] == 3
     assert told["kafka_controller_kafkacontroller_activecontrollercount",] == 1
@@ -205,7 +205,7 @@ def test_other_gauges_fit_the_broker(served, asking):
     assert told["process_resident_memory_bytes",] > 1_000_000
 
 
-def test_open_metrics_are_served_to_who_asks_for_them(served):
+def test_open_metrics_format_is_served_on_request(served):
     status, text = served.get("/metrics", "application/openmetrics-text; version=1.0.0")
     assert status == 200
     assert text.endswith("# EOF\n")
@@ -230,7 +230,7 @@ def test_health(served):
     ],
     ids=["zeros", "version", "header", "random"],
 )
-def test_hostile_http_leaves_the_others_alone(served, sent):
+def test_malformed_http_does_not_affect_other_clients(served, sent):
     with socket.create_connection(served.address, timeout=DEADLINE_S) as peer:
         with contextlib.suppress(OSError):
             peer.sendall(sent)
@@ -240,7 +240,7 @@ def test_hostile_http_leaves_the_others_alone(served, sent):
 @pytest.mark.parametrize(
     "sent", [b"\x7f\xff\xff\xff", b"\xff" * 64, b"\x00\x00\x00\x04nope", b"\x00\x01\x00\x01"]
 )
-def test_hostile_bytes_on_the_local_socket_leave_the_broker_alone(served, sent):
+def test_malformed_bytes_on_the_local_socket_do_not_affect_the_broker(served, sent):
     path = socket_path(str(served.broker.data_dir))
     with socket.socket(socket.AF_UNIX) as peer:
         peer.settimeout(DEADLINE_S)
@@ -250,7 +250,7 @@ def test_hostile_bytes_on_the_local_socket_leave_the_broker_alone(served, sent):
     assert ask(path, "health")["ready"]
 
 
-def test_the_local_socket_is_the_owners_alone_and_goes_with_the_broker(tmp_path):
+def test_the_local_socket_is_owner_only_and_removed_at_shutdown(tmp_path):
     with BarnabasBroker(tmp_path) as broker:
         path = socket_path(str(broker.data_dir))
         assert os.stat(path).st_mode & 0o777 == 0o600
@@ -266,7 +266,7 @@ def test_the_local_socket_is_the_owners_alone_and_goes_with_the_broker(tmp_path)
         ask(path, "health")
 
 
-def test_who_asks_in_a_crowd_waits_for_its_turn(served):
+def test_a_local_client_waits_while_the_sockets_backlog_is_full(served):
     path = socket_path(str(served.broker.data_dir))
     with contextlib.ExitStack() as crowd:
         with contextlib.suppress(BlockingIOError):
@@ -283,14 +283,14 @@ def test_who_asks_in_a_crowd_waits_for_its_turn(served):
             assert asked.result()["ready"]
 
 
-def test_a_data_directory_may_lie_deep(tmp_path):
+def test_the_local_socket_works_in_a_data_directory_with_a_long_path(tmp_path):
     deep = tmp_path / ("d" * 100) / "data"
     with BarnabasBroker(tmp_path / "broker", data_dir=deep) as broker:
         assert len(socket_path(str(broker.data_dir))) > 107
         assert ask(socket_path(str(broker.data_dir)), "health")["ready"]
 
 
-def test_the_process_is_started_again_and_goes_with_the_broker(tmp_path):
+def test_the_metrics_process_is_restarted_and_exits_with_the_broker(tmp_path):
     with serving(tmp_path) as served:
         assert served.get("/health")[0] == 200
         first = served.child
@@ -307,12 +307,12 @@ def test_the_process_is_started_again_and_goes_with_the_broker(tmp_path):
         assert not exists(third)
 
 
-def test_an_interrupt_at_the_terminal_is_the_brokers_to_act_on(served):
+def test_the_metrics_process_has_its_own_process_group_so_ctrl_c_reaches_only_the_broker(served):
     assert served.get("/health")[0] == 200
     assert os.getpgid(served.child) != os.getpgid(served.broker.pid)
 
 
-def test_a_port_that_is_taken_is_one_clear_line(tmp_path):
+def test_a_metrics_port_in_use_fails_startup_with_a_clear_error(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

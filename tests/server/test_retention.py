@@ -1,4 +1,4 @@
-"""Retention and deletion in a broker's process, while clients read what goes.
+"""Retention and deletion in a broker process, while clients read the data being deleted.
 
 Segments are a few kilobytes here, so that what takes days takes seconds.
 """
@@ -82,7 +82,7 @@ def start_offset(broker: BarnabasBroker) -> int:
 
 
 def delete_records(broker: BarnabasBroker, offset: int) -> int:
-    """Delete what lies before an offset; return the new start."""
+    """Delete the records before an offset; return the new log start offset."""
     partition = TopicPartition(TOPIC, 0, offset)
     admin = admin_of(broker)
     return int(admin.delete_records([partition])[partition].result().low_watermark)
@@ -131,7 +131,7 @@ def test_a_consumer_that_is_fifty_segments_behind_reads_all_while_retention_runs
 
 
 def fetch_unread(port: int, offset: int, max_bytes: int) -> socket.socket:
-    """Ask for much, and read nothing of the answer yet."""
+    """Send a large fetch without reading its response."""
     peer = socket.socket()
     peer.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     peer.settimeout(DEADLINE_S)
@@ -147,7 +147,7 @@ def fetch_unread(port: int, offset: int, max_bytes: int) -> socket.socket:
 
 
 def read_answer(peer: socket.socket) -> bytes:
-    """Return the records of the answer."""
+    """Return the records of the response."""
     with peer, peer.makefile("rb") as stream:
         (length,) = struct.unpack(">i", stream.read(4))
         answer = memoryview(stream.read(length))
@@ -159,7 +159,7 @@ def read_answer(peer: socket.socket) -> bytes:
 
 
 @pytest.mark.parametrize("manner", ["retention", "records", "topic"])
-def test_f22_an_answer_in_flight_is_whole_although_its_segments_are_unlinked(
+def test_f22_a_response_in_flight_is_complete_although_its_segments_are_unlinked(
     tmp_path: Path, manner: str
 ) -> None:
     with broker_in(tmp_path, QUICK) as broker:
@@ -206,7 +206,7 @@ def test_deleted_records_stay_deleted_when_the_broker_is_killed_at_once(tmp_path
             assert answer.responses[0].partitions[0].error_code == 1, "OFFSET_OUT_OF_RANGE"
 
 
-def test_many_segments_that_expire_together_all_go(tmp_path: Path) -> None:
+def test_many_segments_that_expire_together_are_all_deleted(tmp_path: Path) -> None:
     with broker_in(tmp_path, QUICK) as broker:
         create(broker)
         source = Source(broker)

@@ -182,7 +182,7 @@ def test_an_idle_by_duration_group_waits(either):
         assert take(wire, member) == [(0, 1, 1)]
 
 
-def test_lasting_errors_wait_but_hold_up_nothing(broker):
+def test_persistent_errors_are_delayed_but_do_not_delay_records_or_acknowledgements(broker):
     with connect(broker) as wire:
         unknown = ShareRequests("g", "a", UNKNOWN_ID)
         assert partition(wire, unknown.fetch(max_wait_ms=100_000)).error_code == ErrorCode.UNKNOWN_TOPIC_ID
@@ -225,7 +225,7 @@ def test_segments_outside_the_page_cache(tmp_path, overrides):
         drain(wire, member, 300)
 
 
-def test_made_up_partitions_cost_a_bounded_amount(broker):
+def test_nonexistent_partitions_cost_a_bounded_amount(broker):
     with connect(broker) as wire:
         member = queue(wire, "bounded")
         requests = member.fetch(partitions=range(1, 5001)), member.fetch(partitions=[])
@@ -321,7 +321,7 @@ def test_explain_metrics_and_describe_show_records_in_flight(broker):
         )
 
 
-def test_the_commands_work_off_a_queue(broker):
+def test_the_commands_consume_and_manage_a_share_group(broker):
     def consume(options):
         return cli(broker, f"consume jobs --share-group crew -q {options}").split()
 

@@ -47,7 +47,7 @@ START = """
 
 
 def modules_of(code: str, *arguments: object) -> set[str]:
-    """Return the words that a fresh interpreter says."""
+    """Run code in a fresh interpreter and return the words that it prints."""
     # -I keeps what the environment wants imported out of it, -S what is installed beside us.
     paths = [path for path in sys.path if path]
     whole = f"import sys; sys.path = {paths!r}\n{textwrap.dedent(code)}"
@@ -63,20 +63,20 @@ def imported(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     return modules_of(START, tmp_path_factory.mktemp("start") / "data")
 
 
-def test_what_starts_is_what_is_under_test(imported: set[str]) -> None:
+def test_the_subprocess_imports_the_package_under_test(imported: set[str]) -> None:
     assert f"from:{barnabas.__file__}" in imported
 
 
 @pytest.mark.parametrize("name", KEPT_OUT)
-def test_a_start_does_not_import(imported: set[str], name: str) -> None:
+def test_startup_does_not_import(imported: set[str], name: str) -> None:
     assert name not in imported
 
 
-def test_a_start_imports_the_files_of_no_api_but_the_first_asked_for(imported: set[str]) -> None:
+def test_startup_imports_only_the_api_versions_handler(imported: set[str]) -> None:
     files = {name for name in imported if name.startswith("barnabas.handlers.api_")}
     assert files <= {"barnabas.handlers.api.api_18_api_versions"}
 
 
-def test_a_start_compiles_no_class_or_codec(imported: set[str]) -> None:
+def test_startup_compiles_no_class_or_codec(imported: set[str]) -> None:
     compiled = [name for name in imported if name.startswith("compiled:")]
     assert compiled == [], "tools/generate/start_codecs.py does not list what a start needs"

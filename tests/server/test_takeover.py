@@ -1,4 +1,4 @@
-"""A broker started on what it cannot go on with: one line that says what to do, and not a byte changed.
+"""Startup on unsupported data fails with one line that says what to do, and changes no byte.
 
 Each case is a data directory as another release or a larger cluster would leave it, built from one of ours.
 """
@@ -49,7 +49,7 @@ def data(original: Path, tmp_path: Path) -> Path:
 
 
 def content(directory: Path) -> dict[str, bytes | None]:
-    """Every name below a directory with its bytes; lock files are nobody's."""
+    """Every path below a directory with its content, except lock files."""
     found = sorted(directory.rglob("*"))
     return {
         str(path.relative_to(directory)): path.read_bytes() if path.is_file() else None
@@ -65,7 +65,7 @@ def start_and_stop(broker: Broker) -> None:
 
 
 def refusal(data: Path, *overrides: str) -> str:
-    """Return the one line with which a start is refused."""
+    """Return the error message with which startup is refused."""
     settings = load_settings(overrides=[f"log.dirs={data}", "listeners=PLAINTEXT://127.0.0.1:0", *overrides])
     broker = Broker(settings)
     with pytest.raises(StartError) as refused:
@@ -176,7 +176,7 @@ def old_message(magic: int) -> bytes:
 
 
 def put_old_segment(data: Path, magic: int) -> None:
-    """An old first segment with a newer one behind it, as years leave it."""
+    """An old-format first segment followed by a newer one, as in a long-lived log."""
     partition = data / "topic-0"
     (partition / f"{0:020d}.log").rename(partition / f"{1:020d}.log")
     (partition / f"{0:020d}.log").write_bytes(old_message(magic))
@@ -319,10 +319,10 @@ CASES: dict[str, tuple[Callable[[Path], object], str]] = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_what_cannot_be_carried_on_stops_the_start_and_nothing_is_changed(data: Path, case: str) -> None:
+def test_unsupported_data_prevents_startup_and_is_not_changed(data: Path, case: str) -> None:
     change, words = CASES[case]
     change(data)
-    # What recovery would tidy up must stay as well.
+    # Files that recovery would clean up must stay as well.
     if (data / METADATA).exists():
         (data / METADATA / f"{9:020d}-{9:010d}.checkpoint.part").write_bytes(b"half")
     if metadata_log(data).exists():
@@ -333,7 +333,7 @@ def test_what_cannot_be_carried_on_stops_the_start_and_nothing_is_changed(data: 
     assert content(data) == before
 
 
-def test_a_second_directory_is_not_formatted_for_a_start_that_is_refused(data: Path, tmp_path: Path) -> None:
+def test_a_refused_startup_does_not_format_a_second_directory(data: Path, tmp_path: Path) -> None:
     append(data, feature("queues.version", 1))
     empty = tmp_path / "empty"
     empty.mkdir()
@@ -349,7 +349,7 @@ def test_directories_that_do_not_belong_together_are_left_alone(
     if what == "twin":
         with ThreadedBroker(data, f"log.dirs={data},{other}"):
             pass
-        # The metadata know of it in neither, so they cannot tell which counts.
+        # The partition is not in the metadata, so nothing says which copy is the right one.
         for directory in (data, other):
             shutil.copytree(data / "topic-1", directory / "lost-1")
         words = "lost-1 is in .*other and in .*data.*remove the one with fewer records"
@@ -369,7 +369,7 @@ def test_directories_that_do_not_belong_together_are_left_alone(
     assert content(tmp_path) == before
 
 
-def test_what_is_known_and_gone_is_no_obstacle(data: Path) -> None:
+def test_inactive_features_fenced_brokers_and_finished_migrations_do_not_prevent_startup(data: Path) -> None:
     """A feature at level 0, a broker that was shut down, a migration that is over, half a batch."""
     append(
         data,
@@ -385,8 +385,8 @@ def test_what_is_known_and_gone_is_no_obstacle(data: Path) -> None:
         assert set(broker.topic_ids()) == {"topic"}
 
 
-def test_formats_are_looked_for_once_after_another_broker(data: Path) -> None:
-    """What this broker was the last to use starts without a look at every partition."""
+def test_message_formats_are_checked_only_after_another_broker_used_the_directory(data: Path) -> None:
+    """If this broker was the last to use a directory, startup does not inspect every partition."""
     with ThreadedBroker(data):
         pass
     put_old_segment(data, 1)
@@ -394,7 +394,7 @@ def test_formats_are_looked_for_once_after_another_broker(data: Path) -> None:
         assert set(broker.topic_ids()) == {"topic"}
 
 
-def test_partitions_of_a_directory_that_is_not_given_are_offline_and_come_back_with_it(
+def test_partitions_of_an_omitted_directory_are_offline_until_it_is_configured_again(
     data: Path, tmp_path: Path
 ) -> None:
     """A disk that is not mounted must not be taken for empty topics."""
@@ -413,7 +413,7 @@ def test_partitions_of_a_directory_that_is_not_given_are_offline_and_come_back_w
 
 
 def ends(broker: ThreadedBroker, partitions: Sequence[str]) -> dict[str, int]:
-    """How ListOffsets answers for partitions, by their names."""
+    """Return the ListOffsets result of each partition, by name."""
     answers = {}
     for name in partitions:
         topic, _, number = name.rpartition("-")

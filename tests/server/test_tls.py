@@ -1,4 +1,4 @@
-"""TLS listeners of a whole broker: settings, refusals at start, certificates that change while it runs."""
+"""TLS listeners of a whole broker: settings, startup errors, and certificate reloads."""
 
 import shutil
 import socket
@@ -39,7 +39,7 @@ def shown(running: ThreadedBroker, certificates: Certificates) -> str:
 
 
 def alter(running: ThreadedBroker, **configs: str) -> tuple[int, str]:
-    """Set configs of the listener SSL; return the error's code and words."""
+    """Set configs of the SSL listener; return the error code and message."""
     changes = [
         messages.IncrementalAlterConfigsRequestAlterableConfig(
             name=f"listener.name.ssl.{name.replace('_', '.')}", config_operation=0, value=value
@@ -60,7 +60,7 @@ def test_certificates_change_while_the_broker_runs(tmp_path: Path) -> None:
         assert shown(running, old) == "old"
         assert alter(running, ssl_keystore_location=str(newer.keystore)) == (0, "")
         assert shown(running, newer) == "newer"
-        # Another file behind the same name: setting it anew has it read, as with Apache Kafka.
+        # A new file at the same path: setting the config again reloads it, as in Apache Kafka.
         newest = Certificates(tmp_path / "newest", name="newest")
         shutil.copy(newest.keystore, newer.keystore)
         assert shown(running, newer) == "newer"
@@ -74,7 +74,7 @@ def test_certificates_change_while_the_broker_runs(tmp_path: Path) -> None:
         assert shown(running, newest) == "newest"
 
 
-def test_commands_that_cannot_speak_tls_say_so(tmp_path: Path) -> None:
+def test_a_command_without_tls_settings_suggests_them(tmp_path: Path) -> None:
     with ThreadedBroker(tmp_path / "data", *overrides(Certificates(tmp_path))) as running:
         port = next(address.port for address in running.broker.addresses if address.name == "SSL")
         line = ["topics", "list", "-b", f"127.0.0.1:{port}", "--timeout", "0.5"]
@@ -83,7 +83,7 @@ def test_commands_that_cannot_speak_tls_say_so(tmp_path: Path) -> None:
     assert "set security.protocol with --command-config" in told.output
 
 
-def test_a_listener_has_its_own_settings_before_the_shared_ones(tmp_path: Path) -> None:
+def test_per_listener_settings_override_the_shared_ones(tmp_path: Path) -> None:
     shared = Certificates(tmp_path / "shared", name="shared")
     own = Certificates(tmp_path / "own", name="own")
     given = [*overrides(shared), f"listener.name.ssl.ssl.keystore.location={own.keystore}"]
@@ -101,7 +101,9 @@ def test_a_listener_has_its_own_settings_before_the_shared_ones(tmp_path: Path) 
         (["ssl.enabled.protocols=SSLv3", "ssl.keystore.location=x"], "SSLv3 is not one of"),
     ],
 )
-def test_tls_that_cannot_be_stops_the_start_with_words(tmp_path: Path, given: list[str], words: str) -> None:
+def test_invalid_tls_settings_prevent_startup_with_a_message(
+    tmp_path: Path, given: list[str], words: str
+) -> None:
     broker = Broker(load_settings(overrides=[f"log.dirs={tmp_path}", LISTENERS, *given]))
     with pytest.raises(StartError, match=words):
         broker.start()
