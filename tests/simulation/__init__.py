@@ -1,1 +1,1 @@
-"""Simulations: many members of a group and a coordinator in bad weather, all of it repeated by a seed."""
+"""Seeded simulations of a group's members and its coordinator under failures."""

@@ -1,4 +1,4 @@
-"""A consumer of the classic protocol, eager or cooperative, with the assigning done by whoever leads."""
+"""A classic protocol consumer, eager or cooperative; the group leader computes the assignment."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class ClassicMember(Reader):
         return self._is_member and self.owned == self.positions.keys()
 
     def life(self) -> Life:
-        """Join and stay until it is told to leave."""
+        """Join and stay in the group until `is_leaving` is set."""
         while not self.is_leaving:
             if (yield from self._join()):
                 yield from self._stay()
@@ -62,7 +62,7 @@ class ClassicMember(Reader):
         self.generation = answer.generation_id
         leads = answer.leader == answer.member_id and bool(answer.members)
         given = self._assign(answer) if leads and not answer.skip_assignment else {}
-        # Whoever leads keeps an eye on the topics, and has all join again when there is more to assign.
+        # The leader watches the topics and triggers a rebalance when they change.
         self._assigned_topics = dict(self.world.topics) if leads else None
         answer = yield Ask(self._sync_request(given), SYNC_VERSION)
         if answer is None:
@@ -117,7 +117,7 @@ class ClassicMember(Reader):
             self.heard()
 
     def _refused(self, error_code: int) -> Life:
-        """Do what an error asks for; True when it is not the member that it was."""
+        """Handle an error; return True if the member lost its membership."""
         match ErrorCode(error_code):
             case ErrorCode.UNKNOWN_MEMBER_ID:
                 self.lose()

@@ -25,7 +25,7 @@ def assign_range(members: list[str], topics: Mapping[str, int]) -> Assignment:
 def assign_cooperative(
     owned: Mapping[str, tuple[int, list[TopicPartition]]], topics: Mapping[str, int]
 ) -> Assignment:
-    """Balanced, keeping what can be kept; what has to change hands is given to nobody in this round.
+    """Balanced and sticky; a partition that has to move is left unassigned in this round.
 
     Args:
         owned: member -> (generation it owned them in, partitions).

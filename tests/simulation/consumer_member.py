@@ -1,4 +1,4 @@
-"""A consumer of KIP-848: it tells what it owns, and takes over what the coordinator assigns."""
+"""A KIP-848 consumer: it reports what it owns and adopts what the coordinator assigns."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NAME_TAKEN_RETRY_MS = 1000
 
 
 class ConsumerMember(Reader):
-    """One member, with an assignor that it may wish for."""
+    """One member, optionally with a preferred assignor."""
 
     def __init__(self, world: World, name: str, instance_id: str | None, assignor: str | None) -> None:
         super().__init__(world, name, instance_id)
@@ -30,7 +30,7 @@ class ConsumerMember(Reader):
         return self.generation > 0 and self.owned == self.positions.keys() and not self._tells_owned
 
     def life(self) -> Life:
-        """Heartbeat until it is told to leave."""
+        """Heartbeat until `is_leaving` is set."""
         while not self.is_leaving:
             if self.world.random.randrange(2):
                 self.read_on()
@@ -65,7 +65,7 @@ class ConsumerMember(Reader):
             case ErrorCode.FENCED_INSTANCE_ID:
                 self.world.remove(self, "is fenced")
             case ErrorCode.GROUP_ID_NOT_FOUND if self.is_lapsed(self.world.now_ms):
-                # Given up meanwhile, and the group became a classic one: clients end with that.
+                # The member expired and the group became a classic one; real clients fail here.
                 self.world.remove(self, "finds no group")
             case (
                 ErrorCode.NOT_COORDINATOR

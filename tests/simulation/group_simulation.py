@@ -1,4 +1,4 @@
-"""One simulation: trouble of every kind for some minutes, then quiet, in which a group has to find itself."""
+"""One simulation: minutes of random failures, then a calm period in which the group must stabilise."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MEMBERS_MAX = 7
 TROUBLE_MS = 180_000
 TROUBLE_EVERY_MS = 6_000
 QUIET_MS = 2 * (SESSION_MS + REBALANCE_MS) + 30_000
-"""Enough for members that are gone to be noticed, and for those that are left to agree, twice over."""
+"""Twice the time needed to expire dead members and rebalance the rest."""
 
 STORY_LINES_MAX = 40
 GROWN_MAX = 12
@@ -44,7 +44,7 @@ KINDS: dict[str, Make] = {
 
 
 class GroupSimulation:
-    """A world with members of one kind, and what befalls them.
+    """A simulation with members of one kind, and the failures injected into it.
 
     Args:
         seed: repeats it.
@@ -128,7 +128,7 @@ class GroupSimulation:
         listed = {group.group_id: group.group_state for group in connection.answers.popleft()[1].groups}
         return str(listed.get(GROUP, "(not listed)"))
 
-    # Troubles ----------------------------------------------------------------------------------------
+    # Injected events ---------------------------------------------------------------------------------
 
     def _come(self) -> None:
         if len(self.world.members) >= MEMBERS_MAX:

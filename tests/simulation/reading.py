@@ -1,4 +1,4 @@
-"""What members of both protocols do alike: read on, commit what they read, ask where to begin."""
+"""Behaviour shared by members of both protocols: consume, commit, and fetch committed offsets."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Reader(Mind):
         self.positions: dict[TopicPartition, int] = {}
 
     def heard(self) -> None:
-        """It was answered as a member: its session began anew when the coordinator got the request."""
+        """Record a successful response: the session restarted when the coordinator received the request."""
         self.heard_ms = max(self.heard_ms, self.session_began_ms)
 
     def lose(self, partitions: Iterable[TopicPartition] | None = None) -> None:
@@ -48,7 +48,7 @@ class Reader(Mind):
             self.positions[partition] += self.world.random.randrange(10)
 
     def commit(self) -> Life:
-        """Commit where it is; whether it may is the coordinator's to say."""
+        """Commit the current positions; the coordinator decides whether that is allowed."""
         offsets = dict(self.positions)
         if not offsets:
             return
@@ -79,7 +79,7 @@ class Reader(Mind):
                     self.world.committed(partition, offsets[partition])
 
     def begin(self) -> Life:
-        """Ask where to begin in what it owns and does not read yet."""
+        """Fetch the committed offsets of owned partitions that have no position yet."""
         while missing := sorted(self.owned - self.positions.keys()):
             acked = {partition: self.world.acked.get(partition, 0) for partition in missing}
             topics: dict[str, Any] = {}

@@ -1,4 +1,4 @@
-"""Groups in bad weather, over many seeds: no double ownership, no lost commit, no group stuck.
+"""Groups under failures, over many seeds: no double ownership, no lost commit, no stuck group.
 
 A failing seed is in the test's name; `pytest "tests/simulation/test_groups.py::test_rules_hold[17-range]"`
 repeats it, and the end of its story is printed with the failure. With --slow there are a thousand seeds for
@@ -33,7 +33,7 @@ def test_rules_hold_over_a_thousand_seeds(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_seed_repeats_everything(kind: str) -> None:
+def test_the_same_seed_gives_the_same_run(kind: str) -> None:
     first, second = GroupSimulation(kind, 7), GroupSimulation(kind, 7)
     first.run()
     second.run()

@@ -1,14 +1,14 @@
-"""The world of a simulation: time, a network that loses answers, and the rules nobody may break.
+"""The simulated environment: time, a network that loses messages, and the invariants.
 
-A member is a generator: it yields what it asks or how long it sleeps and is resumed with the answer, so its
-life reads from top to bottom although a hundred events lie between two lines. Between them the world checks,
-after every step of anybody:
+A member is a generator: it yields a request or a sleep and is resumed with the response, so its code reads
+sequentially although many events happen between two lines. Three invariants are checked after every step.
 
-- no partition is owned by two members at once. A member whose session has passed without an answer does not
-  count: it may still believe that it owns something, and is told otherwise when it speaks;
-- offsets in the log never go back, so nobody but the owner commits, and who takes over begins where the last
-  one ended;
-- what was acknowledged as committed is still there, whatever the coordinator went through.
+No partition is owned by two members at once. A member whose session expired without a response does not
+count: it may still believe that it owns partitions until its next request.
+
+Offsets in the log never decrease, so only the owner commits and a new owner starts where the last one ended.
+
+An acknowledged commit survives whatever happens to the coordinator.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ NOTICED_AFTER_MS = 500
 """How long it takes a client to find that its connection broke."""
 
 COMMIT_DELAY_MS = 500
-"""How long a commit takes when it takes long: sessions begin before their answer is out."""
+"""The duration of a slow commit: sessions begin before their response is sent."""
 
 GROUP = "group"
 
 
 class Ask(NamedTuple):
-    """A member asks, and is resumed with the answer, or with None when the connection broke."""
+    """A member's request; the member is resumed with the response, or None if the connection broke."""
 
     request: m.Message
     version: int
@@ -58,11 +58,11 @@ Life = Generator[Ask | Sleep, Any, None]
 
 
 class RuleBrokenError(AssertionError):
-    """What must never happen did."""
+    """An invariant was violated."""
 
 
 class Mind:
-    """What the world knows of a member; members' kinds add to it.
+    """A member's state as the simulation tracks it; subclasses add their own.
 
     Attributes:
         owned: partitions it may read, as far as it knows.
@@ -97,7 +97,7 @@ class Mind:
         raise NotImplementedError
 
     def is_lapsed(self, now_ms: int) -> bool:
-        """Whether the coordinator may have given it up."""
+        """Whether the coordinator may have expired the member."""
         return not self.waits and now_ms >= self.heard_ms + SESSION_MS
 
 
@@ -159,20 +159,20 @@ class World:
         self.host.advance_ms(end_ms - self.now_ms)
 
     def tell(self, what: str) -> None:
-        """Note what happens."""
+        """Add a line to the trace."""
         self.story.append(f"{self.now_ms / 1000:8.3f} {what}")
 
     # Members -----------------------------------------------------------------------------------------
 
     def add(self, member: Mind) -> None:
-        """Let a member begin to live."""
+        """Start a member."""
         self.members.append(member)
         self.tell(f"{member.name} comes")
         life = member.life()
         self._step(member, life, None)
 
     def remove(self, member: Mind, why: str) -> None:
-        """A member is no more; nobody is told."""
+        """Remove a member without notifying the coordinator."""
         if not member.is_gone:
             member.is_gone = True
             member.owned.clear()
@@ -216,7 +216,7 @@ class World:
         def arrive() -> None:
             if not member.is_gone:
                 connection.arrived_ms = self.now_ms  # type: ignore[attr-defined]
-                # Who was given up meanwhile does not become a member again by waiting.
+                # An expired member does not become a member again by waiting.
                 waits = isinstance(wish.request, m.JoinGroupRequest)
                 member.waits = waits and not member.is_lapsed(self.now_ms)
                 self.host.send(connection, wish.request, wish.version, client_id=member.name)
@@ -235,7 +235,7 @@ class World:
                 _, answer = connection.answers.popleft()
                 member.joined_ms = self.now_ms - COMMIT_DELAY_MS
                 if member.waits:
-                    # Its session runs again from here on, whether it hears of it or not.
+                    # Its session restarts here, whether or not it receives the response.
                     member.waits = False
                     member.heard_ms = member.joined_ms
                 life = connection.life  # type: ignore[attr-defined]
@@ -252,17 +252,17 @@ class World:
 
                 self.after(self.latency_ms(), hear)
 
-    # The coordinator's troubles -------------------------------------------------------------------------
+    # Coordinator failures -------------------------------------------------------------------------------
 
     def restart(self, *, compacted: bool) -> None:
-        """A clean stop and start."""
+        """Restart the coordinator cleanly."""
         self.tell(f"the coordinator restarts{' on a compacted log' if compacted else ''}")
         self.host.restart(compacted=compacted)
         self._deliver_answers()
         self._read_log()
 
     def crash(self, *, compacted: bool) -> None:
-        """Power is gone: what is not committed may be lost, and every connection breaks."""
+        """Crash the coordinator: uncommitted batches may be lost, and every connection breaks."""
         uncommitted = self.host.uncommitted
         keep = self.random.randrange(uncommitted + 1)
         self.tell(f"the coordinator crashes and keeps {keep} of {uncommitted} uncommitted batches")
@@ -291,11 +291,11 @@ class World:
                     raise RuleBrokenError(f"{partition} is owned by {other.name} and by {member.name}")
 
     def committed(self, partition: TopicPartition, offset: int) -> None:
-        """A member was told that its commit is there."""
+        """Record that a commit was acknowledged."""
         self.acked[partition] = max(self.acked.get(partition, 0), offset)
 
     def fetched(self, partition: TopicPartition, offset: int, acked_before: int) -> None:
-        """A member was told where to begin."""
+        """Check a fetched offset against the commits acknowledged before it."""
         if max(offset, 0) < acked_before:
             raise RuleBrokenError(f"{partition} begins at {offset}; {acked_before} was acknowledged before")
 
