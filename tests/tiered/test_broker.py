@@ -188,7 +188,7 @@ def test_invalid_topic_configs(wire, change, message):
     wire.delete_topic(topic)
 
 
-def test_tools_know_both_tiers(broker, wire):
+def test_tools_report_both_tiers(broker, wire):
     fill(wire, "tools")
     describe = ("topics", "describe", "tools", "--bootstrap-server", broker.bootstrap)
     (row,) = json.loads(cli(*describe, "--output", "json").stdout)[0]["partitions"]
@@ -334,7 +334,7 @@ def test_local_traffic_continues_and_nothing_is_deleted_while_the_store_is_down(
     assert b"checked 6 remote segments" in report
 
 
-def test_a_hanging_store_holds_back_nothing_and_a_slow_one_makes_progress(tmp_path, proxy):
+def test_a_hanging_store_does_not_block_local_reads_and_a_slow_one_makes_progress(tmp_path, proxy):
     overrides = {"remote.fetch.max.wait.ms": "10", "remote.log.cache.bytes": "1"}
     with tiered_broker(tmp_path, proxy.s3, overrides) as broker, connect(broker) as wire:
         fill(wire, "t", 2)

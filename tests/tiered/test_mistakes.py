@@ -133,7 +133,7 @@ def test_a_log_start_from_after_the_backup_does_not_delete_new_records(tmp_path)
 
 
 @pytest.mark.parametrize("is_store_down", [False, True])
-def test_a_restored_broker_does_not_take_lost_records_for_copies_of_its_new_ones(tmp_path, is_store_down):
+def test_a_restored_broker_does_not_mistake_lost_records_for_copies_of_its_new_ones(tmp_path, is_store_down):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.make_topic("t", 1, **TIERED)
         append(wire, "t", 0, 6)

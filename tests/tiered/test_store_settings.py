@@ -81,7 +81,7 @@ def test_an_error_names_its_cause_and_no_secret(scheme, status, body, cause):
     assert SECRET not in str(raised.value)
 
 
-def test_an_invalid_variable_is_not_repeated(monkeypatch):
+def test_the_value_of_an_invalid_variable_is_not_printed(monkeypatch):
     monkeypatch.setenv("AWS_SKIP_SIGNATURE", SECRET)
     with responding(404, "") as (endpoint, _), pytest.raises(StoreError, match="invalid value") as raised:
         open_store("s3://bucket", endpoint)
