@@ -1,1 +1,1 @@
-"""Scenarios of groups as text: what members do, and what each of them and the log then hear."""
+"""Group scenarios as text: the members' requests, their responses, and the records written."""

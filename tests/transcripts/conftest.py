@@ -1,4 +1,4 @@
-"""The flag that writes the scenarios anew."""
+"""The flag that regenerates the transcripts."""
 
 import pytest
 
@@ -7,5 +7,5 @@ REWRITE = "--rewrite-transcripts"
 
 @pytest.fixture
 def rewrite(request: pytest.FixtureRequest) -> bool:
-    """Whether files are written anew instead of compared."""
+    """Whether files are regenerated instead of compared."""
     return bool(request.config.getoption(REWRITE))

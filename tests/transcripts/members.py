@@ -1,4 +1,4 @@
-"""The requests of a scenario's members, made of a verb and a few words, and what the members remember."""
+"""Builds the requests of a scenario's members from a verb and its arguments, and tracks their state."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def partitions_of(words: Iterable[str]) -> dict[str, list[int]]:
 
 
 class Arguments:
-    """The words behind a verb: fields as name=value, and the others."""
+    """The arguments after a verb: name=value fields, and plain words."""
 
     def __init__(self, words: list[str]) -> None:
         self.words = words
@@ -57,7 +57,7 @@ class Arguments:
 
 
 def subscription(topics: list[str], owned: dict[str, list[int]], generation: int) -> bytes:
-    """What a consumer tells of itself in JoinGroup."""
+    """A consumer's subscription, as sent in JoinGroup."""
     told = m.ConsumerProtocolSubscription(
         topics=topics,
         owned_partitions=[
@@ -81,7 +81,7 @@ def assignment(words: Iterable[str]) -> bytes:
 
 
 class Members:
-    """What members know: their ids, generations and epochs; and how they ask.
+    """The members' ids, generations and epochs, and the builders of their requests.
 
     Args:
         names: member id -> name, for whoever renders answers; filled here.
@@ -111,7 +111,7 @@ class Members:
         }
 
     def request(self, who: str, verb: str, given: Arguments) -> tuple[m.Message, int]:
-        """Return what is asked, and in which version: the last unless one is given.
+        """Return the request and its version, which is the latest unless one is given.
 
         Raises:
             ValueError: an unknown verb.
@@ -123,7 +123,7 @@ class Members:
         return make(who, given, version), version
 
     def heard(self, who: str, answer: m.Message) -> None:
-        """Remember what an answer tells a member."""
+        """Update a member's state from a response."""
         if isinstance(answer, m.JoinGroupResponse | m.ConsumerGroupHeartbeatResponse) and answer.member_id:
             self.call(who, answer.member_id)
         if isinstance(answer, m.JoinGroupResponse) and answer.error_code == 0:
@@ -132,7 +132,7 @@ class Members:
             self._epochs[who] = answer.member_epoch
 
     def call(self, who: str, member_id: str) -> None:
-        """Let a member have an id; a later one of the same is called `a2`, `a3`."""
+        """Name a member id; later ids of the same member are called `a2`, `a3`."""
         if member_id not in self._names:
             count = sum(name.rstrip("0123456789") == who for name in self._names.values())
             self._names[member_id] = who if count == 0 else f"{who}{count + 1}"

@@ -1,4 +1,4 @@
-"""Run the commands of a scenario on a shard, and tell what everybody heard.
+"""Run a scenario's commands on a shard, and report the responses and log records.
 
     topic six 6 | topic six grows 8 | topic six is deleted      topics; `six` and `three` are there
     config group_max_size=2                                     of the broker
@@ -45,7 +45,7 @@ class Player:
         )
 
     def run(self, command: str) -> list[str]:
-        """Run one command and return what came of it, in order.
+        """Run one command and return its output lines, in order.
 
         Raises:
             ValueError: a command that nobody knows.
@@ -59,7 +59,7 @@ class Player:
             self._ask(words[0], words[1], words[2:])
         self._host.advance_ms(0)
         self._hear()
-        # What was logged before its member heard of its id has the id in it still.
+        # A record logged before its member received its id still contains the raw id.
         return [self._named(line) for line in self._output]
 
     def _ask(self, who: str, verb: str, words: list[str]) -> None:
@@ -84,7 +84,7 @@ class Player:
                 self._output.append(f"{who} is hung up on: {connection.closed}")
                 connection.closed = None
 
-    # Everything that no member does --------------------------------------------------------------------
+    # Commands that no member sends --------------------------------------------------------------------
 
     def _topic_(self, words: list[str]) -> None:
         name = words[0]

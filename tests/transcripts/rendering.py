@@ -1,8 +1,7 @@
-"""How messages look in a transcript: what is not as it is by default, in the words of the scenario.
+"""Renders messages for a transcript: only non-default fields, with the scenario's names.
 
-Member ids are the names of those who got them, topic ids the topics', times what the clock has gone since the
-scenario began. What members tell of themselves and are given is shown as topics and partitions where it is
-that, as bytes else.
+Member ids are shown as member names, topic ids as topic names, and times relative to the scenario's start.
+Subscriptions and assignments are shown as topics and partitions if they decode, and as bytes otherwise.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ class Renderer:
         self._topics = topics
 
     def answer(self, api: str, response: Message) -> str:
-        """One line for an answer."""
+        """Render a response as one line."""
         error = getattr(response, "error_code", 0)
         told = self._fields(response, skip=("error_code", "error_message"))
         code = "" if error == 0 else f" {ErrorCode(error).name}"

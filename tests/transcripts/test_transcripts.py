@@ -1,6 +1,6 @@
-"""Play every scenario; what comes of it must be what its file says.
+"""Play every scenario and compare its output with its file.
 
-`pytest tests/transcripts --rewrite-transcripts` writes the files anew; the diff is what is reviewed.
+`pytest tests/transcripts --rewrite-transcripts` regenerates the files; review the diff.
 """
 
 from pathlib import Path
@@ -26,7 +26,7 @@ def test_scenario(name: str, rewrite: bool) -> None:
         assert wrong is None, wrong
 
 
-def test_what_comes_otherwise_is_shown_line_by_line(tmp_path: Path) -> None:
+def test_a_mismatch_is_shown_as_a_line_diff(tmp_path: Path) -> None:
     path = tmp_path / "wrong.txt"
     path.write_text("# Nobody is there.\n\na beats member=nobody\n----\na <- Heartbeat ok\n")
     _, wrong = differences(path, read(path), Player().run)
@@ -36,11 +36,11 @@ def test_what_comes_otherwise_is_shown_line_by_line(tmp_path: Path) -> None:
     assert "  + a <- Heartbeat UNKNOWN_MEMBER_ID" in wrong
 
 
-def test_there_are_scenarios_enough() -> None:
+def test_the_minimum_number_of_scenarios_is_found() -> None:
     assert len(SCENARIOS) >= SCENARIOS_MIN
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_scenario_says_why(name: str) -> None:
+def test_a_scenario_begins_with_a_comment(name: str) -> None:
     """Each file begins with a sentence for people."""
     assert (FOLDER / name).read_text().startswith("# ")

@@ -1,4 +1,4 @@
-"""The files: blocks of commands, each followed by what is expected to come of it.
+"""The transcript format: blocks of commands, each followed by its expected output.
 
     # Why this scenario is told.
 
@@ -69,7 +69,7 @@ def _blocks(name: str, lines: list[str]) -> Iterator[Block]:
 
 
 def write(path: Path, blocks: list[Block], outputs: list[list[str]]) -> None:
-    """Write a file anew with what came of its commands."""
+    """Rewrite a file with the actual output of its commands."""
     lines: list[str] = []
     for block, output in zip(blocks, outputs, strict=True):
         lines += [*block.preamble, *block.commands, RULE, *output]
@@ -79,7 +79,7 @@ def write(path: Path, blocks: list[Block], outputs: list[list[str]]) -> None:
 def differences(
     path: Path, blocks: list[Block], run: Callable[[str], list[str]]
 ) -> tuple[list[list[str]], str | None]:
-    """Run all commands; return what came of each block, and the first block that differs, for people."""
+    """Run all commands; return each block's output, and a description of the first mismatch."""
     outputs: list[list[str]] = []
     wrong = None
     for block in blocks:
