@@ -1,6 +1,6 @@
 """Failures and operating mistakes for a cluster of real processes under a `Workload`.
 
-Each fault returns when it is over and every node runs again. After a mistake a broker may go on, or exit
+Each fault returns when it is over and every node runs again. After a mistake a broker may continue, or exit
 with a reason. Either way the operator then undoes the mistake, and the workload's checker decides.
 """
 

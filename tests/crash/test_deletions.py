@@ -33,7 +33,7 @@ class Machine:
     """A log manager on a disk that fails after a number of operations.
 
     Attributes:
-        deleted_to: what the last DeleteRecords said that was answered.
+        deleted_to: the offset of the last acknowledged DeleteRecords.
         next_offset: behind the last append that returned; all is synced then.
     """
 

@@ -1,4 +1,4 @@
-"""kill -9 every few seconds for minutes, while everything goes on that a broker does over years.
+"""kill -9 every few seconds for minutes, while the broker does all of its long-term work.
 
 Idempotent producers, consumers that follow them and commit, a compacted topic, retention that takes segments
 away right behind the consumers. Every record is followed by its partition and number: none may be missing,
@@ -82,7 +82,7 @@ class Follower:
     Attributes:
         offsets: by record number.
         seen: the number behind the last record.
-        committed: the last offset whose commit was answered.
+        committed: the last offset whose commit was acknowledged.
     """
 
     def __init__(self, bootstrap: str, topic: str, stream: Stream, *, may_skip: bool) -> None:
@@ -168,7 +168,7 @@ class Follower:
 
 
 class KeyedStream:
-    """Overwrites few keys with rising numbers, idempotently, until told to stop."""
+    """Overwrites few keys with rising numbers, idempotently, until it is stopped."""
 
     def __init__(self, bootstrap: str) -> None:
         self.sent = 0

@@ -27,7 +27,7 @@ DEADLINE_S = 120
 class Writer:
     """Writes one record to every partition in each transaction, from a thread of its own until it is stopped.
 
-    Every attempt has a number of its own, so that what is read tells what became of each.
+    Every attempt has a unique number, so the records read show the outcome of each.
 
     Attributes:
         committed: numbers whose commit was acknowledged.

@@ -95,7 +95,7 @@ class StagedBroker(SimulatedBroker):
         self.admin = Client(self, "admin", "User:admin")
 
     def stop(self, **_):
-        """Go on after the last log directory has failed."""
+        """Continue after the last log directory has failed."""
 
     def partition(self, topic, number=0):
         return self.replicas.partitions.by_name.get((topic, number))

@@ -42,7 +42,7 @@ class Client(Protocol):
         """Send all records to their partitions and return the offsets that were acknowledged.
 
         Returns:
-            One offset a record, in the order of `records`; -1 where acks=0 tells none.
+            One offset per record, in the order of `records`; -1 with acks=0, which returns none.
         """
 
     def consume(self, bootstrap: str, topic: str, count: int, start: Mapping[int, int]) -> list[Consumed]:

@@ -1,6 +1,6 @@
 """A client in a process of its own that serves all steps: one program for each other language.
 
-The program reads a command a line and answers a line ("ok ..." or "error ..."); records travel in files, in
+The program reads a command per line and prints a reply ("ok ..." or "error ..."); records travel in files, in
 the layout of `_encode` and `_decode_consumed`. The commands are listed at the top of java/InteropClient.java.
 """
 
@@ -83,7 +83,7 @@ class ProcessClient:
         """Send one command and return its response without the "ok".
 
         Raises:
-            AssertionError: the command failed, or there was no answer in time.
+            AssertionError: the command failed, or there was no reply in time.
         """
         process = self._running()
         assert process.stdin is not None

@@ -1,6 +1,6 @@
 """Our log cleaner beside Apache Kafka's own, on logs made by seeds.
 
-`python -m tests.interop.test_cleaner_oracle` writes tests/golden/compaction.json.xz anew.
+`python -m tests.interop.test_cleaner_oracle` regenerates tests/golden/compaction.json.xz.
 """
 
 import subprocess

@@ -186,7 +186,7 @@ def run_peers(peers: list[Peer], timeout_s: float, on_round: Callable[[], None])
     """Let them all finish.
 
     Raises:
-        AssertionError: an answer is missing after `timeout_s`, or wrong.
+        AssertionError: a response is missing after `timeout_s`, or wrong.
     """
     deadline = time.monotonic() + timeout_s
     with selectors.DefaultSelector() as selector:

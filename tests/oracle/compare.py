@@ -139,7 +139,7 @@ def differences(
 
     Args:
         theirs: Apache Kafka's; like `ours` a message, or plain data.
-        api: of plain data; a message tells its own.
+        api: the API, for plain data; a message identifies its own.
     """
     if isinstance(theirs, Message):
         assert type(theirs) is type(ours), f"{type(theirs).__name__} against {type(ours).__name__}"

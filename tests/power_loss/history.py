@@ -150,7 +150,7 @@ class PartitionHistory:
 
     Attributes:
         attempts: everything sent, by tail.
-        values: the same by each record's value, for compacted logs, whose batches are made anew.
+        values: the same by each record's value, for compacted logs, whose batches are rewritten.
         is_durable: what is acknowledged now survives everything.
         is_settled: so does what consumers see: nothing is left of a time when that was not promised.
         durable_end: nothing below may be lost, whatever happens.
@@ -329,7 +329,7 @@ class CommittedOffset:
     Attributes:
         is_durable: what is acknowledged now survives everything.
         acked: the last one acknowledged, -1 for none.
-        later: sent after that, and not answered: each may hold as well.
+        later: sent after that, and not acknowledged: each may hold as well.
         history: everything that ever held or may have.
     """
 

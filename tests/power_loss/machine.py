@@ -332,7 +332,7 @@ class Machine:
     Attributes:
         operations: that changed the disk, so far.
         crash_at: power goes before this one.
-        preempt: called between operations of helper threads; the loop may go on within.
+        preempt: called between operations of worker threads; it may run the event loop.
         on_gone: called before a segment's file loses its name.
         threads: of the broker that runs.
         is_off_loop: one of them is at work.

@@ -84,7 +84,7 @@ class TopicHistory:
         """Compare with the metadata after a start, and take over what they say.
 
         Args:
-            known_ids: of topics whose creation was answered.
+            known_ids: the ids of topics whose creation was acknowledged.
         """
         found = image.topics.get(self.name)
         if self.state == "asked":

@@ -18,7 +18,7 @@ class Exchange(NamedTuple):
     Args:
         asked: what a person calls it.
         response: None when the broker closed the connection.
-        waited: empty unless the situation is about time.
+        waited: empty unless the scenario is about time.
     """
 
     asked: str
@@ -34,7 +34,7 @@ class Told(NamedTuple):
 
     Args:
         known: value that is this broker's own -> the name under which it is compared.
-        group: every group of the situation has a name that begins so.
+        group: the prefix of every group name in the scenario.
     """
 
     exchanges: Sequence[Exchange]

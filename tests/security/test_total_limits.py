@@ -47,7 +47,7 @@ def await_disconnects(secured):
 
 @pytest.fixture
 def slow_validation(secured, monkeypatch):
-    """Two events: a compressed batch has reached a worker thread, and it may go on."""
+    """Two events: a compressed batch has reached a worker thread, and it may continue."""
     started, go_on = threading.Event(), threading.Event()
     validate = api_00_produce.validate_produced_records
 

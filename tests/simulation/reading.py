@@ -18,7 +18,7 @@ class Reader(Mind):
     """A member that reads.
 
     Attributes:
-        member_id, generation: as the coordinator told; the generation is a consumer's epoch.
+        member_id, generation: as the coordinator returned them; the generation is a consumer's epoch.
         positions: where it is in what it owns; not there until it has asked where to begin.
     """
 

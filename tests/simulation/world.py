@@ -67,7 +67,7 @@ class Mind:
     Attributes:
         owned: partitions it may read, as far as it knows.
         heard_ms: since when its session runs, at the earliest, as far as it can know.
-        session_began_ms: when the coordinator got the request whose answer is being heard.
+        session_began_ms: when the coordinator got the request whose response is being handled.
         joined_ms: since when it runs if that request was a JoinGroup.
         waits: the coordinator has a JoinGroup of it under way: its session does not run.
         is_leaving: it shall go at the next occasion.
@@ -108,7 +108,7 @@ class World:
         seed: repeats all of it.
 
     Attributes:
-        loss: how many of a thousand requests, and answers, are lost.
+        loss: how many of a thousand requests, and responses, are lost.
         story: what happened, for people.
     """
 

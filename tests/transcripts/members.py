@@ -84,7 +84,7 @@ class Members:
     """The members' ids, generations and epochs, and the builders of their requests.
 
     Args:
-        names: member id -> name, for whoever renders answers; filled here.
+        names: member id -> name, for rendering responses; filled here.
 
     Attributes:
         group: all requests are about it.

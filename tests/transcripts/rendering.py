@@ -26,7 +26,7 @@ class Renderer:
     """Renders messages; the order of topics, which says nothing, is always the same.
 
     Args:
-        names: member id -> the name of who has it; filled while the scenario goes on.
+        names: member id -> the member's name; filled while the scenario runs.
         topics: topic id -> name.
     """
 

@@ -1,6 +1,6 @@
 """The transcript format: blocks of commands, each followed by its expected output.
 
-    # Why this scenario is told.
+    # The purpose of this scenario.
 
     a joins
     b joins
@@ -8,7 +8,7 @@
     a <- JoinGroup generation=1 leader=a
 
 A block's commands stand above `----`, what comes of them below, up to the next empty line. Lines that begin
-with # are for people and stay. Rejected: asserts in Python for each answer; a reviewer of such a test reads
+with # are for people and stay. Rejected: asserts in Python for each response; a reviewer of such a test reads
 code where they should read a story, and a change of behaviour shows in one line instead of in all it moves.
 """
 

@@ -1,7 +1,7 @@
 """Record tests/golden/group_log with a real Apache Kafka.
 
 Groups of every kind commit, rebalance, leave and are deleted, within transactions too. Kept are the files of
-`__consumer_offsets` as that Kafka wrote them, and beside them what it answers of its groups and their offsets
+`__consumer_offsets` as that Kafka wrote them, and its responses about its groups and their offsets
 (`answers.json`). `tests/golden/test_group_log.py` replays the files and compares.
 """
 

@@ -2,7 +2,7 @@
 
 Each group lives through several rounds: what came out of one is the target that members have in the next, in
 which members come and go, topics grow, and subscriptions change. So stickiness is compared as well. A case is
-a line that the oracle reads (AssignorOracle.java); the next round needs the answer to the last one, which is
+a line that the oracle reads (AssignorOracle.java); the next round needs the result of the last one, which is
 ours.
 
 Topic ids are small numbers. Apache Kafka takes topics in the order of a hash table and so it takes these in

@@ -27,7 +27,7 @@ TOO_MANY = ("record", "committed", "commit-sent")
 
 
 class Stream:
-    """Sends numbered records in turn to all partitions, from a thread, until it is told to stop.
+    """Sends numbered records in turn to all partitions, from a thread, until it is stopped.
 
     Its producer is idempotent and retries for as long as the broker is away: every record is stored once.
     """
@@ -52,7 +52,7 @@ class Stream:
         self.failures: list[KafkaError] = []
 
     def start(self) -> None:
-        """Go on sending."""
+        """Resume sending."""
         self._stopping.clear()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()

@@ -23,7 +23,7 @@ class Judgement:
     Args:
         faults: sentences; none when all is well.
         values: each record's value -> how many times it was delivered.
-        committed: partition -> the last offset that a commit told.
+        committed: partition -> the last offset reported by a commit.
     """
 
     faults: list[str] = field(default_factory=list)

@@ -50,7 +50,7 @@ class Kind:
         protocol: the group protocol, classic or consumer.
         cooperative: whether `assigned` names what is new instead of all there is.
         notices_pauses: whether it leaves by itself when its owner does not poll for max.poll.interval.ms.
-        commits_surely: whether the library tells how a commit ended.
+        commits_surely: whether the library reports the result of a commit.
         is_static: whether it knows group.instance.id.
         asks_as_leader: whether a static leader that comes back may ask for a rebalance, which moves nothing.
     """

@@ -9,9 +9,9 @@ Commands, a line each: `commit`, `pause SECONDS` (does not poll meanwhile), `clo
 
 An event is a line of JSON with its name and its moment (seconds since the epoch): started, assigned, revoked
 and lost (partitions), record (partition, offset, value), committed and commit-failed (offsets: the next one
-of each partition), commit-sent (the same, where the library does not tell how a commit ended), paused,
+of each partition), commit-sent (the same, where the library does not report a commit's result), paused,
 resumed, closing, closed, failed (message). A member commits what it got after each batch, before it polls
-again. `revoked` is said before the client answers the broker, `assigned` after it has the answer, so that
+again. `revoked` is printed before the client replies to the broker, `assigned` after the response, so that
 the moments of two members can be compared.
 """
 

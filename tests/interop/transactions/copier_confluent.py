@@ -4,7 +4,7 @@
 
 Each batch of SOURCE is written to the same partitions of TARGET, and with the group's offsets becomes one
 transaction. Every so many transactions one is aborted when all of it is written, and done again. It says
-"copied N" and "aborted N", ends with its standard input, and with an error when it cannot go on.
+"copied N" and "aborted N", ends with its standard input, and with an error when it cannot continue.
 """
 
 import sys

@@ -1,7 +1,7 @@
 """The logs that both brokers serve: written by Apache Kafka, then opened by either.
 
 Transactions, several leader epochs, compaction and a moved log start are only there when a broker that has
-all of them wrote the directory. Writing it anew in each broker was rejected: what Barnabas cannot write yet
+all of them wrote the directory. Recreating it in each broker was rejected: what Barnabas cannot write yet
 could not be read, and a difference in writing would pass for one in reading.
 
     plain       0: six batches of 1 to 6 records; 1: three; 2: two of 4,000 bytes; 3: none

@@ -1,6 +1,6 @@
 """Single requests, in the versions that support them: offsets, limits, isolation, order, odd values.
 
-A line is a situation. Sizes: the first batch of plain-0 has 82 bytes, each record there 16 or 17 more.
+Each line is a scenario. Sizes: the first batch of plain-0 has 82 bytes, each record there 16 or 17 more.
 """
 
 from collections.abc import Callable

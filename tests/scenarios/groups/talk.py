@@ -66,10 +66,10 @@ class Talk:
     """All connections of one scenario, and their recorded exchanges.
 
     Attributes:
-        group: the group's name, of no other situation.
+        group: the group's name, unique to this scenario.
         exchanges: all that is compared, in the order it was asked.
         known: a value of this broker's own -> the name under which it is compared.
-        ids: a member's name in the situation -> its member id.
+        ids: a member's name in the scenario -> its member id.
     """
 
     def __init__(self, port: int, group: str, step: int) -> None:

@@ -54,8 +54,8 @@ class Talk:
     """One scenario with one set of protocol versions.
 
     Attributes:
-        told: (what was asked, the plain answer), in order.
-        topic: of three partitions, of this situation alone.
+        told: (the request, the response as plain data), in order.
+        topic: a topic with three partitions that only this scenario uses.
     """
 
     def __init__(self, port: int, name: str, age: int) -> None:
@@ -90,7 +90,7 @@ class Talk:
         """Send a request, record its response and return it; None if the broker closed the connection.
 
         Args:
-            patient: ask again while the answer is of what passes soon.
+            patient: retry while the response has a transient error.
         """
         key = request.api_key
         assert key is not None
