@@ -74,7 +74,8 @@ PROGRAMS = {
         title="Schema registry",
         module="benchmarks.schema_registry",
         method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
-        " looked up by id among 100 and among 10,000.",
+        " looked up by id among 100 and among 10,000. Avro schemas of 33 KB are registered after a stored"
+        " history, and a registered schema is looked up while four clients register schemas of 100 KB.",
     ),
     "tiered": Program(
         title="Tiered storage",
