@@ -23,6 +23,7 @@ ROOT: Final = "root"
 MODULES: Final = (
     "barnabas.cluster.admission",
     "barnabas.cluster.isr_changes",
+    "barnabas.cluster.loss_consent",
     "barnabas.cluster.membership",
     "barnabas.cluster.metadata_observer",
     "barnabas.cluster.remote_controller",
