@@ -137,13 +137,14 @@ class LossConsent:
 
     def _changes(self) -> Iterator[tuple[str, str | None]]:
         for key, loss in list(self._elections.latest.items()):
-            state, stored = self._state(key), recovery_configs.accepted_loss(self._image, key)
+            state = self._image.partition_by_id(*key)
+            stored = recovery_configs.accepted_loss(self._image, key)
             if state is None or has_full_isr(state):
                 del self._elections.latest[key]
             elif (stored is None or stored.leader_epoch < loss.leader_epoch) and self._is_responsible(state):
                 yield config_name(ACCEPTED_LOSS, key), str(self._with_end_offset(key, loss))
         for name, key in recovery_configs.stored_decisions(self._image):
-            state = self._state(key)
+            state = self._image.partition_by_id(*key)
             is_spent = state is None or has_full_isr(state)
             if name != config_name(ACCEPTED_LOSS, key):
                 is_spent |= recovery_configs.chosen_replica(self._image, key) is None
@@ -165,10 +166,6 @@ class LossConsent:
         brokers = self._image.brokers.values()
         able = (one.broker_id for one in brokers if not one.fenced and STORES_CONSENT in one.features)
         return min(able, default=None) == self._node_id
-
-    def _state(self, key: PartitionId) -> PartitionImage | None:
-        topic = self._image.topics_by_id.get(key[0])
-        return topic.partitions.get(key[1]) if topic else None
 
     def _has_feature(self, broker_id: int, feature: str) -> bool:
         broker = self._image.brokers.get(broker_id)

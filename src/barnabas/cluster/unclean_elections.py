@@ -53,8 +53,7 @@ class UncleanElections:
 
     def _note_change(self, change: Any, timestamp: int, image: MetadataImage) -> None:
         key = bytes(change.topic_id), change.partition_id
-        topic = image.topics_by_id.get(key[0])
-        before = topic.partitions.get(key[1]) if topic else None
+        before = image.partition_by_id(*key)
         if before is None:
             return
         eligible = before.eligible_leader_replicas

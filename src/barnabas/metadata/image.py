@@ -110,6 +110,11 @@ class MetadataImage:
         found = self.topics.get(topic)
         return None if found is None else found.partitions.get(partition)
 
+    def partition_by_id(self, topic_id: bytes, partition: int) -> PartitionImage | None:
+        """Return a partition by topic id; None when there is none."""
+        found = self.topics_by_id.get(topic_id)
+        return None if found is None else found.partitions.get(partition)
+
     @property
     def metadata_version(self) -> int:
         """The finalised level of metadata.version; the oldest supported one when none is recorded."""

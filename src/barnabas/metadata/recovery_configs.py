@@ -80,8 +80,7 @@ def accepted_loss(image: MetadataImage, partition: PartitionId) -> AcceptedLoss 
 
 def chosen_replica(image: MetadataImage, partition: PartitionId) -> int | None:
     """Return the broker that an operator has chosen, while it is active and does not lead yet."""
-    topic = image.topics_by_id.get(partition[0])
-    state = topic.partitions.get(partition[1]) if topic else None
+    state = image.partition_by_id(*partition)
     if state is None:
         return None
     value = _value(image, CHOSEN_REPLICA, partition)
