@@ -279,7 +279,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch:
         program = None
         if options.python:
-            print(install(options.python, Path(scratch, "venv")), file=sys.stderr)
+            print(install(options.python, Path(scratch, "venv"), "[web]"), file=sys.stderr)  # for the metrics
             program = [*ISOLATED, f"{scratch}/venv/bin/barnabas"]
         for name in options.dimensions:
             dimension, usual = DIMENSIONS[name]

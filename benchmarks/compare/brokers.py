@@ -38,7 +38,7 @@ print(f"{barnabas.__version__}, installed by pip on Python {platform.python_vers
 """
 
 
-def install(python: str, environment: Path) -> str:
+def install(python: str, environment: Path, extras: str = "") -> str:
     """Install a clean copy of the checkout into a new virtual environment; return its description."""
     subprocess.run([*ISOLATED, python, "-m", "venv", environment], check=True)
     source = environment / "source"
@@ -48,7 +48,7 @@ def install(python: str, environment: Path) -> str:
         shutil.copy(file, source)
     installed = [*ISOLATED, environment / "bin" / "python"]
     options = ["--quiet", "--disable-pip-version-check", "--constraint", ROOT / "constraints.txt"]
-    subprocess.run([*installed, "-m", "pip", "install", *options, source], check=True)
+    subprocess.run([*installed, "-m", "pip", "install", *options, f"{source}{extras}"], check=True)
     return subprocess.check_output([*installed, "-c", DESCRIBE], text=True)
 
 

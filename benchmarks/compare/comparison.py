@@ -88,12 +88,12 @@ class Comparison:
                     figures = measure(self.seconds)
                     self.results.add(**where, figures=figures, took_s=time.monotonic() - began)
                     shown = "  ".join(f"{metric} {figures[metric]:.6g}" for metric in workload.metrics)
-                    print(f"{case:52}{broker.name:14}{shown}", flush=True)
+                    print(f"{case:51} {broker.name:14}{shown}", flush=True)
                     yield
         except Exception as error:  # the other broker and the other cases are still measured
             reason = " ".join(f"{type(error).__name__}: {error}".split())[:300]
             self.results.add(**where, failed=reason)
-            print(f"{case:52}{broker.name:14}failed: {reason}", flush=True)
+            print(f"{case:51} {broker.name:14}failed: {reason}", flush=True)
 
     def _warm_up(self, broker: Broker, measure: Measure, metric: str, limit_s: float) -> dict[str, object]:
         began = time.monotonic()

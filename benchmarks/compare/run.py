@@ -39,8 +39,9 @@ FORMER_WORKLOADS = {
 def main() -> int:
     options = parse(sys.argv[1:])
     if options.list:
-        for name, workload in (WORKLOADS | PROGRAMS).items():
-            print(f"{name:14}{workload.title}")
+        workloads = WORKLOADS | PROGRAMS
+        for name, workload in workloads.items():
+            print(name.ljust(max(map(len, workloads)) + 1), workload.title)
         print("brokers: " + ", ".join(BROKERS))
         return 0
     if options.report:
