@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from barnabas.coordinator.groups.record_codec import GroupRecordCodec
-from barnabas.coordinator.offsets.fetches import AnswerRoom, fetch_offsets
+from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from tests.support.coordinator_setup import Groups
@@ -58,7 +58,7 @@ def test_offsets_match_kafkas_responses(groups: Groups) -> None:
             told = groups.read(
                 name,
                 lambda shard, now_ms, request=request, stability=stability: fetch_offsets(
-                    shard.offsets, request, require_stable=stability == "stable", room=AnswerRoom()
+                    shard.offsets, request, require_stable=stability == "stable", room=ResponseBudget()
                 ),
             ).reply
             assert {

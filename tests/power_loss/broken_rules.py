@@ -180,7 +180,7 @@ def decided_transactions_are_not_finished_after_a_crash() -> Patches:
 
 
 def lost_transactions_are_left_alone() -> Patches:
-    yield TransactionShard, "_follow_logs", nothing
+    yield TransactionShard, "_reconcile_with_logs", nothing
 
 
 def stops_forget_that_lost_transactions_were_not_looked_for() -> Patches:

@@ -204,10 +204,20 @@ NAMES: dict[str, dict[str, str]] = {
         ".handlers.produce_encoding": "PLAIN_RESPONSE_VERSIONS=DIRECT_VERSIONS",
     },
     "registry.formats.protobuf_compatibility": {".compat.registry": "problems"},
+    "coordinator.classic.group": {"": "told_ids=format_member_ids"},
+    "coordinator.classic.sessions": {"": "HELD_UP_FROM_MS=STALL_MIN_MS HELD_UP_GRACE_MS=STALL_GRACE_MS"},
+    "coordinator.consumer.migration": {"": "staying=remaining_members held=owned_partitions"},
+    "coordinator.offsets.cleanup": {"": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX"},
+    "coordinator.offsets.fetches": {"": "AnswerRoom=ResponseBudget"},
+    "coordinator.runtime.append_errors": {"": "told_error=client_error"},
+    "coordinator.runtime.runtime": {"": "TELL_LOAD_FROM_US=LOAD_LOG_INTERVAL_US"},
+    "coordinator.transactions.state": {"": "LAST_EPOCH_GIVEN=ISSUED_EPOCH_MAX"},
+    "handlers.api.transaction_requests": {"": "told_error=client_error"},
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
 
-A moved module is listed by its new path. One that no longer exists consists of these names alone.
+The target "" is the module itself. A moved module is listed by its new path. One that no longer exists
+consists of these names alone.
 """
 
 MEMBERS: dict[str, dict[str, dict[str, str]]] = {
@@ -247,6 +257,15 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
             "when_log_starts_are_written retention_high_watermark"
         }
     },
+    "coordinator.classic.rebalance": {"ClassicRebalances": {"": "answer_syncs=respond_to_syncs"}},
+    "coordinator.consumer.member": {"ConsumerGroupMember": {"": "away=temporarily_left"}},
+    "coordinator.consumer.update": {"ConsumerGroupUpdate": {"": "wishes_other_assignor=changes_assignor"}},
+    "coordinator.runtime.log_loader": {"LogLoader": {"": "bring_in=prefetch"}},
+    "coordinator.runtime.runtime": {"CoordinatorRuntime": {"": "topic_is=set_topic"}},
+    "coordinator.transactions.coordinator": {
+        "TransactionCoordinator": {"": "has_followed_logs=has_aborted_lost"}
+    },
+    "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
 }
 """Module -> class -> target -> the members that moved there, written as in NAMES.
 

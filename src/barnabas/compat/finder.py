@@ -117,6 +117,6 @@ def _offer_moved_names(module: ModuleType, targets: dict[str, str]) -> None:
         if name not in moved:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         target, new_name = moved[name]
-        return getattr(import_module(target, _PACKAGE), new_name)
+        return getattr(import_module(target, _PACKAGE) if target else module, new_name)
 
     vars(module)["__getattr__"] = find_moved

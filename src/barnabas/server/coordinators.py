@@ -189,7 +189,7 @@ class Coordinators:
         if self._settings.is_clustered or TRANSACTION_TOPIC not in self._controller.image.topics:
             return
         if self.transactions is not None:
-            unchecked = not self.transactions.has_followed_logs
+            unchecked = not self.transactions.has_aborted_lost
             note(self._disk, self._metadata_dir, unchecked=unchecked)
         elif not self._was_clean:
             note(self._disk, self._metadata_dir, unchecked=True)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.classic.group import TRANSITIONS, ClassicGroup, ClassicGroupState, told_ids
+from barnabas.coordinator.classic.group import TRANSITIONS, ClassicGroup, ClassicGroupState, format_member_ids
 from barnabas.coordinator.classic.protocols import select_protocol, subscribed_topics
 from barnabas.coordinator.model.group import GroupType
 from barnabas.protocol import messages
@@ -212,7 +212,7 @@ def test_no_subscriptions_give_an_empty_topic_set() -> None:
 
 
 def test_logged_member_ids_are_limited_in_number_and_length() -> None:
-    assert told_ids(["a", "b"]) == "'a', 'b'"
-    many = told_ids(["x" * 32_767] * 1_000)
+    assert format_member_ids(["a", "b"]) == "'a', 'b'"
+    many = format_member_ids(["x" * 32_767] * 1_000)
     assert many.endswith("and 990 more")
     assert len(many) < 4_000

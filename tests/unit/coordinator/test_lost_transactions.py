@@ -82,7 +82,7 @@ def test_nothing_is_aborted_while_a_transaction_state_partition_is_offline() -> 
     world.broker.partition(number, "__transaction_state").become(PartitionState.OFFLINE)
     world.restart(was_clean=False)
     assert world.markers() == []
-    assert not world.coordinator.has_followed_logs
+    assert not world.coordinator.has_aborted_lost
 
 
 @pytest.mark.parametrize("was_clean", [True, False])

@@ -12,7 +12,7 @@ from barnabas.coordinator.model.group import GroupType
 from barnabas.coordinator.offsets.cleanup import EXPIRE_MORE, TOMBSTONES_MAX, expire_offsets
 from barnabas.coordinator.offsets.commits import commit_offsets, commit_transactional_offsets, delete_offsets
 from barnabas.coordinator.offsets.committed import CommittedOffset, PendingOffsets
-from barnabas.coordinator.offsets.fetches import AnswerRoom, fetch_offsets
+from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.protocol import messages
@@ -91,7 +91,9 @@ def fetched(
     request = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=group_id, topics=topics)
     answer = groups.read(
         group_id,
-        lambda shard, now_ms: fetch_offsets(shard.offsets, request, require_stable=stable, room=AnswerRoom()),
+        lambda shard, now_ms: fetch_offsets(
+            shard.offsets, request, require_stable=stable, room=ResponseBudget()
+        ),
     ).reply
     return {
         one.partition_index: ErrorCode(one.error_code).name if one.error_code else one.committed_offset
@@ -213,7 +215,7 @@ def test_fetches_fail_once_the_response_budget_is_exceeded() -> None:
     groups = Groups()
     commit(groups, {0: 1, 1: 1})
     everything = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=G, topics=None)
-    room = AnswerRoom(500)
+    room = ResponseBudget(500)
 
     def ask() -> Answers:
         return groups.read(
@@ -232,7 +234,9 @@ def test_metadata_is_charged_to_the_budget_for_each_repetition() -> None:
     request = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=G, topics=[topic])
     asked = groups.read(
         G,
-        lambda shard, _: fetch_offsets(shard.offsets, request, require_stable=False, room=AnswerRoom(6_000)),
+        lambda shard, _: fetch_offsets(
+            shard.offsets, request, require_stable=False, room=ResponseBudget(6_000)
+        ),
     )
     assert asked.error == "INVALID_REQUEST"
 

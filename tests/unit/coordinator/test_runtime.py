@@ -343,11 +343,11 @@ def test_a_new_leader_epoch_reloads_the_shard() -> None:
 
 def test_the_partition_count_changes_only_with_the_topic_id() -> None:
     toy = ToyCoordinator()
-    toy.runtime.topic_is(OFFSETS_TOPIC_ID, 4)
+    toy.runtime.set_topic(OFFSETS_TOPIC_ID, 4)
     before = [toy.runtime.partition_of(key) for key in "abcdefgh"]
-    toy.runtime.topic_is(OFFSETS_TOPIC_ID, 50)
+    toy.runtime.set_topic(OFFSETS_TOPIC_ID, 50)
     assert [toy.runtime.partition_of(key) for key in "abcdefgh"] == before
-    toy.runtime.topic_is(bytes(15) + b"\x07", 50)
+    toy.runtime.set_topic(bytes(15) + b"\x07", 50)
     assert [toy.runtime.partition_of(key) for key in "abcdefgh"] != before
 
 

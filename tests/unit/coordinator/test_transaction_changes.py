@@ -10,7 +10,7 @@ import pytest
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.transactions import changes
 from barnabas.coordinator.transactions.state import (
-    LAST_EPOCH_GIVEN,
+    ISSUED_EPOCH_MAX,
     PRODUCER_EPOCH_MAX,
     TRANSITIONS,
     TransactionMetadata,
@@ -65,13 +65,13 @@ def test_a_retried_epoch_bump_returns_the_same_epoch() -> None:
     assert (again.producer_epoch, again.last_producer_epoch) == (4, 3)
 
 
-@pytest.mark.parametrize("expected", [(7, 2), (7, 4), (8, 3), (6, LAST_EPOCH_GIVEN)])
+@pytest.mark.parametrize("expected", [(7, 2), (7, 4), (8, 3), (6, ISSUED_EPOCH_MAX)])
 def test_a_mismatched_producer_id_or_epoch_is_fenced(expected: tuple[int, int]) -> None:
     with pytest.raises(ApiError, match="PRODUCER_FENCED"):
         next_producer(metadata(last_producer_epoch=1), expected)
 
 
-@pytest.mark.parametrize("epoch", [LAST_EPOCH_GIVEN, PRODUCER_EPOCH_MAX])
+@pytest.mark.parametrize("epoch", [ISSUED_EPOCH_MAX, PRODUCER_EPOCH_MAX])
 def test_when_epochs_are_used_up_there_is_a_new_producer_id(epoch: int) -> None:
     changed = next_producer(metadata(producer_epoch=epoch))
     assert changed.producer.producer_id == NEW_ID
@@ -80,15 +80,15 @@ def test_when_epochs_are_used_up_there_is_a_new_producer_id(epoch: int) -> None:
 
 
 def test_a_retry_after_epoch_exhaustion_gets_the_same_new_producer_id() -> None:
-    changed = next_producer(metadata(producer_epoch=LAST_EPOCH_GIVEN), (7, LAST_EPOCH_GIVEN))
-    assert changed.last_producer_epoch == LAST_EPOCH_GIVEN
-    again = next_producer(changed, (7, LAST_EPOCH_GIVEN))
+    changed = next_producer(metadata(producer_epoch=ISSUED_EPOCH_MAX), (7, ISSUED_EPOCH_MAX))
+    assert changed.last_producer_epoch == ISSUED_EPOCH_MAX
+    again = next_producer(changed, (7, ISSUED_EPOCH_MAX))
     assert again.producer == producer(NEW_ID, 0)
 
 
 def test_a_wrong_epoch_at_exhaustion_gets_no_new_producer_id() -> None:
     with pytest.raises(ApiError, match="UNKNOWN_SERVER_ERROR"):
-        next_producer(metadata(producer_epoch=LAST_EPOCH_GIVEN), (7, 5))
+        next_producer(metadata(producer_epoch=ISSUED_EPOCH_MAX), (7, 5))
 
 
 # EndTxn up to version 4
@@ -181,7 +181,7 @@ def test_every_end_txn_bumps_the_epoch() -> None:
 
 def test_an_end_txn_that_exhausts_the_epoch_gives_a_new_producer_id() -> None:
     decided = changes.prepared(
-        metadata(S.ONGOING, producer_epoch=LAST_EPOCH_GIVEN),
+        metadata(S.ONGOING, producer_epoch=ISSUED_EPOCH_MAX),
         commit=True,
         client_version=2,
         now_ms=NOW,
@@ -194,11 +194,11 @@ def test_an_end_txn_that_exhausts_the_epoch_gives_a_new_producer_id() -> None:
     assert done.producer == producer(NEW_ID, 0)
     assert (done.previous_producer_id, done.last_producer_epoch, done.next_producer_id) == (
         7,
-        LAST_EPOCH_GIVEN,
+        ISSUED_EPOCH_MAX,
         -1,
     )
-    assert end(done, (7, LAST_EPOCH_GIVEN), commit=True, version=2) == "done before"
-    assert end(done, (7, LAST_EPOCH_GIVEN), commit=False, version=2) == "INVALID_TXN_STATE"
+    assert end(done, (7, ISSUED_EPOCH_MAX), commit=True, version=2) == "done before"
+    assert end(done, (7, ISSUED_EPOCH_MAX), commit=False, version=2) == "INVALID_TXN_STATE"
 
 
 def test_an_abort_without_partitions_goes_straight_to_prepare_abort() -> None:

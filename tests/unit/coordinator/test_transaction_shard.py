@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.transactions.state import LAST_EPOCH_GIVEN, PRODUCER_EPOCH_MAX, TransactionState
+from barnabas.coordinator.transactions.state import ISSUED_EPOCH_MAX, PRODUCER_EPOCH_MAX, TransactionState
 from barnabas.replica.fetch import FetchIsolation, FetchPartition
 from tests.support.replica_setup import TOPIC, TOPIC_ID
 from tests.support.transaction_setup import (
@@ -202,7 +202,7 @@ def test_a_retried_end_txn_gets_the_same_response_and_writes_nothing() -> None:
 
 def test_end_txn_at_the_last_epoch_and_its_retry_get_a_new_producer_id() -> None:
     transactions = Transactions()
-    who = exhaust(transactions, transactions.begun(P0), LAST_EPOCH_GIVEN)
+    who = exhaust(transactions, transactions.begun(P0), ISSUED_EPOCH_MAX)
     transactions.produce(who)
     told = transactions.end(who).reply
     assert told == producer(FIRST_PRODUCER_ID + 1, 0)

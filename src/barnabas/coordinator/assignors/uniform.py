@@ -23,11 +23,11 @@ def assign_uniform(
     if not members:
         return {}
     if homogeneous:
-        return _assign_alike(members, partition_counts)
+        return _assign_homogeneous(members, partition_counts)
     return assign_mixed(members, partition_counts)
 
 
-def _assign_alike(
+def _assign_homogeneous(
     members: Mapping[str, MemberSpec], partition_counts: Mapping[bytes, int]
 ) -> dict[str, Partitions]:
     topic_ids = next(iter(members.values())).topic_ids
@@ -39,7 +39,7 @@ def _assign_alike(
     wanting: dict[str, int] = {}
     for index, (member_id, spec) in enumerate(members.items()):
         has_extra = extras > 0
-        keeps, room, dropped = _cut(spec, topic_ids, quota_min + has_extra)
+        keeps, room, dropped = _trim_to_quota(spec, topic_ids, quota_min + has_extra)
         free.extend(dropped)
         if has_extra and room > 0 and len(members) - index > extras:
             # A later member may have the extra partition already: leave it to that one.
@@ -52,7 +52,7 @@ def _assign_alike(
         kept[member_id] = keeps
     taken = iter(free)
     for member_id, room in wanting.items():
-        kept[member_id] = _with(
+        kept[member_id] = _with_partitions(
             kept[member_id], [where for _, where in zip(range(room), taken, strict=False)]
         )
     return kept
@@ -74,7 +74,7 @@ def _unowned(
     ]
 
 
-def _cut(
+def _trim_to_quota(
     spec: MemberSpec, topic_ids: frozenset[bytes], quota: int
 ) -> tuple[Partitions, int, list[tuple[bytes, int]]]:
     """Return the partitions a member keeps, its remaining quota, and the partitions it gives up."""
@@ -93,7 +93,7 @@ def _cut(
     return keeps, quota, dropped
 
 
-def _with(partitions: Partitions, more: list[tuple[bytes, int]]) -> Partitions:
+def _with_partitions(partitions: Partitions, more: list[tuple[bytes, int]]) -> Partitions:
     if not more:
         return partitions
     changed = {topic_id: set(numbers) for topic_id, numbers in partitions.items()}

@@ -22,21 +22,21 @@ from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 _ROUNDS_MAX: Final = 16
 """Limit on balancing rounds over all topics; any remaining imbalance is small."""
 
-_NOBODY: Final = -1
+_NO_OWNER: Final = -1
 
 
 def assign_mixed(
     members: Mapping[str, MemberSpec], partition_counts: Mapping[bytes, int]
 ) -> dict[str, Partitions]:
     """Spread partitions over members with different subscriptions."""
-    spread = _Spread(members, partition_counts)
+    spread = _AssignmentBuilder(members, partition_counts)
     if spread.owners:
-        spread.deal_free_partitions()
+        spread.assign_unowned_partitions()
         spread.balance()
     return spread.assignment()
 
 
-class _Spread:
+class _AssignmentBuilder:
     """An assignment under construction. Members are identified by their index in the input."""
 
     def __init__(self, members: Mapping[str, MemberSpec], partition_counts: Mapping[bytes, int]) -> None:
@@ -47,7 +47,7 @@ class _Spread:
         for index, spec in enumerate(members.values()):
             for topic_id in spec.topic_ids:
                 self._subscribers.setdefault(topic_id, []).append(index)
-        self.owners = {topic_id: [_NOBODY] * partition_counts[topic_id] for topic_id in self._subscribers}
+        self.owners = {topic_id: [_NO_OWNER] * partition_counts[topic_id] for topic_id in self._subscribers}
         """Topic id -> member index by partition."""
         for index, spec in enumerate(members.values()):
             for topic_id, partitions in spec.target.items():
@@ -64,15 +64,15 @@ class _Spread:
         # Java compares UUIDs as two signed 64-bit halves.
         return -len(self.owners[topic_id]) / subscribers, subscribers, struct.unpack(">qq", topic_id)
 
-    def deal_free_partitions(self) -> None:
+    def assign_unowned_partitions(self) -> None:
         for topic_id in self._ordered:
             owners = self.owners[topic_id]
-            free = [partition for partition, owner in enumerate(owners) if owner == _NOBODY]
+            free = [partition for partition, owner in enumerate(owners) if owner == _NO_OWNER]
             if not free:
                 continue
             loads = _Loads(self._subscribers[topic_id], self._sizes)
             for partition in free:
-                self._give(topic_id, partition, loads.next_least())
+                self._set_owner(topic_id, partition, loads.next_least())
 
     def balance(self) -> None:
         shared = [topic_id for topic_id in self._ordered if len(self._subscribers[topic_id]) >= 2]
@@ -104,14 +104,14 @@ class _Spread:
             taker = loads.next_least()
             if loads.is_even():
                 break
-            self._give(topic_id, partition, taker)
+            self._set_owner(topic_id, partition, taker)
             moved = True
         return moved
 
-    def _give(self, topic_id: bytes, partition: int, index: int) -> None:
+    def _set_owner(self, topic_id: bytes, partition: int, index: int) -> None:
         owners = self.owners[topic_id]
         before = owners[partition]
-        if before != _NOBODY:
+        if before != _NO_OWNER:
             self._sizes[before] -= 1
             self._changed.add(before)
         owners[partition] = index
@@ -126,7 +126,7 @@ class _Spread:
         collected: list[dict[bytes, list[int]]] = [{} for _ in self._sizes]
         for topic_id, owners in self.owners.items():
             for partition, owner in enumerate(owners):
-                if owner != _NOBODY:
+                if owner != _NO_OWNER:
                     collected[owner].setdefault(topic_id, []).append(partition)
         for index, member_id in enumerate(self._members):
             if index in self._changed:

@@ -25,8 +25,8 @@ from barnabas.protocol import messages
 
 CONSUMER_PROTOCOL_TYPE: Final = "consumer"
 
-_IDS_TOLD_MAX: Final = 10
-_ID_CHARS_TOLD_MAX: Final = 300
+_LOGGED_IDS_MAX: Final = 10
+_LOGGED_ID_CHARS_MAX: Final = 300
 
 GroupProtocols = Sequence[tuple[str, bytes]]
 """A member's supported protocols as (name, metadata), in order of preference."""
@@ -434,8 +434,8 @@ class ClassicGroup:
                 del self._protocol_counts[name]
 
 
-def told_ids(member_ids: Sequence[str]) -> str:
+def format_member_ids(member_ids: Sequence[str]) -> str:
     """Format member ids for the log, truncated because clients control their number and length."""
-    told = ", ".join(repr(member_id[:_ID_CHARS_TOLD_MAX]) for member_id in member_ids[:_IDS_TOLD_MAX])
-    more = len(member_ids) - _IDS_TOLD_MAX
-    return f"{told} and {more} more" if more > 0 else told
+    listed = ", ".join(repr(member_id[:_LOGGED_ID_CHARS_MAX]) for member_id in member_ids[:_LOGGED_IDS_MAX])
+    more = len(member_ids) - _LOGGED_IDS_MAX
+    return f"{listed} and {more} more" if more > 0 else listed

@@ -78,16 +78,16 @@ class ClassicGroups:
         """
         error_code = self.check_join(request)
         if error_code is not ErrorCode.NONE:
-            return _join_refused(error_code, request.member_id)
+            return _join_error(error_code, request.member_id)
         attempt = JoinAttempt(client, request, api_version, now_ms, reply)
         group = self._groups.get(request.group_id)
         if isinstance(group, ClassicGroup):
             return self._joins.join(group, attempt)
         if group is not None and (not group.is_empty or group.type is GroupType.SHARE):
-            return _join_refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")
+            return _join_error(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")
         if request.member_id:
             # Only a new member may create a group. A member of a deleted group must reset its id.
-            return _join_refused(ErrorCode.UNKNOWN_MEMBER_ID, request.member_id)
+            return _join_error(ErrorCode.UNKNOWN_MEMBER_ID, request.member_id)
         return self._join_new_group(attempt, request.group_id, group)
 
     def check_join(self, request: messages.JoinGroupRequest) -> ErrorCode:
@@ -204,7 +204,7 @@ class ClassicGroups:
                 del self._groups[key.group]
                 self._rebalances.forget(group, ErrorCode.REBALANCE_IN_PROGRESS)
         elif self._is_loaded and isinstance(group, ClassicGroup):
-            self._lay_over(group, value)
+            self._apply_metadata(group, value)
         else:
             self._groups[key.group] = group_of_record(key.group, value, self._context.clock)
 
@@ -272,14 +272,14 @@ class ClassicGroups:
             if error is None or self._groups.get(group_id) is not group:
                 return
             _log.warning("group %r could not be written: %s", group_id, error)
-            self._take_back(group, attempt, error)
+            self._roll_back_creation(group, attempt, error)
             if replaced is not None:
                 self._groups[group_id] = replaced
 
         tombstones = [] if replaced is None else replaced.tombstones()
         return replace(outcome, records=[*tombstones, new_group_record(group)], appended=appended)
 
-    def _take_back(self, group: ClassicGroup, attempt: JoinAttempt, error: ApiError) -> None:
+    def _roll_back_creation(self, group: ClassicGroup, attempt: JoinAttempt, error: ApiError) -> None:
         """Roll back a new group whose record failed to append. The runtime fails its first request."""
         del self._groups[group.group_id]
         for member in group.members.values():
@@ -287,7 +287,7 @@ class ClassicGroups:
                 group.await_join(member, None)
         self._rebalances.forget(group, error.code)
 
-    def _lay_over(self, group: ClassicGroup, value: messages.GroupMetadataValue) -> None:
+    def _apply_metadata(self, group: ClassicGroup, value: messages.GroupMetadataValue) -> None:
         if not value.members:
             # No members: the record either creates the group or marks it empty.
             if not group.members and group.state is ClassicGroupState.PREPARING_REBALANCE:
@@ -308,5 +308,5 @@ class ClassicGroups:
             group.transition_to(ClassicGroupState.STABLE, self._context.clock.wall_ms())
 
 
-def _join_refused(error_code: ErrorCode, member_id: str) -> Outcome[messages.JoinGroupResponse]:
+def _join_error(error_code: ErrorCode, member_id: str) -> Outcome[messages.JoinGroupResponse]:
     return Outcome(response=messages.JoinGroupResponse(error_code=error_code, member_id=member_id))

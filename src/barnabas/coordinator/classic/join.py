@@ -106,11 +106,11 @@ class ClassicJoins:
             member = group.members.get(attempt.member_id)
             if member is not None:
                 self._rebalances.remove(group, member)
-            return _refused(ErrorCode.GROUP_MAX_SIZE_REACHED, "")
+            return _error_outcome(ErrorCode.GROUP_MAX_SIZE_REACHED, "")
         if group.state is ClassicGroupState.DEAD:
-            return _refused(ErrorCode.COORDINATOR_NOT_AVAILABLE, attempt.member_id)
+            return _error_outcome(ErrorCode.COORDINATOR_NOT_AVAILABLE, attempt.member_id)
         if not group.supports(attempt.protocol_type, [name for name, _ in attempt.protocols]):
-            return _refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, attempt.member_id)
+            return _error_outcome(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, attempt.member_id)
         self._admit(group, attempt)
         if attempt.member_id:
             return self._join_known(group, attempt)
@@ -126,7 +126,7 @@ class ClassicJoins:
             attempt.session_timeout_ms,
             lambda now_ms: self._rebalances.pending_expired(group, member_id, now_ms),
         )
-        return _refused(ErrorCode.MEMBER_ID_REQUIRED, member_id)
+        return _error_outcome(ErrorCode.MEMBER_ID_REQUIRED, member_id)
 
     def _admit(self, group: ClassicGroup, attempt: JoinAttempt) -> None:
         """Raise ApiError if the join exceeds the member memory limit. An unchanged rejoin is exempt."""
@@ -155,8 +155,8 @@ class ClassicJoins:
         if old_member_id is None:
             return self._add(group, attempt, member_id)
         member = group.members[old_member_id]
-        if group.state is _STABLE and self._selects_the_same(group, member, attempt):
-            return self._replace_quietly(group, member, member_id, attempt)
+        if group.state is _STABLE and self._keeps_protocol(group, member, attempt):
+            return self._replace_without_rebalance(group, member, member_id, attempt)
         member = self._replace(group, member, member_id, attempt)
         reason = attempt.why(f"static member {group_instance_id!r} rejoined as {member.member_id!r}")
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
@@ -181,7 +181,7 @@ class ClassicJoins:
         reason = attempt.why(f"member {member_id!r} joins")
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
 
-    def _selects_the_same(self, group: ClassicGroup, member: ClassicMember, attempt: JoinAttempt) -> bool:
+    def _keeps_protocol(self, group: ClassicGroup, member: ClassicMember, attempt: JoinAttempt) -> bool:
         """Whether the group's selected protocol stays the same with this member's new protocols."""
         before = member.protocols, member.rebalance_timeout_ms, member.session_timeout_ms
         group.update(member, attempt.protocols, *before[1:])
@@ -199,7 +199,7 @@ class ClassicJoins:
         self._update(group, member, attempt)
         return member
 
-    def _replace_quietly(
+    def _replace_without_rebalance(
         self, group: ClassicGroup, old: ClassicMember, member_id: str, attempt: JoinAttempt
     ) -> _Outcome:
         """Store the member's new id without starting a rebalance."""
@@ -208,7 +208,7 @@ class ClassicJoins:
         told = {name: member.assignment for name, member in group.members.items()}
         members = assigned_members(group, told)
         index = list(group.members).index(old.member_id)
-        members[index] = _successor(group, old, member_id, attempt)
+        members[index] = _replacement_metadata(group, old, member_id, attempt)
 
         def appended(error: ApiError | None) -> None:
             member = group.members.get(member_id)
@@ -216,7 +216,9 @@ class ClassicJoins:
                 return
             group.update(member, attempt.protocols, attempt.rebalance_timeout_ms, attempt.session_timeout_ms)
             self._rebalances.sessions.restart(group, member)
-            attempt.reply(_quiet_response(group, member_id, attempt.api_version, is_leader, old_leader))
+            attempt.reply(
+                _static_rejoin_response(group, member_id, attempt.api_version, is_leader, old_leader)
+            )
 
         return Outcome(
             records=[generation_record(group, members, member_id if is_leader else old_leader)],
@@ -253,7 +255,7 @@ class ClassicJoins:
             return self._rejoin(group, member, attempt, "rejoined as the leader")
         if group.state is _STABLE:
             return Outcome(response=joined_response(group, member_id, members=[]))
-        return _refused(ErrorCode.UNKNOWN_MEMBER_ID, member_id)
+        return _error_outcome(ErrorCode.UNKNOWN_MEMBER_ID, member_id)
 
     def _rejoin(
         self, group: ClassicGroup, member: ClassicMember, attempt: JoinAttempt, what: str
@@ -303,7 +305,7 @@ def fence(group: ClassicGroup, member: ClassicMember) -> None:
         sync_reply(messages.SyncGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID))
 
 
-def _successor(
+def _replacement_metadata(
     group: ClassicGroup, old: ClassicMember, member_id: str, attempt: JoinAttempt
 ) -> messages.GroupMetadataValueMemberMetadata:
     written = member_metadata(group, old, old.assignment)
@@ -314,7 +316,7 @@ def _successor(
     return written
 
 
-def _quiet_response(
+def _static_rejoin_response(
     group: ClassicGroup, member_id: str, api_version: int, is_leader: bool, old_leader: str | None
 ) -> messages.JoinGroupResponse:
     """Return the response for a static member that rejoined without a rebalance.
@@ -332,5 +334,5 @@ def _error(error_code: ErrorCode, member_id: str) -> messages.JoinGroupResponse:
     return messages.JoinGroupResponse(error_code=error_code, member_id=member_id)
 
 
-def _refused(error_code: ErrorCode, member_id: str) -> Outcome[Any]:
+def _error_outcome(error_code: ErrorCode, member_id: str) -> Outcome[Any]:
     return Outcome(response=_error(error_code, member_id))

@@ -15,7 +15,12 @@ import logging
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState, ClassicMember, told_ids
+from barnabas.coordinator.classic.group import (
+    ClassicGroup,
+    ClassicGroupState,
+    ClassicMember,
+    format_member_ids,
+)
 from barnabas.coordinator.classic.records import empty_group_record
 from barnabas.coordinator.classic.sessions import NOTHING, ClassicSessions
 from barnabas.coordinator.model.group import GroupContext
@@ -62,7 +67,7 @@ class ClassicRebalances:
         if group.state is _COMPLETING:
             for member in group.members.values():
                 member.assignment = b""
-        self.answer_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS)
+        self.respond_to_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS)
         group.pending_sync.clear()
         self._context.timers.cancel(_sync_key(group))
         is_initial = group.state is _EMPTY
@@ -77,7 +82,7 @@ class ClassicRebalances:
         self.begun += 1
         if is_initial:
             delay_ms = self._initial_delay_ms(group)
-            self._wait_for_first(group, delay_ms, max(group.rebalance_timeout_ms - delay_ms, 0))
+            self._wait_initial_delay(group, delay_ms, max(group.rebalance_timeout_ms - delay_ms, 0))
             return NOTHING
         if group.all_joined:
             return self.complete_join(group, now_ms)
@@ -98,11 +103,11 @@ class ClassicRebalances:
         if group.state is not _PREPARING:
             return NOTHING
         self._context.timers.cancel(_join_key(group))
-        self._drop_absent(group)
+        self._remove_unjoined(group)
         if not group.members:
             return Outcome(
                 records=[empty_group_record(group, now_ms)],
-                appended=lambda error: self._emptied(group, error),
+                appended=lambda error: self._empty_group_written(group, error),
                 is_required=True,
             )
         if not group.elect_joined_leader():
@@ -120,21 +125,21 @@ class ClassicRebalances:
             group.generation_id,
             len(group.members),
         )
-        self._answer_joins(group)
+        self._respond_to_joins(group)
         self._wait_for_syncs(group)
         return NOTHING
 
     def _initial_delay_ms(self, group: ClassicGroup) -> int:
         return self._context.config_of(group.group_id).group_initial_rebalance_delay_ms
 
-    def _wait_for_first(self, group: ClassicGroup, delay_ms: int, remaining_ms: int) -> None:
+    def _wait_initial_delay(self, group: ClassicGroup, delay_ms: int, remaining_ms: int) -> None:
         """Wait out the initial rebalance delay, which may be extended by up to `remaining_ms`."""
 
         def look(now_ms: int) -> Outcome[None]:
             if not group.new_member_added or remaining_ms == 0:
                 return self.complete_join(group, now_ms)
             group.new_member_added = False
-            self._wait_for_first(
+            self._wait_initial_delay(
                 group, min(self._initial_delay_ms(group), remaining_ms), max(remaining_ms - delay_ms, 0)
             )
             return NOTHING
@@ -156,17 +161,17 @@ class ClassicRebalances:
             lambda now_ms: self._sync_expired(group, generation_id, now_ms),
         )
 
-    def _drop_absent(self, group: ClassicGroup) -> None:
+    def _remove_unjoined(self, group: ClassicGroup) -> None:
         absent = [
             member for member in group.members.values() if member.join_reply is None and not member.is_static
         ]
         for member in absent:
             self.remove(group, member)
         if absent:
-            names = told_ids([member.member_id for member in absent])
+            names = format_member_ids([member.member_id for member in absent])
             _log.info("group %r: removed members that did not rejoin: %s", group.group_id, names)
 
-    def _answer_joins(self, group: ClassicGroup) -> None:
+    def _respond_to_joins(self, group: ClassicGroup) -> None:
         described = described_members(group)
         for member in list(group.members.values()):
             reply = group.await_join(member, None)
@@ -182,7 +187,7 @@ class ClassicRebalances:
                     )
                 )
 
-    def _emptied(self, group: ClassicGroup, error: ApiError | None) -> None:
+    def _empty_group_written(self, group: ClassicGroup, error: ApiError | None) -> None:
         if error is None:
             _log.info("group %r: generation %d is empty", group.group_id, group.generation_id)
             return
@@ -203,7 +208,7 @@ class ClassicRebalances:
         """Complete pending SyncGroup requests now that the leader's assignment is committed."""
         if group.state is _STABLE and group.generation_id == generation_id:
             self.completed += 1
-            self.answer_syncs(group, ErrorCode.NONE)
+            self.respond_to_syncs(group, ErrorCode.NONE)
 
     def not_assigned(self, group: ClassicGroup, generation_id: int, error: ApiError) -> None:
         """Fail pending SyncGroup requests and rebalance again after the assignment failed to append."""
@@ -211,11 +216,11 @@ class ClassicRebalances:
             return
         for member in group.members.values():
             member.assignment = b""
-        self.answer_syncs(group, error.code)
+        self.respond_to_syncs(group, error.code)
         # No member has rejoined yet, so this only starts a timer and produces no records.
         self.prepare(group, f"the assignment could not be written: {error}", self._context.clock.wall_ms())
 
-    def answer_syncs(self, group: ClassicGroup, error_code: ErrorCode) -> None:
+    def respond_to_syncs(self, group: ClassicGroup, error_code: ErrorCode) -> None:
         """Complete every pending SyncGroup with the member's assignment or with the error."""
         is_good = error_code is ErrorCode.NONE
         for member in list(group.members.values()):
@@ -241,7 +246,7 @@ class ClassicRebalances:
             member = group.members.get(member_id)
             if member is not None:
                 self.remove(group, member)
-        return self.prepare(group, f"no SyncGroup from {told_ids(late)}", now_ms)
+        return self.prepare(group, f"no SyncGroup from {format_member_ids(late)}", now_ms)
 
     # Member removal
 

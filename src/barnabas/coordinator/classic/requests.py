@@ -6,7 +6,12 @@ import logging
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState, ClassicMember, told_ids
+from barnabas.coordinator.classic.group import (
+    ClassicGroup,
+    ClassicGroupState,
+    ClassicMember,
+    format_member_ids,
+)
 from barnabas.coordinator.classic.rebalance import ClassicRebalances, assignment_response
 from barnabas.coordinator.classic.records import assigned_members, generation_record
 from barnabas.coordinator.classic.sessions import NOTHING
@@ -87,7 +92,9 @@ def _assign(
     assignments = {told.member_id: bytes(told.assignment) for told in request.assignments}
     left_out = [name for name in group.members if name not in assignments]
     if left_out:
-        _log.warning("group %r: the leader assigned nothing to %s", group.group_id, told_ids(left_out))
+        _log.warning(
+            "group %r: the leader assigned nothing to %s", group.group_id, format_member_ids(left_out)
+        )
     generation_id = group.generation_id
 
     def appended(error: ApiError | None) -> None:
@@ -135,12 +142,12 @@ def leave(
     gone = []
     for identity in request.members:
         error_code = _leave_one(group, rebalances, identity)
-        answers.append(_left(identity, error_code))
+        answers.append(_leave_response(identity, error_code))
         if error_code is ErrorCode.NONE:
             gone.append(identity.member_id or identity.group_instance_id or "")
     outcome: Outcome[None] = NOTHING
     if gone and group.state is not _EMPTY:
-        reason = f"members left: {told_ids(gone)}"
+        reason = f"members left: {format_member_ids(gone)}"
         outcome = rebalances.prepare_or_complete(group, reason, now_ms)
     return Outcome(
         records=outcome.records,
@@ -153,7 +160,7 @@ def leave(
 def all_unknown(request: messages.LeaveGroupRequest) -> messages.LeaveGroupResponse:
     """Return the LeaveGroup response for an unknown group."""
     return messages.LeaveGroupResponse(
-        members=[_left(identity, ErrorCode.UNKNOWN_MEMBER_ID) for identity in request.members]
+        members=[_leave_response(identity, ErrorCode.UNKNOWN_MEMBER_ID) for identity in request.members]
     )
 
 
@@ -183,7 +190,7 @@ def _leave_one(
     return ErrorCode.NONE
 
 
-def _left(
+def _leave_response(
     identity: messages.LeaveGroupRequestMemberIdentity, error_code: ErrorCode
 ) -> messages.LeaveGroupResponseMemberResponse:
     return messages.LeaveGroupResponseMemberResponse(

@@ -23,10 +23,10 @@ from barnabas.coordinator.runtime.outcome import Outcome
 NEW_MEMBER_JOIN_TIMEOUT_MS: Final = 300_000
 """Timeout for a new member that awaits its first JoinGroup response; its client may be gone."""
 
-HELD_UP_FROM_MS: Final = 1_000
+STALL_MIN_MS: Final = 1_000
 """A timer that fires at least this late indicates a broker stall."""
 
-HELD_UP_GRACE_MS: Final = 3_000
+STALL_GRACE_MS: Final = 3_000
 """Grace period after a stall: the usual heartbeat interval, and time to read queued heartbeats."""
 
 NOTHING: Final[Outcome[None]] = Outcome()
@@ -82,16 +82,16 @@ class ClassicSessions:
         self._timers.schedule(
             _key(group.group_id, member.member_id),
             member.session_deadline_ms - now_ms,
-            lambda wall_ms: self._fired(group, member, wall_ms),
+            lambda wall_ms: self._timer_fired(group, member, wall_ms),
         )
 
-    def _fired(self, group: ClassicGroup, member: ClassicMember, wall_ms: int) -> Outcome[None]:
+    def _timer_fired(self, group: ClassicGroup, member: ClassicMember, wall_ms: int) -> Outcome[None]:
         timer_ms, member.session_timer_ms = member.session_timer_ms, -1
         if group.members.get(member.member_id) is not member:
             return NOTHING  # a retry after the member's removal failed to append
         now_ms = self._clock.monotonic_ms()
-        if now_ms - timer_ms >= HELD_UP_FROM_MS:
-            member.session_deadline_ms = max(member.session_deadline_ms, now_ms + HELD_UP_GRACE_MS)
+        if now_ms - timer_ms >= STALL_MIN_MS:
+            member.session_deadline_ms = max(member.session_deadline_ms, now_ms + STALL_GRACE_MS)
         if now_ms < member.session_deadline_ms:
             self._arm(group, member, now_ms)
             return NOTHING

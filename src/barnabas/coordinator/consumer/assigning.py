@@ -25,7 +25,7 @@ _KEEP_MS_MIN: Final = 15_000
 
 @dataclass(slots=True)
 class _Run:
-    given: object
+    inputs: object
     size: int
     began_ms: int
     is_running: bool = True
@@ -61,7 +61,7 @@ class Assigner:
         """As `assign`, for any assignor. `size` counts partitions and subscriptions."""
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
-        given, runs = (work.func, work.args), self._runs
+        inputs, runs = (work.func, work.args), self._runs
 
         def compute(run: _Run) -> Steps[None]:
             try:
@@ -75,10 +75,10 @@ class Assigner:
             return Outcome()
 
         run = runs.pop(group_id, None)
-        if run is None or run.given != given or run.targets is None:
+        if run is None or run.inputs != inputs or run.targets is None:
             if not self._make_room(size):
                 return None
-            run = runs[group_id] = _Run(given, size, self._context.clock.monotonic_ms())
+            run = runs[group_id] = _Run(inputs, size, self._context.clock.monotonic_ms())
             self._context.timers.schedule(("consumer assignment", group_id), _KEEP_MS, forget)
             self._context.steps.run(compute(run))
             if not run.is_running:  # a runner without threads finishes synchronously

@@ -88,7 +88,7 @@ def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions 
     """
     if epoch in (JOIN_EPOCH, member.member_epoch):
         return
-    if epoch == member.previous_member_epoch < member.member_epoch and _is_within(owned, member.assigned):
+    if epoch == member.previous_member_epoch < member.member_epoch and _is_subset(owned, member.assigned):
         return
     relation = "greater" if epoch > member.member_epoch else "smaller"
     raise ApiError(
@@ -98,7 +98,7 @@ def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions 
     )
 
 
-def _is_within(owned: OwnedPartitions | None, assigned: PartitionEpochs) -> bool:
+def _is_subset(owned: OwnedPartitions | None, assigned: PartitionEpochs) -> bool:
     nothing: Mapping[int, int] = {}
     return owned is not None and all(
         topic_id in assigned and all(partition in assigned.get(topic_id, nothing) for partition in partitions)

@@ -27,9 +27,9 @@ from barnabas.coordinator.consumer.member import (
 from barnabas.coordinator.consumer.migration import (
     allows_classic_members,
     downgrade,
-    held,
     may_downgrade_for,
-    staying,
+    owned_partitions,
+    remaining_members,
 )
 from barnabas.coordinator.consumer.resolution import RegexChange, note_regex
 from barnabas.coordinator.consumer.update import ConsumerGroupUpdate
@@ -84,7 +84,7 @@ def join(
     replaced = group.static_member(instance_id)
     before = _find_member(group, member_id, request, made)
     subscription = _subscription(request)
-    member = _joined(before, client, request, subscription)
+    member = _updated_member(before, client, request, subscription)
     update = ConsumerGroupUpdate(core, group, before, member, made, now_ms)
     names_changed = update.note_member()
     changed = note_regex(core, update, now_ms, client.may_describe) is not RegexChange.NONE or names_changed
@@ -124,7 +124,7 @@ def _join_downgraded(  # noqa: PLR0917
         target = group.target(replaced.member_id)
         update.move_member(epoch, target, subscription_changed=changed, owned=owned)
     member = update.member
-    stay = [*staying(group, [replaced]), (member, held(member))]
+    stay = [*remaining_members(group, [replaced]), (member, owned_partitions(member))]
     if reason is None and not all(one.is_reconciled_to(epoch) for one, _ in stay):
         reason = "its members are not reconciled"
     ids = [member.member_id if name == replaced.member_id else name for name in group.members]
@@ -176,7 +176,7 @@ def _subscription(request: messages.JoinGroupRequest) -> messages.ConsumerProtoc
         raise _inconsistent("The member's subscription cannot be decoded.") from None
 
 
-def _joined(
+def _updated_member(
     before: ConsumerGroupMember,
     client: GroupClient,
     request: messages.JoinGroupRequest,
@@ -208,11 +208,11 @@ def _response(member: ConsumerGroupMember) -> messages.JoinGroupResponse:
         member_id=member.member_id,
         generation_id=member.member_epoch,
         protocol_type=CONSUMER_PROTOCOL_TYPE,
-        protocol_name=_classic(member).protocols[0].name,
+        protocol_name=_classic_metadata(member).protocols[0].name,
     )
 
 
-def _classic(member: ConsumerGroupMember) -> ClassicMetadata:
+def _classic_metadata(member: ConsumerGroupMember) -> ClassicMetadata:
     """Return a member's classic protocol metadata.
 
     Raises:
@@ -234,7 +234,7 @@ def _start_sync(
         return
     member_id = member.member_id
     core.context.timers.cancel((JOIN, group_id, member_id))
-    core.start_session(group_id, member_id, _classic(member).session_timeout_ms)
+    core.start_session(group_id, member_id, _classic_metadata(member).session_timeout_ms)
     core.fence_after(SYNC, group_id, member_id, member.rebalance_timeout_ms, "it did not sync in time")
 
 
@@ -260,7 +260,7 @@ def _known_member(
             )
         check_not_fenced(found, member_id, instance_id)
         member = found
-    _classic(member)
+    _classic_metadata(member)
     if member.member_epoch != generation_id:
         raise ApiError(
             ErrorCode.ILLEGAL_GENERATION,
@@ -278,7 +278,7 @@ def sync(core: ConsumerGroupCore, request: messages.SyncGroupRequest) -> Outcome
     """
     group = core.group(request.group_id)
     member = _known_member(group, request.member_id, request.group_instance_id, request.generation_id)
-    classic = _classic(member)
+    classic = _classic_metadata(member)
     joined_with = classic.protocols[0].name
     if request.protocol_type not in (None, CONSUMER_PROTOCOL_TYPE):
         raise _inconsistent(
@@ -307,7 +307,7 @@ def sync(core: ConsumerGroupCore, request: messages.SyncGroupRequest) -> Outcome
 
 
 def _assignment(member: ConsumerGroupMember, image: MetadataImage) -> bytes:
-    version = protocol_version(_classic(member).protocols[0].metadata)
+    version = protocol_version(_classic_metadata(member).protocols[0].metadata)
     return write_assignment(named(member.assigned, image), version)
 
 
@@ -329,7 +329,7 @@ def heartbeat(
     """
     group = core.group(request.group_id)
     member = _known_member(group, request.member_id, request.group_instance_id, request.generation_id)
-    core.start_session(group.group_id, member.member_id, _classic(member).session_timeout_ms)
+    core.start_session(group.group_id, member.member_id, _classic_metadata(member).session_timeout_ms)
     should_join = (
         member.member_epoch < group.assignment_epoch
         or member.state is MemberState.UNREVOKED_PARTITIONS
@@ -351,7 +351,7 @@ def leave(
     for identity in request.members:
         error_code = ErrorCode.NONE
         try:
-            member = _leaving(group, identity)
+            member = _leaving_member(group, identity)
         except ApiError as error:
             error_code = error.code
         else:
@@ -370,7 +370,9 @@ def leave(
     return replace(core.remove_members(group, list(leaving.values()), now_ms), response=response)
 
 
-def _leaving(group: ConsumerGroup, identity: messages.LeaveGroupRequestMemberIdentity) -> ConsumerGroupMember:
+def _leaving_member(
+    group: ConsumerGroup, identity: messages.LeaveGroupRequestMemberIdentity
+) -> ConsumerGroupMember:
     if identity.group_instance_id is None:
         return group.member(identity.member_id)
     if identity.member_id:

@@ -18,7 +18,7 @@ from barnabas.coordinator.consumer import records
 from barnabas.coordinator.consumer.assigning import Assigner
 from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import ConsumerGroupMember
-from barnabas.coordinator.consumer.migration import downgrade, may_downgrade, staying
+from barnabas.coordinator.consumer.migration import downgrade, may_downgrade, remaining_members
 from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import Group, GroupContext
@@ -139,7 +139,7 @@ class ConsumerGroupCore:
                 self,
                 group,
                 group.tombstones(),
-                staying(group, members),
+                remaining_members(group, members),
                 now_ms,
                 reason="its last consumer left",
             )

@@ -293,7 +293,7 @@ class ConsumerGroup:
             self.static_members.pop(before.instance_id, None)
         if member.instance_id is not None:
             self.static_members[member.instance_id] = member.member_id
-        self._count(before, member)
+        self._update_counts(before, member)
 
     def remove_member(self, member_id: str) -> None:
         before = self.members.pop(member_id, None)
@@ -301,9 +301,9 @@ class ConsumerGroup:
             return
         if before.instance_id is not None and self.static_members.get(before.instance_id) == member_id:
             del self.static_members[before.instance_id]
-        self._count(before, None)
+        self._update_counts(before, None)
 
-    def _count(self, before: ConsumerGroupMember | None, after: ConsumerGroupMember | None) -> None:
+    def _update_counts(self, before: ConsumerGroupMember | None, after: ConsumerGroupMember | None) -> None:
         self._state = None
         self.subscriptions.count_member(before, after)
         old_classic = None if before is None else before.classic
@@ -315,13 +315,13 @@ class ConsumerGroup:
                     for name in {protocol.name for protocol in classic.protocols}:
                         self.classic_protocols.add(name, step)
         if before is not None:
-            self._release(before.assigned, before.member_epoch)
-            self._release(before.pending_revocation, before.member_epoch)
+            self._release_partitions(before.assigned, before.member_epoch)
+            self._release_partitions(before.pending_revocation, before.member_epoch)
         if after is not None:
-            self._hold(after.assigned, after.member_epoch)
-            self._hold(after.pending_revocation, after.member_epoch)
+            self._claim_partitions(after.assigned, after.member_epoch)
+            self._claim_partitions(after.pending_revocation, after.member_epoch)
 
-    def _release(self, partitions: PartitionEpochs, epoch: int) -> None:
+    def _release_partitions(self, partitions: PartitionEpochs, epoch: int) -> None:
         for topic_id, epochs in partitions.items():
             held = self._partition_epochs.get(topic_id)
             if held is None:
@@ -333,7 +333,7 @@ class ConsumerGroup:
             if not held:
                 del self._partition_epochs[topic_id]
 
-    def _hold(self, partitions: Mapping[bytes, Mapping[int, int]], epoch: int) -> None:
+    def _claim_partitions(self, partitions: Mapping[bytes, Mapping[int, int]], epoch: int) -> None:
         for topic_id, epochs in partitions.items():
             held = self._partition_epochs.setdefault(topic_id, {})
             for partition in epochs:

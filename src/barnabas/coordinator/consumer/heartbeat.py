@@ -70,13 +70,11 @@ def heartbeat(
     # In version 0 the coordinator generates the member id.
     member_id = request.member_id or uuid_text(random_uuid(core.context.entropy))
     before = _find_member(group, member_id, request, owned, made)
-    update = ConsumerGroupUpdate(core, group, before, _changed(before, client, request), made, now_ms)
+    update = ConsumerGroupUpdate(core, group, before, _updated_member(before, client, request), made, now_ms)
     names_changed = update.note_member()
     regex_change = note_regex(core, update, now_ms, client.may_describe)
     update.raise_epoch(
-        bump=names_changed
-        or regex_change is RegexChange.UPDATED_AND_RESOLVED
-        or update.wishes_other_assignor()
+        bump=names_changed or regex_change is RegexChange.UPDATED_AND_RESOLVED or update.changes_assignor()
     )
     target_epoch, target = update.find_target()
     update.move_member(
@@ -158,7 +156,9 @@ def replace_static_member(
     return member
 
 
-def _changed(before: ConsumerGroupMember, client: GroupClient, request: Request) -> ConsumerGroupMember:
+def _updated_member(
+    before: ConsumerGroupMember, client: GroupClient, request: Request
+) -> ConsumerGroupMember:
     """Return the member updated from the request, or the same object if nothing changed."""
     names, regex = request.subscribed_topic_names, request.subscribed_topic_regex
     timeout_ms = request.rebalance_timeout_ms
@@ -177,10 +177,10 @@ def _changed(before: ConsumerGroupMember, client: GroupClient, request: Request)
         return before
     return replace(
         before,
-        instance_id=_or(request.instance_id, before.instance_id),
-        rack_id=_or(request.rack_id, before.rack_id),
+        instance_id=_or_default(request.instance_id, before.instance_id),
+        rack_id=_or_default(request.rack_id, before.rack_id),
         rebalance_timeout_ms=before.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
-        server_assignor=_or(request.server_assignor, before.server_assignor),
+        server_assignor=_or_default(request.server_assignor, before.server_assignor),
         subscribed_topic_names=before.subscribed_topic_names if names is None else frozenset(names),
         subscribed_topic_regex=before.subscribed_topic_regex if regex is None else regex,
         client_id=client.client_id,
@@ -189,7 +189,7 @@ def _changed(before: ConsumerGroupMember, client: GroupClient, request: Request)
     )
 
 
-def _or(text: str | None, otherwise: str | None) -> str | None:
+def _or_default(text: str | None, otherwise: str | None) -> str | None:
     return otherwise if text is None else text
 
 
@@ -230,7 +230,7 @@ def _leave(core: ConsumerGroupCore, request: Request, now_ms: int) -> Outcome[Re
     if request.member_epoch == STATIC_LEAVE_EPOCH:
         _log.debug("group %r: static member %r left temporarily", group.group_id, member.member_id)
         return Outcome(
-            records=[records.current_assignment_record(group.group_id, member.away())],
+            records=[records.current_assignment_record(group.group_id, member.temporarily_left())],
             response=Response(member_id=member.member_id, member_epoch=STATIC_LEAVE_EPOCH),
         )
     _log.debug("group %r: member %r left", group.group_id, member.member_id)

@@ -99,7 +99,7 @@ class ConsumerGroupMember:
                 return epoch
         return None
 
-    def away(self) -> ConsumerGroupMember:
+    def temporarily_left(self) -> ConsumerGroupMember:
         """Return this static member's state after a temporary leave.
 
         Assignment epochs are reset to 0, so that a client that returns with a low epoch can commit offsets

@@ -195,15 +195,19 @@ def _fits_classic(group: ConsumerGroup, member_count: int, config: GroupConfig) 
     return True
 
 
-def staying(
+def remaining_members(
     group: ConsumerGroup, leaving: Collection[ConsumerGroupMember]
 ) -> list[tuple[ConsumerGroupMember, Partitions]]:
     """Return the remaining members, each with the partitions that it owns."""
     gone = {member.member_id for member in leaving}
-    return [(member, held(member)) for member in group.members.values() if member.member_id not in gone]
+    return [
+        (member, owned_partitions(member))
+        for member in group.members.values()
+        if member.member_id not in gone
+    ]
 
 
-def held(member: ConsumerGroupMember) -> Partitions:
+def owned_partitions(member: ConsumerGroupMember) -> Partitions:
     """Return the partitions that a member owns, including those pending revocation."""
     assigned, pending = member.assigned, member.pending_revocation
     return {
@@ -240,7 +244,9 @@ def downgrade(
     for member, has in members:
         try:
             described.append(
-                _described(classic.members[member.member_id], classic.protocol_name, has, core.context.image)
+                _member_metadata(
+                    classic.members[member.member_id], classic.protocol_name, has, core.context.image
+                )
             )
         except DecodeError as error:
             raise ApiError(
@@ -269,7 +275,7 @@ def _classic_member(member: ConsumerGroupMember) -> ClassicMember:
     )
 
 
-def _described(
+def _member_metadata(
     member: ClassicMember, protocol: str, has: Partitions, image: MetadataImage
 ) -> messages.GroupMetadataValueMemberMetadata:
     subscription = member.metadata(protocol)

@@ -57,7 +57,7 @@ def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | 
             return _next_assignment(member, goal, owned)
         return _without_unsubscribed(member, goal, owned) if goal.subscription_changed else member
     if member.state is MemberState.UNREVOKED_PARTITIONS:
-        if not _has_any(owned, member.pending_revocation):
+        if not _may_own_any(owned, member.pending_revocation):
             return _next_assignment(member, goal, owned)
         return _without_unsubscribed(member, goal, owned) if goal.subscription_changed else member
     if member.state is MemberState.UNRELEASED_PARTITIONS:
@@ -70,7 +70,7 @@ def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | 
     return _next_assignment(member, goal, owned)
 
 
-def _has_any(owned: OwnedPartitions | None, partitions: PartitionEpochs) -> bool:
+def _may_own_any(owned: OwnedPartitions | None, partitions: PartitionEpochs) -> bool:
     """Whether the client may still own any of these partitions."""
     if owned is None:
         return True
@@ -81,7 +81,7 @@ def _has_any(owned: OwnedPartitions | None, partitions: PartitionEpochs) -> bool
     )
 
 
-def _moved(
+def _transition(
     member: ConsumerGroupMember,
     epoch: int,
     state: MemberState,
@@ -109,9 +109,9 @@ def _without_unsubscribed(
     pending = dict(member.pending_revocation)
     for topic_id in leaving:
         pending[topic_id] = {**pending.get(topic_id, {}), **member.assigned[topic_id]}
-    if _has_any(owned, pending):
-        return _moved(member, member.member_epoch, MemberState.UNREVOKED_PARTITIONS, kept, pending)
-    return _moved(member, member.member_epoch, member.state, kept, member.pending_revocation)
+    if _may_own_any(owned, pending):
+        return _transition(member, member.member_epoch, MemberState.UNREVOKED_PARTITIONS, kept, pending)
+    return _transition(member, member.member_epoch, member.state, kept, member.pending_revocation)
 
 
 def _next_assignment(
@@ -138,9 +138,9 @@ def _next_assignment(
                 free.setdefault(topic_id, []).append(partition)
             else:
                 some_unreleased = True
-    if revoked and _has_any(owned, revoked):
-        return _moved(member, member.member_epoch, MemberState.UNREVOKED_PARTITIONS, kept, revoked)
+    if revoked and _may_own_any(owned, revoked):
+        return _transition(member, member.member_epoch, MemberState.UNREVOKED_PARTITIONS, kept, revoked)
     for topic_id, partitions in free.items():
         kept[topic_id] = {**kept.get(topic_id, {}), **dict.fromkeys(partitions, goal.target_epoch)}
     state = MemberState.UNRELEASED_PARTITIONS if some_unreleased else MemberState.STABLE
-    return _moved(member, goal.target_epoch, state, kept)
+    return _transition(member, goal.target_epoch, state, kept)

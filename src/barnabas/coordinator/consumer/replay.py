@@ -33,7 +33,7 @@ def replay(groups: Groups, key: Any, value: Message | None) -> None:
     if group is None:
         return
     if value is None and key.api_key == _GROUP_EPOCH:
-        _check_ended(group)
+        _check_empty(group)
         del groups[group.group_id]
     else:
         _REPLAYS[key.api_key](group, key, value)
@@ -55,7 +55,7 @@ def _group(groups: Groups, group_id: str, value: Message | None) -> ConsumerGrou
     raise ValueError(f"group {group_id} is not a consumer group")
 
 
-def _check_ended(group: ConsumerGroup) -> None:
+def _check_empty(group: ConsumerGroup) -> None:
     if group.members or group.targets or group.assignment_epoch != NO_EPOCH:
         raise ValueError(
             f"tombstone for group {group.group_id}, which still has members or target assignments"

@@ -76,7 +76,7 @@ def note_regex(
                 if regex:
                     after.add(regex, step)
         if len(after) and _is_due(core, group, is_new or len(after) != len(group.resolved_regexes), now_ms):
-            _begin(core, group.group_id, list(after), now_ms, may_describe)
+            _start_resolution(core, group.group_id, list(after), now_ms, may_describe)
     return change
 
 
@@ -93,7 +93,7 @@ def _is_due(core: ConsumerGroupCore, group: ConsumerGroup, is_new: bool, now_ms:
     return is_new or group.resolved_topics_created != core.topics_created or not 0 <= since_ms <= interval_ms
 
 
-def _begin(
+def _start_resolution(
     core: ConsumerGroupCore,
     group_id: str,
     regexes: Collection[str],
@@ -115,12 +115,12 @@ def _begin(
             regex: ResolvedRegex(topics=frozenset(topics), version=version, resolved_at_ms=now_ms)
             for regex, topics in resolution.found.items()
         }
-        return _resolved(core, group_id, resolved, topics_created)
+        return _resolution_outcome(core, group_id, resolved, topics_created)
 
     core.context.timers.schedule((_TIMER, group_id), 0, step)
 
 
-def _resolved(
+def _resolution_outcome(
     core: ConsumerGroupCore, group_id: str, resolved: dict[str, ResolvedRegex], topics_created: int
 ) -> Outcome[None]:
     """Return the records for a finished resolution. The group may have changed or been deleted."""

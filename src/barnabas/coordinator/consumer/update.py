@@ -64,7 +64,7 @@ class ConsumerGroupUpdate:
         self.records.append(records.member_record(self.group.group_id, self.member))
         return self.member.subscribed_topic_names != self.before.subscribed_topic_names
 
-    def wishes_other_assignor(self) -> bool:
+    def changes_assignor(self) -> bool:
         """Whether the member's new preference changes the group's assignor."""
         if self.member.server_assignor == self.before.server_assignor:
             return False

@@ -197,4 +197,4 @@ class GroupCoordinator:
     def _follow_topic(self) -> None:
         topic = self._topic.image
         if topic is not None:
-            self._runtime.topic_is(topic.topic_id, len(topic.partitions))
+            self._runtime.set_topic(topic.topic_id, len(topic.partitions))

@@ -27,7 +27,7 @@ def join(  # noqa: PLR0917 - as the parts take them
 ) -> Outcome[messages.JoinGroupResponse]:
     """Handle a JoinGroup, possibly deferring `reply`."""
     reaches_consumers = (
-        _is_of_consumers(shard, request.group_id) and not shard.groups[request.group_id].is_empty
+        _is_consumer_group(shard, request.group_id) and not shard.groups[request.group_id].is_empty
     )
     if reaches_consumers and shard.classic.check_join(request) is ErrorCode.NONE:
         return shard.consumers.join(client, request, api_version, now_ms, reply)
@@ -43,7 +43,7 @@ def sync(  # noqa: PLR0917 - as the parts take them
     reply: Reply[messages.SyncGroupResponse],
 ) -> Outcome[messages.SyncGroupResponse]:
     """Handle a SyncGroup, possibly deferring `reply`."""
-    if _is_of_consumers(shard, request.group_id) and not shard.groups[request.group_id].is_empty:
+    if _is_consumer_group(shard, request.group_id) and not shard.groups[request.group_id].is_empty:
         return shard.consumers.sync(client, request, api_version, now_ms, reply)
     return shard.classic.sync(client, request, api_version, now_ms, reply)
 
@@ -60,7 +60,7 @@ def heartbeat(
     Raises:
         ApiError: the member or its generation is invalid.
     """
-    if _is_of_consumers(shard, request.group_id):
+    if _is_consumer_group(shard, request.group_id):
         return shard.consumers.classic_heartbeat(client, request, api_version, now_ms)
     return shard.classic.heartbeat(client, request, api_version, now_ms)
 
@@ -73,11 +73,11 @@ def leave(
     now_ms: int,
 ) -> Outcome[messages.LeaveGroupResponse]:
     """Handle a LeaveGroup. `request.members` must be filled in for every version."""
-    if _is_of_consumers(shard, request.group_id):
+    if _is_consumer_group(shard, request.group_id):
         return shard.consumers.leave(client, request, api_version, now_ms)
     return shard.classic.leave(client, request, api_version, now_ms)
 
 
-def _is_of_consumers(shard: GroupShard, group_id: str) -> bool:
+def _is_consumer_group(shard: GroupShard, group_id: str) -> bool:
     group = shard.groups.get(group_id)
     return group is not None and group.type is GroupType.CONSUMER

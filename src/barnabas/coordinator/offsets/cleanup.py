@@ -26,13 +26,13 @@ _log = logging.getLogger(__name__)
 
 _MS_PER_MINUTE: Final = 60_000
 
-_APART_MS: Final = 20
+_STAGGER_MS: Final = 20
 """Delay between the scans of shards that were loaded together."""
 
 TOMBSTONES_MAX: Final = 2_000
-"""Tombstones per step, which blocks the event loop for about 30 ms. Steps are _APART_MS apart."""
+"""Tombstones per step, which blocks the event loop for about 30 ms. Steps are _STAGGER_MS apart."""
 
-LOOKED_AT_MAX: Final = 50_000
+SCANNED_OFFSETS_MAX: Final = 50_000
 """Offsets scanned per step, which takes about 15 ms."""
 
 _EXPIRE: Final = "expire offsets"
@@ -43,7 +43,7 @@ _DROP: Final = "drop offsets of deleted topics"
 def schedule_expiry(offsets: GroupOffsets, partition: int) -> None:
     """Schedule the periodic expiration scan, starting after one interval."""
     interval_ms = offsets.context.config_of("").offsets_retention_check_interval_ms
-    _schedule(offsets, interval_ms + min(partition * _APART_MS, interval_ms))
+    _schedule(offsets, interval_ms + min(partition * _STAGGER_MS, interval_ms))
 
 
 def _schedule(offsets: GroupOffsets, delay_ms: int) -> None:
@@ -66,12 +66,12 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
     left = deque(offsets.groups) if group_ids is None else group_ids
     records: list[CoordinatorRecord] = []
     looked_at = 0
-    while left and len(records) < TOMBSTONES_MAX and looked_at < LOOKED_AT_MAX:
+    while left and len(records) < TOMBSTONES_MAX and looked_at < SCANNED_OFFSETS_MAX:
         group_id = left.popleft()
         group = offsets.groups.get(group_id)
         if group is None or group.type is GroupType.SHARE:
             continue
-        expired, total = _expired_of(offsets, group_id, group, now_ms)
+        expired, total = _expired_tombstones(offsets, group_id, group, now_ms)
         looked_at += total + 1
         if len(expired) > (room := TOMBSTONES_MAX - len(records)):
             del expired[room:]
@@ -84,12 +84,12 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
         _log.debug("%d tombstones for expired offsets and groups", len(records))
     if left:
         offsets.context.timers.schedule(
-            EXPIRE_MORE, _APART_MS, lambda later_ms: expire_offsets(offsets, later_ms, left)
+            EXPIRE_MORE, _STAGGER_MS, lambda later_ms: expire_offsets(offsets, later_ms, left)
         )
     return Outcome(records=records, is_atomic=False)
 
 
-def _expired_of(
+def _expired_tombstones(
     offsets: GroupOffsets, group_id: str, group: Group, now_ms: int
 ) -> tuple[list[CoordinatorRecord], int]:
     """Return the tombstones of a group's expired offsets, and how many offsets it has."""
@@ -130,13 +130,13 @@ def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
     Stops at TOMBSTONES_MAX and schedules the rest for later.
     """
     deleted = dict(offsets.deleted_topics)
-    found = list(islice(_of_deleted_topics(offsets, deleted), TOMBSTONES_MAX))
+    found = list(islice(_offsets_of_deleted_topics(offsets, deleted), TOMBSTONES_MAX))
     gone = dict.fromkeys(found)
 
     def appended(error: ApiError | None) -> None:
         if error is None and len(found) == TOMBSTONES_MAX:
             offsets.context.timers.schedule(
-                _DROP, _APART_MS, lambda _: drop_offsets_of_deleted_topics(offsets)
+                _DROP, _STAGGER_MS, lambda _: drop_offsets_of_deleted_topics(offsets)
             )
         elif error is None:
             for name, topic_id in deleted.items():
@@ -147,7 +147,9 @@ def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
     return Outcome(records=records, appended=appended, is_atomic=False)
 
 
-def _of_deleted_topics(offsets: GroupOffsets, deleted: Mapping[str, bytes]) -> Iterator[tuple[str, str, int]]:
+def _offsets_of_deleted_topics(
+    offsets: GroupOffsets, deleted: Mapping[str, bytes]
+) -> Iterator[tuple[str, str, int]]:
     """Yield (group, topic, partition). Pending transactional offsets can cause duplicates."""
     for table in (offsets.committed, *offsets.pending.tables()):
         for group_id, topics in table.by_group.items():

@@ -21,7 +21,7 @@ _PARTITION_BYTES = 100
 """Size charged per partition, excluding metadata; allows one million partitions per request."""
 
 
-class AnswerRoom:
+class ResponseBudget:
     """The remaining size budget of one response."""
 
     __slots__ = ("_bytes_left",)
@@ -47,7 +47,7 @@ def fetch_offsets(
     request: messages.OffsetFetchRequestOffsetFetchRequestGroup,
     *,
     require_stable: bool,
-    room: AnswerRoom,
+    room: ResponseBudget,
 ) -> messages.OffsetFetchResponseOffsetFetchResponseGroup:
     """Return the offsets of one group in an OffsetFetch.
 
@@ -70,12 +70,12 @@ def fetch_offsets(
     if request.topics is None:
         for name, partitions in committed.items():
             response.topics.append(
-                _answer(name, NULL_UUID, list(partitions), partitions, unstable=unstable, room=room)
+                _topic_response(name, NULL_UUID, list(partitions), partitions, unstable=unstable, room=room)
             )
         return response
     for topic in request.topics:
         response.topics.append(
-            _answer(
+            _topic_response(
                 topic.name,
                 topic.topic_id,
                 topic.partition_indexes,
@@ -87,27 +87,27 @@ def fetch_offsets(
     return response
 
 
-def _answer(
+def _topic_response(
     name: str,
     topic_id: bytes,
     numbers: Sequence[int],
     committed: PartitionOffsets,
     *,
     unstable: dict[tuple[str, int], set[int]],
-    room: AnswerRoom,
+    room: ResponseBudget,
 ) -> messages.OffsetFetchResponseOffsetFetchResponseTopics:
     room.take(len(numbers), 0)
-    answered = []
+    responses = []
     for number in numbers:
         offset = committed.get(number)
         if unstable and (name, number) in unstable:
-            answered.append(no_offset(number, ErrorCode.UNSTABLE_OFFSET_COMMIT))
-        elif offset is None or _is_of_another_topic(offset, topic_id):
-            answered.append(no_offset(number))
+            responses.append(no_offset(number, ErrorCode.UNSTABLE_OFFSET_COMMIT))
+        elif offset is None or _has_other_topic_id(offset, topic_id):
+            responses.append(no_offset(number))
         else:
             if offset.metadata:
                 room.take(0, len(offset.metadata))
-            answered.append(
+            responses.append(
                 messages.OffsetFetchResponseOffsetFetchResponsePartitions(
                     partition_index=number,
                     committed_offset=offset.committed_offset,
@@ -116,7 +116,7 @@ def _answer(
                 )
             )
     return messages.OffsetFetchResponseOffsetFetchResponseTopics(
-        name=name, topic_id=topic_id, partitions=answered
+        name=name, topic_id=topic_id, partitions=responses
     )
 
 
@@ -129,5 +129,5 @@ def no_offset(
     )
 
 
-def _is_of_another_topic(offset: CommittedOffset, topic_id: bytes) -> bool:
+def _has_other_topic_id(offset: CommittedOffset, topic_id: bytes) -> bool:
     return topic_id not in (NULL_UUID, offset.topic_id) and offset.topic_id != NULL_UUID

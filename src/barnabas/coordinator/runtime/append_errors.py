@@ -11,7 +11,7 @@ from typing import Final
 
 from barnabas.base.errors import ErrorCode
 
-_TOLD: Final[Mapping[ErrorCode, ErrorCode]] = {
+_CLIENT_ERRORS: Final[Mapping[ErrorCode, ErrorCode]] = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.UNKNOWN_TOPIC_ID: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_ENOUGH_REPLICAS: ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -25,6 +25,6 @@ _TOLD: Final[Mapping[ErrorCode, ErrorCode]] = {
 }
 
 
-def told_error(append_error: ErrorCode) -> ErrorCode:
+def client_error(append_error: ErrorCode) -> ErrorCode:
     """Return the error for the client. Unmapped errors pass through unchanged."""
-    return _TOLD.get(append_error, append_error)
+    return _CLIENT_ERRORS.get(append_error, append_error)

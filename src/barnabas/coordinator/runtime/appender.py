@@ -12,7 +12,7 @@ from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import COORDINATOR_WRITE_BYTES_MAX
 from barnabas.base.uuids import NULL_UUID
-from barnabas.coordinator.runtime.append_errors import told_error
+from barnabas.coordinator.runtime.append_errors import client_error
 from barnabas.coordinator.runtime.config import RuntimeConfig
 from barnabas.coordinator.runtime.hosted_shard import AnyHosted, Committed, ShardState
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
@@ -85,7 +85,7 @@ class Appender:
         if outcome.is_atomic and room < 0:
             self.failures += 1
             ended(
-                ApiError(told_error(ErrorCode.MESSAGE_TOO_LARGE), "the records are too large for one batch")
+                ApiError(client_error(ErrorCode.MESSAGE_TOO_LARGE), "the records are too large for one batch")
             )
             return
         is_transactional = outcome.producer is not None
@@ -98,7 +98,7 @@ class Appender:
         if outcome.is_atomic:
             self._append_records(hosted, outcome.records, encoded, outcome, ended)
             return
-        runs = _runs_that_fit(encoded, hosted.partition.log.config.max_message_bytes)
+        runs = _batch_ranges(encoded, hosted.partition.log.config.max_message_bytes)
         left = len(runs)
         first_error: ApiError | None = None
 
@@ -139,7 +139,7 @@ class Appender:
 
         def decided(code: ErrorCode) -> None:
             if hosted.state is not ShardState.CLOSED:
-                _commit(hosted, follows, ApiError(told_error(code)) if code else None)
+                _commit(hosted, follows, ApiError(client_error(code)) if code else None)
 
         hosted.uncommitted.append(follows)
         self._replicas.when_committed(partition, self._config.commit_timeout_ms, decided)
@@ -175,7 +175,7 @@ class Appender:
             result = outcome.results[0]
             error = None
             if result.error_code:
-                error = ApiError(told_error(result.error_code), result.error_message)
+                error = ApiError(client_error(result.error_code), result.error_message)
             if hosted.uncommitted and any(waiting is follows for waiting in hosted.uncommitted):
                 _commit(hosted, follows, error)
             else:
@@ -250,7 +250,7 @@ def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None
         follows(error)
 
 
-def _runs_that_fit(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:
+def _batch_ranges(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:
     """Split records into ranges that each fit a batch. An oversized one is alone and rejected later."""
     runs: list[range] = []
     start = 0

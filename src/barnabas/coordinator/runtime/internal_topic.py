@@ -22,12 +22,12 @@ class InternalTopic:
         creation: how to create it.
     """
 
-    __slots__ = ("_controller", "_creation", "_told_failure")
+    __slots__ = ("_controller", "_creation", "_logged_failure")
 
     def __init__(self, creation: TopicCreation, controller: MetadataSource) -> None:
         self._creation = creation
         self._controller = controller
-        self._told_failure: str | None = None
+        self._logged_failure: str | None = None
 
     @property
     def image(self) -> TopicImage | None:
@@ -49,9 +49,9 @@ class InternalTopic:
         if result.error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{result.name} is being created")
         if result.error not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-            if result.message != self._told_failure:
+            if result.message != self._logged_failure:
                 # Clients keep retrying, so log each failure only once.
-                self._told_failure = result.message
+                self._logged_failure = result.message
                 name = self._creation.name
                 _log.error("%s cannot be created: %s %s", name, result.error.name, result.message)
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, result.message)

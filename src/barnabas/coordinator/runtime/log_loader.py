@@ -100,7 +100,7 @@ class LogLoader:
     def load(self, until_us: int) -> LoadProgress:
         """Replay until `until_us`, the end of the log, or data that is not in the page cache.
 
-        After COLD call `bring_in`, then call this again once the data is ready.
+        After COLD call `prefetch`, then call this again once the data is ready.
 
         Raises:
             ApiError: the log cannot be read: KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE.
@@ -114,7 +114,7 @@ class LogLoader:
                 return LoadProgress.TIME_UP
         return LoadProgress.DONE
 
-    def bring_in(self, ready: Callable[[], None]) -> None:
+    def prefetch(self, ready: Callable[[], None]) -> None:
         """Prefetch the cold data on a worker thread. `ready` is called on success or failure."""
         assert self._cold_reads is not None
         if isinstance(self._cold, ColdReadError):
@@ -190,7 +190,7 @@ class LogLoader:
                 raise DecodeError("its checksum does not match")
             records = parse_records(data, position, header)
         except DecodeError as error:
-            self._damaged(header.base_offset, error)
+            self._log_corruption(header.base_offset, error)
             return
         if header.is_control:
             self._replay_marker(records, header)
@@ -208,7 +208,7 @@ class LogLoader:
             try:
                 kind = parse_control_type(record.key)
             except DecodeError as error:
-                self._damaged(record.offset, error)
+                self._log_corruption(record.offset, error)
                 continue
             if kind in (ControlType.COMMIT, ControlType.ABORT):
                 if self._size is not None:
@@ -231,12 +231,12 @@ class LogLoader:
                 )
             self.unknown_count += 1
         except DecodeError as error:
-            self._damaged(record.offset, error)
+            self._log_corruption(record.offset, error)
         except Exception:
             # An internal error. Live replay also skips the record, so both reach the same state.
             _log.exception("%s: the record at offset %d could not be replayed", self._log.name, record.offset)
         else:
             self.record_count += 1
 
-    def _damaged(self, offset: int, error: DecodeError) -> None:
+    def _log_corruption(self, offset: int, error: DecodeError) -> None:
         _log.error("%s: skipping corrupt data at offset %d: %s", self._log.name, offset, error)

@@ -51,7 +51,7 @@ KEY_CHARS_REMEMBERED_MAX: Final = 1_000_000
 FIRST_LOAD_US: Final = 20_000
 """How long a request loads its shard inline before failing with COORDINATOR_LOAD_IN_PROGRESS."""
 
-TELL_LOAD_FROM_US: Final = 1_000_000
+LOAD_LOG_INTERVAL_US: Final = 1_000_000
 """Loads that take longer than this log their progress, at this interval."""
 
 
@@ -113,10 +113,10 @@ class CoordinatorRuntime(Generic[ShardT]):
         self.state_limit = StateLimit(config.topic, config.state_bytes_max, LogThrottle(clock.monotonic_ms))
         self._hosted: dict[int, HostedShard[ShardT]] = {}
         self._loading: deque[HostedShard[ShardT]] = deque()
-        self._is_load_due = False
+        self._is_load_scheduled = False
         self._is_load_begun = False
         self._load_began_us = 0
-        self._load_told_us = 0
+        self._load_logged_us = 0
         self._waiting: deque[Callable[[], None]] = deque()
         self._is_running = False
         self.is_stopped = False
@@ -140,7 +140,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             known = self._partitions[key] = partition_for(key, self._partition_count)
         return known
 
-    def topic_is(self, topic_id: bytes, partition_count: int) -> None:
+    def set_topic(self, topic_id: bytes, partition_count: int) -> None:
         """Set the internal topic's id and partition count.
 
         As in Apache Kafka, added partitions are ignored until restart, because keys would map to partitions
@@ -189,11 +189,11 @@ class CoordinatorRuntime(Generic[ShardT]):
         try:
             response = operation(hosted.shard, self._clock.wall_ms())
         except ApiError as error:
-            self._refuse(hosted, error, failed)
+            self._fail_when_committed(hosted, error, failed)
             return
         self._appender.when_committed(hosted, lambda lost: failed(lost) if lost else reply(response))
 
-    def _refuse(
+    def _fail_when_committed(
         self, hosted: HostedShard[ShardT], error: ApiError, failed: Callable[[ApiError], None]
     ) -> None:
         """Fail a request once the log is committed: errors such as PRODUCER_FENCED also expose state."""
@@ -215,7 +215,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         except ApiError as error:
             ended(error)
             return
-        self._run_in_turn(lambda: self._appender.append_marker(hosted, end, ended))
+        self._run_in_order(lambda: self._appender.append_marker(hosted, end, ended))
 
     def active_shards(self) -> Iterator[ShardT]:
         """Yield the shards that are loaded."""
@@ -253,9 +253,9 @@ class CoordinatorRuntime(Generic[ShardT]):
         reply: Reply[Any],
         failed: Callable[[ApiError], None],
     ) -> None:
-        self._run_in_turn(lambda: self._run_one(hosted, operation, reply, failed))
+        self._run_in_order(lambda: self._run_one(hosted, operation, reply, failed))
 
-    def _run_in_turn(self, run: Callable[[], None]) -> None:
+    def _run_in_order(self, run: Callable[[], None]) -> None:
         self._waiting.append(run)
         if not self._is_running:
             self._run_waiting()
@@ -284,7 +284,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         try:
             outcome = operation(hosted.shard, self._clock.wall_ms())
         except ApiError as error:
-            self._refuse(hosted, error, failed)
+            self._fail_when_committed(hosted, error, failed)
             return
         except Exception:
             _log.exception("%s: an operation failed", hosted)
@@ -421,17 +421,17 @@ class CoordinatorRuntime(Generic[ShardT]):
             return
         if not self._is_load_begun:
             self._is_load_begun = True
-            self._load_began_us = self._load_told_us = self._clock.monotonic_us()
-        if not self._is_load_due:
-            self._is_load_due = True
-            self._call_soon(self._load_turn)
+            self._load_began_us = self._load_logged_us = self._clock.monotonic_us()
+        if not self._is_load_scheduled:
+            self._is_load_scheduled = True
+            self._call_soon(self._load_slice)
 
-    def _load_turn(self) -> None:
-        self._is_load_due = False
+    def _load_slice(self) -> None:
+        self._is_load_scheduled = False
         until_us = self._clock.monotonic_us() + self.config.load_slice_ms * 1000
         while self._loading and self._load_first(until_us):
             pass
-        self._tell_progress()
+        self._log_progress()
         self._load_later()
         if self.on_loaded is not None and not self.is_loading:
             self.on_loaded()
@@ -456,7 +456,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             return False
         self._loading.popleft()
         if progress is LoadProgress.COLD:
-            hosted.loader.bring_in(lambda: self._go_on_loading(hosted))
+            hosted.loader.prefetch(lambda: self._resume_loading(hosted))
             return True
         self._activate(hosted)
         return self._clock.monotonic_us() < until_us
@@ -472,19 +472,19 @@ class CoordinatorRuntime(Generic[ShardT]):
             )
             return
         hosted.become(ShardState.ACTIVE)
-        self._note_loaded(hosted)
+        self._record_load(hosted)
         try:
             hosted.shard.loaded(self._clock.wall_ms())
         except Exception:
             # Despite the internal error, committed state can still be read.
             _log.exception("%s: internal error after loading; some timers may not be scheduled", hosted)
 
-    def _go_on_loading(self, hosted: HostedShard[ShardT]) -> None:
+    def _resume_loading(self, hosted: HostedShard[ShardT]) -> None:
         if hosted.state is ShardState.LOADING:
             self._loading.appendleft(hosted)
             self._load_later()
 
-    def _note_loaded(self, hosted: HostedShard[ShardT]) -> None:
+    def _record_load(self, hosted: HostedShard[ShardT]) -> None:
         loader = hosted.loader
         took_us = self._clock.monotonic_us() - loader.started_us
         self._loads += 1
@@ -497,17 +497,17 @@ class CoordinatorRuntime(Generic[ShardT]):
             took_us // 1000,
         )
 
-    def _tell_progress(self) -> None:
+    def _log_progress(self) -> None:
         """Log the progress and completion of a long load."""
         now_us = self._clock.monotonic_us()
         is_done = not self.is_loading
         if is_done:
             self._is_load_begun = False
-        if now_us - self._load_began_us < TELL_LOAD_FROM_US or (
-            not is_done and now_us - self._load_told_us < TELL_LOAD_FROM_US
+        if now_us - self._load_began_us < LOAD_LOG_INTERVAL_US or (
+            not is_done and now_us - self._load_logged_us < LOAD_LOG_INTERVAL_US
         ):
             return
-        self._load_told_us = now_us
+        self._load_logged_us = now_us
         active = [hosted for hosted in self._hosted.values() if hosted.state is ShardState.ACTIVE]
         _log.info(
             "%s: %d of %d partitions are loaded, %d records so far, after %d ms",

@@ -91,7 +91,7 @@ class StateSize:
         if value is None:
             owner = _owner(record)
             self._drop(name, owner)
-            if _is_of_whole_group(record):
+            if _is_group_level(record):
                 self._drop(hash((owner,)), owner)
             for writer in self._writers.pop(name, ()):
                 self._limit.used_bytes -= self._by_producer[writer].pop(name)[1]
@@ -149,7 +149,7 @@ def _owner(record: CoordinatorRecord) -> int:
     return hash(getattr(key, key.__slots__[0]))
 
 
-def _is_of_whole_group(record: CoordinatorRecord) -> bool:
+def _is_group_level(record: CoordinatorRecord) -> bool:
     key: Any = record.key
     return all(name == "unknown_tags" for name in key.__slots__[1:])
 

@@ -33,7 +33,7 @@ class ShareGroups:
     def partitions_changed(self) -> None:
         """Load the state that this broker coordinates, and unload what it no longer leads."""
         if (topic := self.topic.image) is not None:
-            self.runtime.topic_is(topic.topic_id, len(topic.partitions))
+            self.runtime.set_topic(topic.topic_id, len(topic.partitions))
         self.runtime.partitions_changed()
         self.runtime.load_all()
         self.service.partitions_changed()

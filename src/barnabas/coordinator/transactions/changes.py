@@ -18,7 +18,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
 from barnabas.coordinator.transactions.state import (
     COMPLETED,
-    LAST_EPOCH_GIVEN,
+    ISSUED_EPOCH_MAX,
     NO_PRODUCER_EPOCH,
     NO_TIMESTAMP,
     PREPARED,
@@ -58,7 +58,7 @@ def next_producer(
     """
     epoch = metadata.producer_epoch
     if metadata.is_epoch_exhausted and (expected is None or expected.producer_epoch == epoch):
-        return _emptied(
+        return _to_empty(
             metadata,
             producer_id=new_producer_id(),
             producer_epoch=0,
@@ -77,7 +77,7 @@ def next_producer(
         new_epoch, last_epoch = epoch, metadata.last_producer_epoch
     else:
         raise ApiError(ErrorCode.PRODUCER_FENCED)
-    return _emptied(
+    return _to_empty(
         metadata,
         producer_epoch=new_epoch,
         last_producer_epoch=last_epoch,
@@ -97,7 +97,7 @@ def check_expected_producer(metadata: TransactionMetadata, expected: ProducerIdA
     if expected is None or metadata.producer_epoch == NO_PRODUCER_EPOCH:
         return
     if expected.producer_id == metadata.producer_id or (
-        expected.producer_id == metadata.previous_producer_id and expected.producer_epoch >= LAST_EPOCH_GIVEN
+        expected.producer_id == metadata.previous_producer_id and expected.producer_epoch >= ISSUED_EPOCH_MAX
     ):
         return
     raise ApiError(ErrorCode.PRODUCER_FENCED)
@@ -134,7 +134,7 @@ def with_partitions(
 ) -> TransactionMetadata:
     """Return the metadata with partitions added; the first ones begin a transaction."""
     is_ongoing = metadata.state is TransactionState.ONGOING
-    return _moved(
+    return _transition(
         metadata,
         TransactionState.ONGOING,
         partitions=metadata.partitions | added,
@@ -153,7 +153,7 @@ def is_end_due(
         ApiError: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS, INVALID_TXN_STATE.
     """
     if client_version >= FIRST_WITH_EPOCH_BUMPS:
-        return _is_bumping_end_due(metadata, producer, commit=commit)
+        return _needs_end_with_bump(metadata, producer, commit=commit)
     check_producer(metadata, producer)
     if metadata.state is TransactionState.ONGOING:
         return True
@@ -161,14 +161,16 @@ def is_end_due(
     return False
 
 
-def _is_bumping_end_due(metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool) -> bool:
+def _needs_end_with_bump(
+    metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool
+) -> bool:
     """Validate an EndTxn that bumps the epoch. A retry is recognized by its older epoch."""
     check_not_ending(metadata)
     state = metadata.state
     is_same_epoch = producer.producer_epoch == metadata.producer_epoch
     is_over_new_id = (
         metadata.previous_producer_id == producer.producer_id
-        and producer.producer_epoch == LAST_EPOCH_GIVEN
+        and producer.producer_epoch == ISSUED_EPOCH_MAX
         and metadata.producer_epoch == 0
     )
     is_asked_again = producer.producer_epoch + 1 == metadata.producer_epoch
@@ -219,7 +221,7 @@ def prepared(
             "next_producer_id": new_producer_id() if metadata.is_epoch_exhausted else NO_PRODUCER_ID,
         }
     is_ongoing = metadata.state is TransactionState.ONGOING
-    return _moved(
+    return _transition(
         metadata,
         TransactionState.PREPARE_COMMIT if commit else TransactionState.PREPARE_ABORT,
         start_ms=metadata.start_ms if is_ongoing else now_ms,
@@ -263,7 +265,7 @@ def completed(metadata: TransactionMetadata, *, now_ms: int) -> TransactionMetad
     changes: dict[str, Any] = {}
     if metadata.client_version >= FIRST_WITH_EPOCH_BUMPS and metadata.next_producer_id != NO_PRODUCER_ID:
         changes = {"producer_id": metadata.next_producer_id, "producer_epoch": 0}
-    return _moved(
+    return _transition(
         metadata,
         _COMPLETE_AFTER[metadata.state],
         next_producer_id=NO_PRODUCER_ID,
@@ -273,10 +275,12 @@ def completed(metadata: TransactionMetadata, *, now_ms: int) -> TransactionMetad
     )
 
 
-def _emptied(metadata: TransactionMetadata, **changes: Any) -> TransactionMetadata:
-    return _moved(metadata, TransactionState.EMPTY, partitions=frozenset(), start_ms=NO_TIMESTAMP, **changes)
+def _to_empty(metadata: TransactionMetadata, **changes: Any) -> TransactionMetadata:
+    return _transition(
+        metadata, TransactionState.EMPTY, partitions=frozenset(), start_ms=NO_TIMESTAMP, **changes
+    )
 
 
-def _moved(metadata: TransactionMetadata, to: TransactionState, **changes: Any) -> TransactionMetadata:
+def _transition(metadata: TransactionMetadata, to: TransactionState, **changes: Any) -> TransactionMetadata:
     assert to in TRANSITIONS[metadata.state], f"{state_name(metadata.state)} cannot become {state_name(to)}"
     return replace(metadata, state=to, previous_producer_id=metadata.producer_id, **changes)

@@ -88,8 +88,8 @@ class TransactionCoordinator:
         self._send = send
         self._config = config
         self._was_clean = was_clean
-        self._unended_count = 0  # lost transactions whose marker could not be written yet
-        self._has_looked_for_lost = was_clean
+        self._pending_aborts = 0  # lost transactions whose marker could not be written yet
+        self._has_scanned_for_lost = was_clean
         self._clock = clock
         self._wheel = wheel
         self._topic = InternalTopic(topic, controller)
@@ -342,9 +342,9 @@ class TransactionCoordinator:
         return self._runtime.statistics()
 
     @property
-    def has_followed_logs(self) -> bool:
+    def has_aborted_lost(self) -> bool:
         """Whether all hanging transactions left by an unclean shutdown have been aborted."""
-        return self._has_looked_for_lost and not self._unended_count
+        return self._has_scanned_for_lost and not self._pending_aborts
 
     # Broker lifecycle
 
@@ -405,7 +405,7 @@ class TransactionCoordinator:
         )
 
         def write() -> None:
-            self._markers.write_until_none_is_left(end, decided.partitions, done, decided.client_version)
+            self._markers.write_to_leaders(end, decided.partitions, done, decided.client_version)
 
         if delay_ms := self._config.marker_delay_ms:
             self._wheel.add(self._clock.monotonic_ms() + delay_ms, write)
@@ -425,7 +425,7 @@ class TransactionCoordinator:
         for found in list(producers_in_logs(self._replicas, None)):
             if found.is_open and found.producer_id not in known:
                 self._abort_lost(0, found)
-        self._has_looked_for_lost = True
+        self._has_scanned_for_lost = True
 
     def _abort_lost(self, partition: int, found: ProducerInLog) -> None:
         """Append an abort marker for a transaction that the coordinator has lost.
@@ -448,12 +448,12 @@ class TransactionCoordinator:
 
         def written(left: frozenset[TopicPartition]) -> None:
             if not left:
-                self._unended_count -= 1
+                self._pending_aborts -= 1
             elif not self._runtime.is_stopped:
-                self._retry(lambda: self._markers.write_until_none_is_left(end, left, written))
+                self._retry(lambda: self._markers.write_to_leaders(end, left, written))
 
-        self._unended_count += 1
-        self._markers.write_until_none_is_left(end, [found.partition], written)
+        self._pending_aborts += 1
+        self._markers.write_to_leaders(end, [found.partition], written)
 
     def _retry(self, call: Callable[[], None]) -> None:
         self._wheel.add(self._clock.monotonic_ms() + RETRY_DELAY_MS, call)
@@ -464,7 +464,7 @@ class TransactionCoordinator:
     def _follow_topic(self) -> None:
         topic = self._topic.image
         if topic is not None:
-            self._runtime.topic_is(topic.topic_id, len(topic.partitions))
+            self._runtime.set_topic(topic.topic_id, len(topic.partitions))
 
 
 def _ignore(_response: object) -> None:

@@ -143,7 +143,7 @@ class MarkerWriter:
             and found.log.producers.has_open_transaction(end.producer_id, end.producer_epoch)
         )
 
-    def write_until_none_is_left(
+    def write_to_leaders(
         self,
         end: TransactionEnd,
         partitions: Iterable[TopicPartition],

@@ -36,7 +36,7 @@ def markers_request(end: TransactionEnd, partitions: Iterable[TopicPartition], v
 def marker_codes(partitions: Sequence[TopicPartition], response: Any) -> Codes:
     """Return the result of each partition."""
     return dict.fromkeys(partitions, ErrorCode.REQUEST_TIMED_OUT) | {
-        (topic.name, one.partition_index): _known(one.error_code)
+        (topic.name, one.partition_index): _error_code(one.error_code)
         for marker in (response.markers if response else ())
         for topic in marker.topics
         for one in topic.partitions
@@ -63,7 +63,7 @@ def admission_request(
 def admission_codes(partitions: Sequence[TopicPartition], response: Any) -> Codes:
     """Return the result of each partition; one that the coordinator did not decide can be retried."""
     return dict.fromkeys(partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE) | {
-        (topic.name, one.partition_index): _known(one.partition_error_code)
+        (topic.name, one.partition_index): _error_code(one.partition_error_code)
         for transaction in (response.results_by_transaction if response else ())
         for topic in transaction.topic_results
         for one in topic.results_by_partition
@@ -71,7 +71,7 @@ def admission_codes(partitions: Sequence[TopicPartition], response: Any) -> Code
     }
 
 
-def _known(code: int) -> ErrorCode:
+def _error_code(code: int) -> ErrorCode:
     try:
         return ErrorCode(code)
     except ValueError:

@@ -113,7 +113,7 @@ class TransactionShard:
         Raises:
             ApiError: INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """
-        metadata = self._known(transactional_id)
+        metadata = self._existing(transactional_id)
         changes.check_not_ending(metadata)
         changes.check_producer(metadata, producer)
         if metadata.state is TransactionState.ONGOING and partitions <= metadata.partitions:
@@ -129,7 +129,7 @@ class TransactionShard:
         Raises:
             ApiError: as `add_partitions`.
         """
-        metadata = self._known(transactional_id)
+        metadata = self._existing(transactional_id)
         changes.check_producer(metadata, producer)
         return {
             partition: ErrorCode.NONE if partition in metadata.partitions else ErrorCode.TRANSACTION_ABORTABLE
@@ -151,7 +151,7 @@ class TransactionShard:
             ApiError: INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS,
                 INVALID_TXN_STATE.
         """
-        metadata = self._known(transactional_id)
+        metadata = self._existing(transactional_id)
         if not changes.is_end_due(metadata, producer, commit=commit, client_version=client_version):
             return Outcome(response=metadata.producer)
         decided = changes.prepared(
@@ -165,7 +165,7 @@ class TransactionShard:
             records=[self._propose(decided)],
             response=changes.completed(decided, now_ms=now_ms).producer,
             is_required=True,
-            appended=lambda error: self._decided(decided, error),
+            appended=lambda error: self._decision_written(decided, error),
         )
 
     def describe(self, transactional_id: str) -> TransactionMetadata:
@@ -186,12 +186,12 @@ class TransactionShard:
         """Apply one record (`Shard.replay`)."""
         proposed, self._proposed = self._proposed, None
         if record.value is None:
-            self._forget(transactional_id_of(record.key))
+            self._remove(transactional_id_of(record.key))
         elif proposed is not None and proposed[0] is record.value:
             # Just appended: use the proposed metadata, which has fields that the record lacks.
-            self._take(proposed[1])
+            self._store(proposed[1])
         else:
-            self._take(metadata_of(record.key, record.value))
+            self._store(metadata_of(record.key, record.value))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
         """This topic has no transactional writes."""
@@ -199,7 +199,7 @@ class TransactionShard:
     def loaded(self, now_ms: int) -> None:
         """Resume prepared transactions, and start the timeout and expiration timers."""
         self._is_active = True
-        self._follow_logs()
+        self._reconcile_with_logs()
         for metadata in list(self.transactions.values()):
             if metadata.state in PREPARED:
                 _log.info(
@@ -207,7 +207,7 @@ class TransactionShard:
                 )
                 self._write_markers(metadata)
             else:
-                self._arm(metadata, now_ms)
+                self._update_timeout(metadata, now_ms)
         self._arm_expiry()
 
     def unloaded(self) -> None:
@@ -216,7 +216,7 @@ class TransactionShard:
 
     # Changes
 
-    def _known(self, transactional_id: str) -> TransactionMetadata:
+    def _existing(self, transactional_id: str) -> TransactionMetadata:
         _check_id(transactional_id)
         metadata = self.transactions.get(transactional_id)
         if metadata is None:
@@ -228,18 +228,18 @@ class TransactionShard:
         self._proposed = (record.value, changed)
         return record
 
-    def _take(self, metadata: TransactionMetadata) -> None:
+    def _store(self, metadata: TransactionMetadata) -> None:
         self.transactions[metadata.transactional_id] = metadata
         if self._is_active:
-            self._arm(metadata, metadata.updated_ms)
+            self._update_timeout(metadata, metadata.updated_ms)
 
-    def _forget(self, transactional_id: str) -> None:
+    def _remove(self, transactional_id: str) -> None:
         self.transactions.pop(transactional_id, None)
         self._context.timers.cancel((_TIMEOUT, transactional_id))
 
     # After a power failure
 
-    def _follow_logs(self) -> None:
+    def _reconcile_with_logs(self) -> None:
         """Abort open transactions that the coordinator lost, and bump epochs past those in the logs."""
         context = self._context
         if context.producers_in_logs is None or context.abort_lost is None:
@@ -257,9 +257,9 @@ class TransactionShard:
                 lost.add(producer_id)
                 context.abort_lost(found)
         for producer_id in lost:
-            self._lost(by_producer[producer_id], newest[producer_id])
+            self._fence_lost(by_producer[producer_id], newest[producer_id])
 
-    def _lost(self, metadata: TransactionMetadata, newest_epoch: int) -> None:
+    def _fence_lost(self, metadata: TransactionMetadata, newest_epoch: int) -> None:
         """Fence the producer of a transactional id whose latest changes were lost."""
         transactional_id = metadata.transactional_id
         _log.warning(
@@ -286,7 +286,7 @@ class TransactionShard:
 
     # Timeouts and expiration
 
-    def _arm(self, metadata: TransactionMetadata, now_ms: int) -> None:
+    def _update_timeout(self, metadata: TransactionMetadata, now_ms: int) -> None:
         """Start or cancel the transaction's timeout. Adding partitions does not extend it."""
         key = (_TIMEOUT, metadata.transactional_id)
         timers = self._context.timers
@@ -339,10 +339,10 @@ class TransactionShard:
             records=[self._propose(decided)],
             response=response,
             is_required=True,
-            appended=lambda error: self._decided(decided, error),
+            appended=lambda error: self._decision_written(decided, error),
         )
 
-    def _decided(self, decided: TransactionMetadata, error: ApiError | None) -> None:
+    def _decision_written(self, decided: TransactionMetadata, error: ApiError | None) -> None:
         if self.transactions.get(decided.transactional_id) is not decided:
             return  # it could not be appended
         if error is None:

@@ -21,7 +21,7 @@ NO_PRODUCER_EPOCH: Final = -1
 NO_TIMESTAMP: Final = -1
 
 PRODUCER_EPOCH_MAX: Final = 0x7FFF
-LAST_EPOCH_GIVEN: Final = PRODUCER_EPOCH_MAX - 1
+ISSUED_EPOCH_MAX: Final = PRODUCER_EPOCH_MAX - 1
 """The highest epoch issued to a producer; the next one is reserved for fencing it."""
 
 TopicPartition = tuple[str, int]
@@ -120,7 +120,7 @@ class TransactionMetadata:
     @property
     def is_epoch_exhausted(self) -> bool:
         """Whether the epoch cannot be bumped again for this producer id."""
-        return self.producer_epoch >= LAST_EPOCH_GIVEN
+        return self.producer_epoch >= ISSUED_EPOCH_MAX
 
     @property
     def producer(self) -> ProducerIdAndEpoch:

@@ -19,7 +19,7 @@ from functools import partial
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.coordinator.offsets.fetches import AnswerRoom, fetch_offsets, no_offset
+from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets, no_offset
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
@@ -53,7 +53,7 @@ def handle(
                 else _response_of_one(in_order[0])
             )
 
-    room = AnswerRoom()
+    room = ResponseBudget()
     for place, group in enumerate(asked):
         _ask(context, group, request.require_stable, room, partial(answered, place))
     return None
@@ -74,7 +74,7 @@ def _ask(
     context: RequestContext,
     group: Group,
     require_stable: bool,
-    room: AnswerRoom,
+    room: ResponseBudget,
     answered: Callable[[GroupAnswer], None],
 ) -> None:
     image = context.services.image

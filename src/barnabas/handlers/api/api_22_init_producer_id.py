@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
-from barnabas.handlers.api.transaction_requests import told_error
+from barnabas.handlers.api.transaction_requests import client_error
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
@@ -54,7 +54,7 @@ def handle(
 def error_response(
     request: messages.InitProducerIdRequest, error: ApiError, version: int
 ) -> messages.InitProducerIdResponse:
-    code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
+    code = client_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     return messages.InitProducerIdResponse(error_code=code, producer_id=_NONE, producer_epoch=_NONE)
 
 

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch, TopicPartition
-from barnabas.handlers.api.transaction_requests import TRANSACTIONS_KIP_890, told_error
+from barnabas.handlers.api.transaction_requests import TRANSACTIONS_KIP_890, client_error
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import is_internal
 from barnabas.protocol import messages
@@ -47,7 +47,7 @@ def error_response(
     """Return the same error for every partition, or a top-level error from v4 on."""
     if version >= _FIRST_WITH_BATCH:
         return messages.AddPartitionsToTxnResponse(error_code=error.code)
-    code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
+    code = client_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     codes = dict.fromkeys(_partitions(request.v3_and_below_topics), code)
     return messages.AddPartitionsToTxnResponse(
         results_by_topic_v3_and_below=_results(request.v3_and_below_topics, codes)
@@ -116,7 +116,7 @@ def _add(
         client_version=TRANSACTIONS_KIP_890 if context.api_version >= _FIRST_OF_KIP_890 else 0,
         reply=lambda code: done(dict.fromkeys(partitions, code)),
         failed=lambda error: done(
-            dict.fromkeys(partitions, told_error(error.code, is_fencing_known=is_fencing_known))
+            dict.fromkeys(partitions, client_error(error.code, is_fencing_known=is_fencing_known))
         ),
     )
 

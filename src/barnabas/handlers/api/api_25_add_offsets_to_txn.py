@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
-from barnabas.handlers.api.transaction_requests import told_error
+from barnabas.handlers.api.transaction_requests import client_error
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
@@ -37,5 +37,5 @@ def handle(context: RequestContext, request: messages.AddOffsetsToTxnRequest) ->
 def error_response(
     request: messages.AddOffsetsToTxnRequest, error: ApiError, version: int
 ) -> messages.AddOffsetsToTxnResponse:
-    code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
+    code = client_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     return messages.AddOffsetsToTxnResponse(error_code=code)

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
-from barnabas.handlers.api.transaction_requests import TRANSACTIONS_KIP_890, told_error
+from barnabas.handlers.api.transaction_requests import TRANSACTIONS_KIP_890, client_error
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
@@ -42,5 +42,5 @@ def handle(context: RequestContext, request: messages.EndTxnRequest) -> None:
 
 
 def error_response(request: messages.EndTxnRequest, error: ApiError, version: int) -> messages.EndTxnResponse:
-    code = told_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
+    code = client_error(error.code, is_fencing_known=version >= _FIRST_WITH_PRODUCER_FENCED)
     return messages.EndTxnResponse(error_code=code)

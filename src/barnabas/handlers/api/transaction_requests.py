@@ -10,7 +10,7 @@ TRANSACTIONS_KIP_890: Final = 2
 """The transaction.version implied by request versions that were added in KIP-890."""
 
 
-def told_error(code: ErrorCode, *, is_fencing_known: bool) -> ErrorCode:
+def client_error(code: ErrorCode, *, is_fencing_known: bool) -> ErrorCode:
     """Map PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for clients that predate KIP-588.
 
     Args:
