@@ -18,7 +18,7 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 
 from barnabas.cli.root import root
-from barnabas.diagnostics.explain.query import FetchQuestion
+from barnabas.diagnostics.explain.query import FetchQuery
 from barnabas.net.local_client import CommandError, ask, socket_path
 from barnabas.protocol import messages
 from harness.batches import current_batch
@@ -107,21 +107,19 @@ def test_f37_an_incremental_fetch_is_explained_as_changed_or_unchanged(
     end = end_of(client, topic_id)
     path = socket_path(str(broker.data_dir))
     opened = fetch(
-        client, topic_id, FetchQuestion(topic=TOPIC, partition=0, offset=end, max_wait_ms=0, session=(0, 0))
+        client, topic_id, FetchQuery(topic=TOPIC, partition=0, offset=end, max_wait_ms=0, session=(0, 0))
     )
     assert opened.session_id
-    nothing = FetchQuestion(
-        topic=TOPIC, partition=0, offset=end, max_wait_ms=0, session=(opened.session_id, 1)
-    )
+    nothing = FetchQuery(topic=TOPIC, partition=0, offset=end, max_wait_ms=0, session=(opened.session_id, 1))
     for _ in range(2):  # explaining changes nothing
         explained = ask(path, "explain", {"fetch": arguments(nothing)})
         assert explained["answer"]["in_response"] is False
     assert fetch(client, topic_id, nothing).responses == []
-    records = FetchQuestion(topic=TOPIC, partition=0, offset=0, max_wait_ms=0, session=(opened.session_id, 2))
+    records = FetchQuery(topic=TOPIC, partition=0, offset=0, max_wait_ms=0, session=(opened.session_id, 2))
     explained = ask(path, "explain", {"fetch": arguments(records)})
     assert explained["answer"]["in_response"] is True
     check(explained, fetch(client, topic_id, records), records)
-    stale = FetchQuestion(topic=TOPIC, partition=0, offset=0, session=(opened.session_id, 2))
+    stale = FetchQuery(topic=TOPIC, partition=0, offset=0, session=(opened.session_id, 2))
     explained = ask(path, "explain", {"fetch": arguments(stale)})
     assert explained["answer"]["error"] == "INVALID_FETCH_SESSION_EPOCH"
     assert fetch(client, topic_id, stale).error_code == explained["answer"]["error_code"]
@@ -136,7 +134,7 @@ def test_explaining_does_not_change_the_brokers_statistics(broker: BarnabasBroke
         return {key: found[key] for key in ("waiting", "fetch_sessions", "partitions")}
 
     before = figures()
-    waits = FetchQuestion(topic=TOPIC, partition=0, offset=end, min_bytes=1 << 20, max_wait_ms=60_000)
+    waits = FetchQuery(topic=TOPIC, partition=0, offset=end, min_bytes=1 << 20, max_wait_ms=60_000)
     explained = ask(path, "explain", {"fetch": arguments(waits)})
     assert explained["answer"]["answer"] == "park"
     assert figures() == before

@@ -7,7 +7,7 @@ from typing import Any
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.config.settings import load_settings
-from barnabas.diagnostics.explain.query import FetchQuestion
+from barnabas.diagnostics.explain.query import FetchQuery
 from barnabas.diagnostics.explain.request import explain
 from barnabas.offline.directory_view import view_partition
 from barnabas.protocol import messages
@@ -34,11 +34,11 @@ def topic_id_of(client: Wire) -> bytes:
 
 
 def end_of(client: Wire, topic_id: bytes) -> int:
-    answer = fetch(client, topic_id, FetchQuestion(topic=TOPIC, partition=0, offset=0, max_wait_ms=0))
+    answer = fetch(client, topic_id, FetchQuery(topic=TOPIC, partition=0, offset=0, max_wait_ms=0))
     return int(answer.responses[0].partitions[0].high_watermark)
 
 
-def fetch(client: Wire, topic_id: bytes, question: FetchQuestion) -> messages.FetchResponse:
+def fetch(client: Wire, topic_id: bytes, question: FetchQuery) -> messages.FetchResponse:
     """Send the Fetch request that `question` describes."""
     version = question.version
     partition = messages.FetchRequestFetchPartition(
@@ -66,7 +66,7 @@ def fetch(client: Wire, topic_id: bytes, question: FetchQuestion) -> messages.Fe
     return answer
 
 
-def random_question(rng: random.Random, end: int) -> FetchQuestion:
+def random_question(rng: random.Random, end: int) -> FetchQuery:
     version = rng.randint(4, FETCH_VERSION)
     options: dict[str, Any] = {
         "version": version,
@@ -83,16 +83,16 @@ def random_question(rng: random.Random, end: int) -> FetchQuestion:
         options["last_fetched_epoch"] = rng.choice([0, 3])
     if rng.random() < 0.05:
         options["partition"] = 4
-    return FetchQuestion(**{"topic": TOPIC, "partition": 0, **options})
+    return FetchQuery(**{"topic": TOPIC, "partition": 0, **options})
 
 
-def arguments(question: FetchQuestion) -> dict[str, Any]:
-    fields = {name: getattr(question, name) for name in FetchQuestion.__slots__}
+def arguments(question: FetchQuery) -> dict[str, Any]:
+    fields = {name: getattr(question, name) for name in FetchQuery.__slots__}
     fields["session"] = list(question.session)
     return fields
 
 
-def check(explained: dict[str, Any], answer: messages.FetchResponse, question: FetchQuestion) -> None:
+def check(explained: dict[str, Any], answer: messages.FetchResponse, question: FetchQuery) -> None:
     """Compare an explanation with the actual response, including the record bytes."""
     (partition,) = answer.responses[0].partitions
     told = explained["answer"]
@@ -116,7 +116,7 @@ def check(explained: dict[str, Any], answer: messages.FetchResponse, question: F
     assert bytes(partition.records) == expected
 
 
-def from_directory(directory: Path, question: FetchQuestion) -> dict[str, Any]:
+def from_directory(directory: Path, question: FetchQuery) -> dict[str, Any]:
     settings = load_settings(overrides=[f"log.dirs={directory}"])
     view = view_partition(
         settings, question.topic, question.partition,

@@ -21,7 +21,7 @@ _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _REQUEST_TIMEOUT_S_MAX = 1_000_000  # requests carry their timeout as 32-bit milliseconds
 
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +48,7 @@ class TopicInfo:
     partitions: tuple[PartitionInfo, ...]
 
 
-class Patience:
+class Backoff:
     """Exponential backoff with a deadline, for one series of consecutive failures.
 
     Args:
@@ -108,18 +108,18 @@ class Retry:
         self._now_s = now_s
         self._on_retry = on_retry
 
-    def patience(self) -> Patience:
+    def backoff(self) -> Backoff:
         """Return a new backoff, for loops that make progress between failures."""
-        return Patience(self._timeout_s, self._sleep, self._now_s, self._on_retry)
+        return Backoff(self._timeout_s, self._sleep, self._now_s, self._on_retry)
 
-    def run(self, attempt: Callable[[], Answer], recover: Callable[[], None]) -> Answer:
+    def run(self, attempt: Callable[[], Result], recover: Callable[[], None]) -> Result:
         """Return what `attempt` returns; on a retriable failure pause, `recover` and try again."""
-        patience = self.patience()
+        backoff = self.backoff()
         while True:
             try:
                 return attempt()
             except ClientError as error:
-                patience.failed(error)
+                backoff.failed(error)
             recover()
 
 
@@ -197,7 +197,7 @@ class Cluster:
         """Send a request to any reachable broker, retrying if the connection is lost."""
 
         def attempt() -> Any:
-            return self._anyone().request(api_key, request)
+            return self._any_connection().request(api_key, request)
 
         return self.retry.run(attempt, self._forget_any)
 
@@ -290,7 +290,7 @@ class Cluster:
         Args:
             names: None for all topics; an empty list for brokers only.
         """
-        response = self._anyone().request(METADATA, _metadata_request(names, create=create))
+        response = self._any_connection().request(METADATA, _metadata_request(names, create=create))
         self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
         self._controller = response.controller_id
         for entry in response.topics:
@@ -299,7 +299,7 @@ class Cluster:
                 raise BrokerError(entry.error_code, f"topic {entry.name}", retriable=soon)
             self._topics[entry.name] = _topic_info(entry)
 
-    def _anyone(self) -> Connection:
+    def _any_connection(self) -> Connection:
         if self._any is None:
             failures = []
             for host, port in dict.fromkeys([*self._bootstrap, *self._addresses.values()]):

@@ -43,7 +43,7 @@ _SET_SOURCES = {
     ConfigResourceType.GROUP: ("group",),
 }
 _EXTRA_WAIT_S = 5.0
-_ONE_BROKERS = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
+_PER_BROKER_TYPES = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 
 
 class Operation(IntEnum):
@@ -124,7 +124,7 @@ def list_resources(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> lis
     try:
         response = cluster.request_any(LIST_CONFIG_RESOURCES, request)
     except UnsupportedByBrokerError:
-        return [resource for kind in kinds for resource in _known_by_metadata(cluster, kind)]
+        return [resource for kind in kinds for resource in _resources_from_metadata(cluster, kind)]
     if response.error_code:
         raise BrokerError(response.error_code, "config resources")
     return sorted(
@@ -132,19 +132,19 @@ def list_resources(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> lis
             Resource(kind=ConfigResourceType(found.resource_type), name=found.resource_name)
             for found in response.config_resources
         ),
-        key=lambda resource: (resource.kind, _numbers_as_such(resource.name)),
+        key=lambda resource: (resource.kind, _numeric_order(resource.name)),
     )
 
 
-def _known_by_metadata(cluster: Cluster, kind: ConfigResourceType) -> list[Resource]:
+def _resources_from_metadata(cluster: Cluster, kind: ConfigResourceType) -> list[Resource]:
     if kind is ConfigResourceType.TOPIC:
         return [Resource(kind=kind, name=topic.name) for topic in cluster.topics()]
-    if kind in _ONE_BROKERS:
+    if kind in _PER_BROKER_TYPES:
         return [Resource(kind=kind, name=str(node_id)) for node_id in cluster.broker_ids()]
     return []  # a broker without this API has no such resources
 
 
-def _numbers_as_such(name: str) -> tuple[int, str]:
+def _numeric_order(name: str) -> tuple[int, str]:
     return (int(name) if name.isascii() and name.isdigit() else 0, name)
 
 
@@ -182,7 +182,7 @@ def describe(
                 raise BrokerError(result.error_code, resource.subject, result.error_message)
 
     if _belongs_to_one_broker(resource):
-        response = _ask_broker(cluster, resource, DESCRIBE_CONFIGS, request)
+        response = _request_from_broker(cluster, resource, DESCRIBE_CONFIGS, request)
     else:
         response = cluster.request_any(DESCRIBE_CONFIGS, request)
     check(response)
@@ -234,16 +234,16 @@ def alter(
                 raise BrokerError(result.error_code, resource.subject, result.error_message)
 
     if _belongs_to_one_broker(resource):
-        check(_ask_broker(cluster, resource, INCREMENTAL_ALTER_CONFIGS, request))
+        check(_request_from_broker(cluster, resource, INCREMENTAL_ALTER_CONFIGS, request))
     else:
         cluster.request_controller(INCREMENTAL_ALTER_CONFIGS, request, check, _EXTRA_WAIT_S)
 
 
 def _belongs_to_one_broker(resource: Resource) -> bool:
-    return resource.kind in _ONE_BROKERS and resource.name != ""
+    return resource.kind in _PER_BROKER_TYPES and resource.name != ""
 
 
-def _ask_broker(cluster: Cluster, resource: Resource, api_key: int, request: Any) -> Any:
+def _request_from_broker(cluster: Cluster, resource: Resource, api_key: int, request: Any) -> Any:
     ids = cluster.broker_ids()
     if resource.name not in map(str, ids):
         raise ClientError(f"there is no broker {resource.name}, only {', '.join(map(str, ids))}")
@@ -257,17 +257,17 @@ def _config(entry: Any) -> Config:
     return Config(
         name=entry.name,
         value=entry.value,
-        source=_named(SOURCES, entry.config_source),
-        type=_named(TYPES, entry.config_type),
+        source=_name_of(SOURCES, entry.config_source),
+        type=_name_of(TYPES, entry.config_type),
         read_only=entry.read_only,
         is_sensitive=entry.is_sensitive,
         synonyms=tuple(
-            Synonym(name=synonym.name, value=synonym.value, source=_named(SOURCES, synonym.source))
+            Synonym(name=synonym.name, value=synonym.value, source=_name_of(SOURCES, synonym.source))
             for synonym in entry.synonyms
         ),
         documentation=entry.documentation,
     )
 
 
-def _named(names: Sequence[str], number: int) -> str:
+def _name_of(names: Sequence[str], number: int) -> str:
     return names[number] if 0 <= number < len(names) else names[0]

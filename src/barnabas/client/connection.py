@@ -68,7 +68,7 @@ class Conversation:
         )
         return self._frame(API_VERSIONS, newest if version is None else version, request)
 
-    def handshake_answered(self, response: Any) -> int | None:
+    def handshake_received(self, response: Any) -> int | None:
         """Store the version ranges from an ApiVersions response.
 
         Returns:
@@ -130,9 +130,9 @@ class Conversation:
         correlation_id, api_key, version = self._waiting.popleft()
         spec = messages.BY_KEY[api_key]
         try:
-            answered_id, end = decode_response_header(frame, api_key, version)
-            if answered_id != correlation_id:
-                raise NotKafkaError(f"expected correlation id {correlation_id}, received {answered_id}")
+            received_id, end = decode_response_header(frame, api_key, version)
+            if received_id != correlation_id:
+                raise NotKafkaError(f"expected correlation id {correlation_id}, received {received_id}")
             if api_key == API_VERSIONS and bytes(frame[end : end + 2]) == b"\x00\x23":
                 version = 0  # an UNSUPPORTED_VERSION response uses the oldest format
             return spec.response.decode(frame[end:], version)
@@ -190,10 +190,10 @@ class Connection:
 
     def _handshake(self) -> None:
         self._send(self._conversation.handshake_frame())
-        lower = self._conversation.handshake_answered(self.receive())
+        lower = self._conversation.handshake_received(self.receive())
         if lower is not None:
             self._send(self._conversation.handshake_frame(lower))
-            if self._conversation.handshake_answered(self.receive()) is not None:
+            if self._conversation.handshake_received(self.receive()) is not None:
                 raise NotKafkaError(f"{self.address} refuses every version of ApiVersions")
 
     def _start_tls(self, context: "SSLContext", host: str) -> None:

@@ -85,7 +85,7 @@ class AbortedTransactions:
     """
 
     def __init__(self, listed: list[tuple[int, int]]) -> None:
-        self._coming = deque(sorted(listed))
+        self._upcoming = deque(sorted(listed))
         self._aborted: set[int] = set()
 
     def hides(self, batch: BatchHeader) -> bool:
@@ -99,8 +99,8 @@ class AbortedTransactions:
         self._aborted.discard(batch.producer_id)
 
     def _advance(self, offset: int) -> None:
-        while self._coming and self._coming[0][0] <= offset:
-            self._aborted.add(self._coming.popleft()[1])
+        while self._upcoming and self._upcoming[0][0] <= offset:
+            self._aborted.add(self._upcoming.popleft()[1])
 
 
 class Consumer:
@@ -134,9 +134,9 @@ class Consumer:
         self._min_bytes = min_bytes
         self._fetch_bytes = fetch_bytes
         self._partition_bytes = partition_bytes
-        self._asked: dict[int, set[int]] = {}
+        self._in_flight: dict[int, set[int]] = {}
         self._failing: set[int] = set()
-        self._patience = cluster.retry.patience()
+        self._backoff = cluster.retry.backoff()
 
     @property
     def is_failing(self) -> bool:
@@ -159,7 +159,7 @@ class Consumer:
         """
         idle = self._idle_by_leader()
         try:
-            self._ask(idle)
+            self._send_fetches(idle)
             leader = self._next_ready()
             response = self._cluster.connection(leader).receive(self._max_wait_ms / 1000)
         except ConnectionLostError as error:
@@ -168,7 +168,7 @@ class Consumer:
         except BrokerError as error:
             self._retry_later(error)
             return
-        asked = self._asked.pop(leader)
+        asked = self._in_flight.pop(leader)
         if response.error_code:
             self._retry_later(BrokerError(response.error_code, f"fetch of {self._topic}"))
             return
@@ -188,11 +188,11 @@ class Consumer:
         if failure is not None:
             self._retry_later(failure)
         elif not self.is_failing:
-            self._patience.progress()
+            self._backoff.progress()
 
     def _idle_by_leader(self) -> dict[int, list[int]]:
         """Return the partitions that have no fetch in flight, grouped by leader."""
-        busy = set().union(*self._asked.values()) if self._asked else set()
+        busy = set().union(*self._in_flight.values()) if self._in_flight else set()
         by_leader: dict[int, list[int]] = {}
         for partition in self.positions:
             if partition not in busy:
@@ -200,12 +200,12 @@ class Consumer:
                 by_leader.setdefault(leader, []).append(partition)
         return by_leader
 
-    def _ask(self, by_leader: dict[int, list[int]]) -> None:
+    def _send_fetches(self, by_leader: dict[int, list[int]]) -> None:
         for leader, partitions in by_leader.items():
-            if leader in self._asked:
+            if leader in self._in_flight:
                 continue
             connection = self._cluster.connection(leader)
-            self._asked[leader] = set(partitions)
+            self._in_flight[leader] = set(partitions)
             connection.send(FETCH, self._request(connection, partitions))
 
     def _request(self, connection: Connection, partitions: list[int]) -> Any:
@@ -234,7 +234,7 @@ class Consumer:
 
     def _next_ready(self) -> int:
         """Return the leader whose response should be read next."""
-        connections = {self._cluster.connection(leader): leader for leader in self._asked}
+        connections = {self._cluster.connection(leader): leader for leader in self._in_flight}
         if not connections:
             raise ConnectionLostError("no partition has a leader to read from")
         if len(connections) == 1:
@@ -256,10 +256,10 @@ class Consumer:
         return BrokerError(answer.error_code, f"{self._topic}-{partition}", retriable=soon)
 
     def _retry_later(self, error: ClientError) -> None:
-        for leader in list(self._asked):
+        for leader in list(self._in_flight):
             self._cluster.drop(leader)
-        self._asked.clear()
-        self._patience.failed(error)
+        self._in_flight.clear()
+        self._backoff.failed(error)
         self._cluster.forget_topic(self._topic)
 
     def _records(self, answer: Any) -> Iterator[ConsumedRecord]:

@@ -33,7 +33,7 @@ UNKNOWN_TOPIC_OR_PARTITION is excluded so that a mistyped topic fails immediatel
 it is transient mark it as retriable themselves.
 """
 
-_OWN_WORDS: Final[dict[int, str]] = {
+_DEFAULT_MESSAGES: Final[dict[int, str]] = {
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "not authorized for this cluster operation",
     ErrorCode.CORRUPT_MESSAGE: "a batch was corrupted in transit or on disk (`barnabas doctor`)",
     ErrorCode.COORDINATOR_NOT_AVAILABLE: "the coordinator is not available yet; try again",
@@ -107,7 +107,7 @@ class BrokerError(ClientError):
         self.subject = subject
         self.message = message
         text = f"{subject}: {error_name(code)}"
-        words = message or _OWN_WORDS.get(code)
+        words = message or _DEFAULT_MESSAGES.get(code)
         super().__init__(f"{text} ({words})" if words else text)
 
 

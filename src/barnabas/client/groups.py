@@ -36,7 +36,7 @@ _NO_OFFSET = -1
 _ASSIGNMENT_VERSIONS = messages.ConsumerProtocolAssignment.valid_versions
 
 TopicPartition = tuple[str, int]
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -261,7 +261,7 @@ def delete_offsets(
 # Requests and responses
 
 
-def ask_coordinator(cluster: Cluster, group_id: str, ask: Callable[[int], Answer]) -> Answer:
+def ask_coordinator(cluster: Cluster, group_id: str, ask: Callable[[int], Result]) -> Result:
     """Call `ask` with the id of the group's coordinator, which is looked up again on each retry."""
     return cluster.retry.run(lambda: ask(_coordinator_of(cluster, group_id)), lambda: None)
 

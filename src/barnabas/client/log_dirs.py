@@ -64,7 +64,7 @@ def describe_log_dirs(cluster: Cluster, brokers: Iterable[int] = ()) -> list[Log
     return found
 
 
-def _info(broker: int, told: messages.DescribeLogDirsResponseDescribeLogDirsResult) -> LogDirInfo:
+def _info(broker: int, result: messages.DescribeLogDirsResponseDescribeLogDirsResult) -> LogDirInfo:
     replicas = [
         ReplicaInfo(
             topic=topic.name,
@@ -73,16 +73,16 @@ def _info(broker: int, told: messages.DescribeLogDirsResponseDescribeLogDirsResu
             offset_lag=one.offset_lag,
             is_future=one.is_future_key,
         )
-        for topic in told.topics
+        for topic in result.topics
         for one in topic.partitions
     ]
     return LogDirInfo(
         broker=broker,
-        path=told.log_dir,
-        error=ErrorCode(told.error_code),
-        is_cordoned=told.is_cordoned,
-        total_bytes=told.total_bytes,
-        usable_bytes=told.usable_bytes,
+        path=result.log_dir,
+        error=ErrorCode(result.error_code),
+        is_cordoned=result.is_cordoned,
+        total_bytes=result.total_bytes,
+        usable_bytes=result.usable_bytes,
         replicas=tuple(sorted(replicas, key=lambda one: (one.topic, one.partition, one.is_future))),
     )
 

@@ -182,7 +182,7 @@ class Producer:
         self.accumulator = Accumulator(
             self.partitions, codec=codec, producer=producer, batch_bytes=batch_bytes
         )
-        self._flying: dict[int, deque[list[PendingBatch]]] = {}
+        self._in_flight: dict[int, deque[list[PendingBatch]]] = {}
         self._failed: list[PendingBatch] = []
         self._last_failure: ClientError | None = None
         self.delivered = 0
@@ -227,22 +227,22 @@ class Producer:
         """Send everything and return when all of it is acknowledged (or, with acks=0, written)."""
         self.accumulator.seal_all()
         self._pump()
-        self._settle()
+        self._drain()
 
     def _pump(self) -> None:
         """Send the sealed batches, waiting for a response only when a broker has MAX_IN_FLIGHT requests."""
         while (ready := self.accumulator.ready_partitions) and not self._failed:
             for leader, partitions in self._by_leader(ready).items():
-                if len(self._flying.setdefault(leader, deque())) >= MAX_IN_FLIGHT:
+                if len(self._in_flight.setdefault(leader, deque())) >= MAX_IN_FLIGHT:
                     self._await_one(leader)
                 if not self._failed:
                     self._send_request(leader, partitions)
         if self._failed:
-            self._settle()
+            self._drain()
 
-    def _settle(self) -> None:
+    def _drain(self) -> None:
         """Wait for all responses and resend failed batches until every batch is delivered."""
-        patience = self._cluster.retry.patience()
+        backoff = self._cluster.retry.backoff()
         delivered = self.delivered
         while True:
             self._await_all()
@@ -255,14 +255,14 @@ class Producer:
             self.accumulator.put_back(failed)
             if self.delivered > delivered:
                 delivered = self.delivered
-                patience.progress()
-            patience.failed(self._last_failure or ConnectionLostError("the cluster did not respond"))
+                backoff.progress()
+            backoff.failed(self._last_failure or ConnectionLostError("the cluster did not respond"))
             self._cluster.forget_topic(self._topic)
 
     def _send_ready(self) -> None:
         """Send one request to each leader of a ready partition; nothing is in flight."""
         for leader, partitions in self._by_leader(self.accumulator.ready_partitions).items():
-            self._flying.setdefault(leader, deque())
+            self._in_flight.setdefault(leader, deque())
             self._send_request(leader, partitions)
 
     def _by_leader(self, partitions: list[int]) -> dict[int, list[int]]:
@@ -277,14 +277,14 @@ class Producer:
             connection = self._cluster.connection(leader)
             connection.send(PRODUCE, self._request(connection, batches))
         except ConnectionLostError as error:
-            self._lost(leader, error)
+            self._fail_in_flight(leader, error)
             self._failed += batches
             return
         if self._acks == 0:
             for batch in batches:
                 self._delivered(batch, -1)
         else:
-            self._flying[leader].append(batches)
+            self._in_flight[leader].append(batches)
 
     def _request(self, connection: Connection, batches: list[PendingBatch]) -> Any:
         by_id = connection.version_of(PRODUCE) >= 13
@@ -306,27 +306,27 @@ class Producer:
         )
 
     def _await_all(self) -> None:
-        for leader in list(self._flying):
-            while self._flying[leader]:
+        for leader in list(self._in_flight):
+            while self._in_flight[leader]:
                 self._await_one(leader)
 
     def _await_one(self, leader: int) -> None:
-        flying = self._flying[leader]
+        flying = self._in_flight[leader]
         try:
             response = self._cluster.connection(leader).receive()
         except ConnectionLostError as error:
-            self._lost(leader, error)
+            self._fail_in_flight(leader, error)
             return
         sent = {batch.partition: batch for batch in flying.popleft()}
         for topic in response.responses:
             for answer in topic.partition_responses:
                 batch = sent.pop(answer.index, None)
                 if batch is not None:
-                    self._answered(batch, answer)
+                    self._handle_result(batch, answer)
         if sent:
             raise ClientError(f"the broker did not respond for partition {min(sent)} of {self._topic}")
 
-    def _answered(self, batch: PendingBatch, answer: Any) -> None:
+    def _handle_result(self, batch: PendingBatch, answer: Any) -> None:
         code = answer.error_code
         if code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
             self._delivered(batch, answer.base_offset)
@@ -342,11 +342,11 @@ class Producer:
                 code, f"{self._topic}-{batch.partition}", answer.error_message, retriable=True
             )
 
-    def _lost(self, leader: int, error: ConnectionLostError) -> None:
+    def _fail_in_flight(self, leader: int, error: ConnectionLostError) -> None:
         """Mark every batch in flight to a broker as failed after losing the connection."""
         self._cluster.drop(leader)
         self._last_failure = error
-        flying = self._flying[leader]
+        flying = self._in_flight[leader]
         while flying:
             self._failed += flying.popleft()
 

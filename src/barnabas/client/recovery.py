@@ -29,7 +29,7 @@ _NOT_ELECTED: Final = (
     ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE,
     ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
 )
-_STEPS_TO_STEP_ASIDE: Final = 20
+_OFFLINE_WAIT_STEPS_MAX: Final = 20
 """A replica that is still online after this many steps is assumed to be unable to take itself offline."""
 
 
@@ -285,7 +285,7 @@ class Recovery:
         """
         name = stuck.topic, stuck.partition
         self._waited[*name, kept] += 1
-        if self._waited[*name, kept] > _STEPS_TO_STEP_ASIDE and all(
+        if self._waited[*name, kept] > _OFFLINE_WAIT_STEPS_MAX and all(
             rivals <= brokers for brokers in self._stopping.values()
         ):
             self._stopping.setdefault(name, set()).update(rivals)

@@ -68,7 +68,7 @@ class ShareConsumer:
         self._member_epoch = 0
         self._heartbeat_due_s = 0.0
         self._session_epochs: dict[int, int] = {}
-        self._patience = cluster.retry.patience()
+        self._backoff = cluster.retry.backoff()
         self._polls = 0
         self.is_failing = False
         self.partitions: list[int] = []
@@ -100,11 +100,11 @@ class ShareConsumer:
             for entry in fetched:
                 self._check(entry)
             self.is_failing = False
-            self._patience.progress()
+            self._backoff.progress()
         except ClientError as error:
             self.is_failing = True
             self._end_sessions()
-            self._patience.failed(error)
+            self._backoff.failed(error)
 
     def close(self) -> None:
         """Release what is not acknowledged and leave the group, if the coordinator can be reached."""

@@ -25,7 +25,7 @@ _TRANSACTION = 1
 _FIRST_BATCHED_FIND = 4
 
 TopicPartition = tuple[str, int]
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -220,7 +220,7 @@ def _is_coordinated(cluster: Cluster, transaction: OpenTransaction, transactiona
     )
 
 
-def _ask_leader(cluster: Cluster, topic: str, number: int, ask: Callable[[PartitionInfo], Answer]) -> Answer:
+def _ask_leader(cluster: Cluster, topic: str, number: int, ask: Callable[[PartitionInfo], Result]) -> Result:
     return cluster.retry.run(
         lambda: ask(cluster.leader_of(topic, number)), lambda: cluster.forget_topic(topic)
     )

@@ -131,9 +131,9 @@ class Channel:
 
     def _negotiate(self) -> _Setup:
         conversation = self._conversation
-        older = conversation.handshake_answered((yield conversation.handshake_frame()))
+        older = conversation.handshake_received((yield conversation.handshake_frame()))
         while older is not None:
-            older = conversation.handshake_answered((yield conversation.handshake_frame(older)))
+            older = conversation.handshake_received((yield conversation.handshake_frame(older)))
         if self._connector.authenticate is not None:
             exchange, response = self._connector.authenticate(), None
             try:

@@ -8,11 +8,13 @@ from barnabas.fetch import request as fetch_request
 from barnabas.fetch.service import FetchService
 from barnabas.handlers.api.gathered_groups import ask_all
 from barnabas.net.output import COPY_ALL, Buffer, copy_head
+from barnabas.offline.doctor.rewriting import SegmentRewrite, rewrite_segment
 from barnabas.replica import replica_manager
 from barnabas.replica.fetch import UNTOLD_CLIENT, FetchParams
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.system.cold_reads import ColdReads
+from barnabas.system.disk import Disk
 from barnabas.system.region import FileSlice
 
 
@@ -34,6 +36,10 @@ def read_slice(part: FileSlice, cold_reads: ColdReads | None, buffer: memoryview
     if not pieces and cold_reads is not None:
         cold_reads.misses += 1
     return bytes(pieces[0]) if pieces else None
+
+
+def mend_segment(disk: Disk, mending: SegmentRewrite) -> None:
+    rewrite_segment(disk, mending)
 
 
 def before_first_line(configure: Callable[[], None]) -> None:

@@ -64,7 +64,7 @@ MODULES: dict[str, str] = {
     "cli.doctor.examination": ".offline.doctor.examination",
     "cli.doctor.findings": ".offline.doctor.findings",
     "cli.doctor.indexes": ".offline.doctor.indexes",
-    "cli.doctor.mending": ".offline.doctor.mending",
+    "cli.doctor.mending": ".offline.doctor.rewriting",
     "cli.doctor.metadata_files": ".offline.doctor.metadata_files",
     "cli.doctor.partition": ".offline.doctor.partition",
     "cli.doctor.producers": ".offline.doctor.producers",
@@ -116,6 +116,7 @@ MODULES: dict[str, str] = {
     "replica.fetch_verifier": ".fetch.verifier",
     "replica.session_partitions": ".fetch.session_partitions",
     "replica.shared_reads": ".fetch.shared_reads",
+    "offline.doctor.mending": ".offline.doctor.rewriting",
     "offline.overlay_disk": ".system.overlay_disk",
     "server.directory_view": ".offline.directory_view",
     "server.listeners": ".config.listeners",
@@ -213,6 +214,22 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.runtime.runtime": {"": "TELL_LOAD_FROM_US=LOAD_LOG_INTERVAL_US"},
     "coordinator.transactions.state": {"": "LAST_EPOCH_GIVEN=ISSUED_EPOCH_MAX"},
     "handlers.api.transaction_requests": {"": "told_error=client_error"},
+    "cli.explain.output": {"": "answer_lines=response_lines"},
+    "client.cluster": {"": "Answer=Result Patience=Backoff"},
+    "client.groups": {"": "Answer=Result"},
+    "client.transactions": {"": "Answer=Result"},
+    "diagnostics.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
+    "diagnostics.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
+    "handlers.api.api_08_offset_commit": {"": "TopicAnswer=TopicResponse"},
+    "handlers.api.api_09_offset_fetch": {"": "GroupAnswer=GroupResponse TopicAnswer=TopicResponse"},
+    "handlers.api.api_28_txn_offset_commit": {
+        "": "TopicAnswer=TopicResponse PartitionAnswer=PartitionResponse"
+    },
+    "handlers.api.api_47_offset_delete": {"": "TopicAnswer=TopicResponse"},
+    "offline.doctor.directory": {"": "look_at_root=examine_root"},
+    "offline.doctor.examination": {"": "Tell=OnProgress"},
+    "offline.doctor.partition": {"": "PartitionQuestion=PartitionToExamine"},
+    "offline.doctor.rewriting": {"": "SegmentMending=SegmentRewrite", ".compat.adapters": "mend_segment"},
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
 
@@ -266,6 +283,10 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         "TransactionCoordinator": {"": "has_followed_logs=has_aborted_lost"}
     },
     "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
+    "client.cluster": {"Retry": {"": "patience=backoff"}},
+    "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},
+    "offline.doctor.producers": {"ProducerTracker": {"": "lost_some=mark_uncertain"}},
+    "offline.doctor.repair": {"Repaired": {"": "did=record"}},
 }
 """Module -> class -> target -> the members that moved there, written as in NAMES.
 

@@ -105,30 +105,32 @@ class LocalCommands:
         try:
             result = self._command(name)(self.local, arguments)
         except Exception as error:
-            self._refuse(connection, name, error)
+            self._respond_error(connection, name, error)
             return
         if isinstance(result, Iterator):
-            self._go_on(connection, name, result, [b'{"result":'])
+            self._continue(connection, name, result, [b'{"result":'])
         else:
             self._finish(connection, [b'{"result":', _encoded(result)])
 
-    def _go_on(self, connection: Connection, name: str, pieces: Iterator[bytes], answer: list[bytes]) -> None:
+    def _continue(
+        self, connection: Connection, name: str, pieces: Iterator[bytes], answer: list[bytes]
+    ) -> None:
         """Collect the command's next chunk and schedule the following one, or respond after the last."""
         if not connection.is_open:
             return
         try:
             piece = next(pieces, None)
         except Exception as error:
-            self._refuse(connection, name, error)
+            self._respond_error(connection, name, error)
             return
         if piece is None:
             self._finish(connection, answer)
             return
         if piece:
             answer.append(piece)
-            self.local.reactor.call_soon(lambda: self._go_on(connection, name, pieces, answer))
+            self.local.reactor.call_soon(lambda: self._continue(connection, name, pieces, answer))
         else:
-            self.local.reactor.call_later(WAIT_MS, lambda: self._go_on(connection, name, pieces, answer))
+            self.local.reactor.call_later(WAIT_MS, lambda: self._continue(connection, name, pieces, answer))
 
     def _command(self, name: str) -> Command:
         found = self._commands.get(name)
@@ -143,7 +145,7 @@ class LocalCommands:
         self.answered += 1
         connection.respond([b"".join((*answer, b"}"))])
 
-    def _refuse(self, connection: Connection, name: str, error: Exception) -> None:
+    def _respond_error(self, connection: Connection, name: str, error: Exception) -> None:
         self.failed += 1
         if not isinstance(error, ApiError | ValueError):
             _log.exception("internal error in the command %s", name)

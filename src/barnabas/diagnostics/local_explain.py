@@ -1,6 +1,6 @@
 """The admin socket command `explain`: how a Fetch would be served now.
 
-Arguments: {"fetch": {...}}, with the fields of `FetchQuestion`. `"layout": true` adds the log's segments and
+Arguments: {"fetch": {...}}, with the fields of `FetchQuery`. `"layout": true` adds the log's segments and
 bounds, and `"transactional_ids": false` omits those ids. The result is that of `explain/request.py`. Worker
 threads first load any uncached pages, so that the event loop does not block on the disk.
 """
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from barnabas.base.limits import COLD_READ_TRIES_MAX
 from barnabas.diagnostics.explain import request as explain_fetch
-from barnabas.diagnostics.explain.query import FetchQuestion, question_of
+from barnabas.diagnostics.explain.query import FetchQuery, parse_query
 from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending
 from barnabas.diagnostics.explain.transactions import holder_among
 from barnabas.replica.partition_state import PartitionState
@@ -35,7 +35,7 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
     asked = arguments.get("fetch")
     if not isinstance(asked, dict) or arguments.keys() - {"fetch", "layout", "transactional_ids"}:
         raise ValueError("explain needs the request under `fetch`")
-    question = question_of(asked)
+    question = parse_query(asked)
     broker = _broker(local)
     if not arguments.get("transactional_ids", True):
         broker = replace(broker, holder_of=None)
@@ -46,7 +46,7 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
     yield json.dumps(result, separators=(",", ":")).encode()
 
 
-def _layout(broker: ExplainedBroker, question: FetchQuestion) -> dict[str, object] | None:
+def _layout(broker: ExplainedBroker, question: FetchQuery) -> dict[str, object] | None:
     """Return each segment's base offset and size, and each bound's offset, segment and position."""
     partition = broker.partitions.by_name.get((question.topic, question.partition))
     if partition is None or partition.state is not PartitionState.ONLINE:
@@ -61,7 +61,7 @@ def _layout(broker: ExplainedBroker, question: FetchQuestion) -> dict[str, objec
     }
 
 
-def _warm_up(local: LocalServices, broker: ExplainedBroker, question: FetchQuestion) -> Iterator[bytes]:
+def _warm_up(local: LocalServices, broker: ExplainedBroker, question: FetchQuery) -> Iterator[bytes]:
     """Load the pages that the explanation needs into the page cache, in worker threads."""
     if local.cold_reads is None:
         return

@@ -23,9 +23,9 @@ def fetch_sessions(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes
     found = list(services.fetch_sessions.sessions(services.clock.monotonic_ms()))
     yield b"["
     for start in range(0, len(found), SESSIONS_PER_PIECE):
-        told = [
+        rows = [
             {item.name: getattr(info, item.name) for item in fields(info)}
             for info in found[start : start + SESSIONS_PER_PIECE]
         ]
-        yield (b"," if start else b"") + json.dumps(told).encode()[1:-1]
+        yield (b"," if start else b"") + json.dumps(rows).encode()[1:-1]
     yield b"]"

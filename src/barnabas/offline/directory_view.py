@@ -173,10 +173,10 @@ def _metadata(  # noqa: PLR0917 - called once
 
 
 def _listeners(settings: Settings) -> tuple[ListenerSending, ...]:
-    told = []
+    found = []
     for address in settings.listeners:
         config = configs.listener_config(settings, address)
-        told.append(
+        found.append(
             ListenerSending(
                 name=address.name,
                 fetch_mode=config.fetch_mode.value,
@@ -184,7 +184,7 @@ def _listeners(settings: Settings) -> tuple[ListenerSending, ...]:
                 zero_copy_min_bytes=ListenerTraffic(config).zero_copy_min_bytes,
             )
         )
-    return tuple(told)
+    return tuple(found)
 
 
 def elect(image: MetadataImage, node_id: int, topic_id: bytes, partition: int) -> list[str]:

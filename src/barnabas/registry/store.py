@@ -172,14 +172,14 @@ class Store:
             except BrokerError as error:
                 if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                     raise
-        patience = cluster.retry.patience()
+        backoff = cluster.retry.backoff()
         while True:
             try:
                 return self._check_policy(cluster)
             except BrokerError as error:  # brokers learn of a new topic one by one
                 error.retriable |= error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 error.is_final = False
-                patience.failed(error)
+                backoff.failed(error)
 
     def _check_policy(self, cluster: Cluster) -> None:
         if (topic_id := cluster.topic(TOPIC).topic_id) != self._checked_topic_id:

@@ -38,7 +38,7 @@ def negotiated(**ranges: tuple[int, int]) -> Conversation:
     response = conversation.response(
         answer(API_VERSIONS, header.api_version, header.correlation_id, api_versions(**ranges))
     )
-    assert conversation.handshake_answered(response) is None
+    assert conversation.handshake_received(response) is None
     return conversation
 
 
@@ -62,7 +62,7 @@ def test_api_versions_is_retried_at_an_old_brokers_version() -> None:
     conversation = Conversation("me", "1.2")
     header = decode_request_header(frame_of(conversation.handshake_frame()))
     refusal = response_prefix(API_VERSIONS, 0, header.correlation_id) + api_versions(35, k18=(0, 2)).encode(0)
-    lower = conversation.handshake_answered(conversation.response(memoryview(refusal)))
+    lower = conversation.handshake_received(conversation.response(memoryview(refusal)))
     assert lower == 2
     assert decode_request_header(frame_of(conversation.handshake_frame(lower))).api_version == 2
 

@@ -66,10 +66,10 @@ def test_non_retriable_errors_are_raised_immediately(code: int) -> None:
 
 def test_progress_resets_the_timeout_and_backoff() -> None:
     time = Time()
-    patience = time.retry(1).patience()
+    backoff = time.retry(1).backoff()
     for _ in range(20):
-        patience.failed(ConnectionLostError("gone"))
-        patience.progress()
+        backoff.failed(ConnectionLostError("gone"))
+        backoff.progress()
     assert time.pauses == [0.05] * 20
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from barnabas.diagnostics.explain.query import FetchQuestion, question_of
+from barnabas.diagnostics.explain.query import FetchQuery, parse_query
 from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending, explain
 from barnabas.diagnostics.local_explain import explain as explain_locally
 from barnabas.handlers.services import HandlerSettings
@@ -43,9 +43,7 @@ class Explained:
         )
 
     def explain(self, offset: int = 0, partition: int = 0, **more: Any) -> dict[str, Any]:
-        question = FetchQuestion(
-            topic=TOPIC, partition=partition, offset=offset, **{"version": VERSION, **more}
-        )
+        question = FetchQuery(topic=TOPIC, partition=partition, offset=offset, **{"version": VERSION, **more})
         return explain(self.broker, question)
 
     def fetch(self, asked: dict[int, int], session: tuple[int, int], **more: Any) -> messages.FetchResponse:
@@ -160,8 +158,8 @@ def test_f41_the_send_method_depends_on_listener_and_size(
 
 def test_unknown_topics_and_partitions_get_their_versions_error_code() -> None:
     made = Explained()
-    by_id = explain(made.broker, FetchQuestion(topic="nope", partition=0, offset=0))
-    by_name = explain(made.broker, FetchQuestion(topic="nope", partition=0, offset=0, version=12))
+    by_id = explain(made.broker, FetchQuery(topic="nope", partition=0, offset=0))
+    by_name = explain(made.broker, FetchQuery(topic="nope", partition=0, offset=0, version=12))
     partition = made.explain(partition=9)
     codes = [entry["answer"]["error_code"] for entry in (by_id, by_name, partition)]
     assert codes == [100, 3, 3]
@@ -169,7 +167,7 @@ def test_unknown_topics_and_partitions_get_their_versions_error_code() -> None:
 
 def test_explain_arguments_are_parsed_and_validated() -> None:
     asked = {"topic": "t", "partition": 1, "offset": 5, "session": [7, 2], "read_committed": True}
-    question = question_of(asked)
+    question = parse_query(asked)
     assert (question.session, question.read_committed, question.version) == ((7, 2), True, 18)
     for wrong, words in (
         ({**asked, "offset": True}, "offset is not of type int"),
@@ -179,7 +177,7 @@ def test_explain_arguments_are_parsed_and_validated() -> None:
         ({"topic": "t"}, "missing"),
     ):
         with pytest.raises(ValueError, match=words):
-            question_of(wrong)
+            parse_query(wrong)
 
 
 def local_services(replicas: Broker, cold_reads: Any) -> Any:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ErrorCode
-from barnabas.diagnostics.explain.query import FetchQuestion
+from barnabas.diagnostics.explain.query import FetchQuery
 from barnabas.diagnostics.explain.request import ExplainedBroker, explain
 from barnabas.diagnostics.explain.transactions import holder_among
 from barnabas.diagnostics.transaction_statistics import transaction_statistics
@@ -306,7 +306,7 @@ def explained(services: Services, **holders: Any) -> Any:
         listeners=[],
         **holders,
     )
-    question = FetchQuestion(topic=T, partition=0, offset=0, read_committed=True)
+    question = FetchQuery(topic=T, partition=0, offset=0, read_committed=True)
     steps = explain(broker, question)["steps"]
     return next((step for step in steps if step["step"] == "transaction"), None)
 

@@ -19,7 +19,7 @@ def print_explanation(explanation: dict[str, Any]) -> None:
     print_line()
     print_table(_COLUMNS, _rows(explanation))
     print_line()
-    for number, line in enumerate(answer_lines(explanation["answer"])):
+    for number, line in enumerate(response_lines(explanation["answer"])):
         print_line(line, bold=number == 0)
 
 
@@ -36,7 +36,7 @@ def _rows(explanation: dict[str, Any]) -> list[list[str | int | None]]:
     return [[step["rule"], step["step"].replace("_", " "), step["text"]] for step in explanation["steps"]]
 
 
-def answer_lines(answer: dict[str, Any]) -> list[str]:
+def response_lines(answer: dict[str, Any]) -> list[str]:
     """Summarize the response in a few lines."""
     lines = []
     if answer["answer"] == "park":

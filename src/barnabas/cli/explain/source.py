@@ -108,7 +108,7 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
     """
     from barnabas.base.clock import SystemClock
     from barnabas.base.entropy import SystemEntropy
-    from barnabas.diagnostics.explain.query import FetchQuestion
+    from barnabas.diagnostics.explain.query import FetchQuery
     from barnabas.diagnostics.explain.request import explain
     from barnabas.metadata.records import MetadataError
     from barnabas.offline.directory_view import DirectoryViewError, view_partition
@@ -116,7 +116,7 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
     from barnabas.storage.loading.segment_check import UnsupportedLogError
     from barnabas.system.disk import OsDisk
 
-    fetch = FetchQuestion(**question)
+    fetch = FetchQuery(**question)
     for tries_left in reversed(range(_LOOKS_MAX)):
         warnings = _Warnings()
         try:

@@ -1,14 +1,14 @@
 """The explanation steps that depend on the client: ACLs and quotas."""
 
 from barnabas.diagnostics.explain.partition import ExplainStep
-from barnabas.diagnostics.explain.query import FetchQuestion
+from barnabas.diagnostics.explain.query import FetchQuery
 from barnabas.fetch.permissions import NOTHING, Permitted
 from barnabas.security.authorizer import Authorizer
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
 from barnabas.timing.token_bucket import Bucket
 
 
-def authorization(authorizer: Authorizer, question: FetchQuestion) -> tuple[Permitted | None, ExplainStep]:
+def authorization(authorizer: Authorizer, question: FetchQuery) -> tuple[Permitted | None, ExplainStep]:
     """Return the topics that the client may read (None for all), and the ACL step."""
     if not question.user:
         return None, ExplainStep(name="acl", rule="F9", text="not checked; give --user", facts={})

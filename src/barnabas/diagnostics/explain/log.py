@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from barnabas.storage.segment import LogSegment
     from barnabas.system.region import FileSlice
 
-HEADERS_TOLD_MAX: Final = 200
+REPORTED_HEADERS_MAX: Final = 200
 """The most scanned headers that are reported. With a corrupt index, the scan could cover a whole segment."""
 
 LogStep = tuple[str, str, str, dict[str, object]]
@@ -41,7 +41,7 @@ class LogRead(NamedTuple):
     include_aborted: bool
 
 
-class _Place(NamedTuple):
+class _BatchLocation(NamedTuple):
     segment: LogSegment
     position: int
     size: int
@@ -85,7 +85,7 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
     return steps, agrees
 
 
-def _find(log: Log, offset: int) -> tuple[list[LogStep], _Place | None]:
+def _find(log: Log, offset: int) -> tuple[list[LogStep], _BatchLocation | None]:
     """Find the batch for an offset, searching the segments as a read does (F18)."""
     steps: list[LogStep] = []
     segment = log.segments.floor(offset)
@@ -99,7 +99,7 @@ def _find(log: Log, offset: int) -> tuple[list[LogStep], _Place | None]:
         found = segment.find(offset)
         steps += _position_steps(segment, offset, found, in_memory=in_memory)
         if found is not None:
-            return steps, _Place(segment, *found)
+            return steps, _BatchLocation(segment, *found)
         why = "the previous segment has no batch at or after the offset"
         segment = log.segments.higher(segment.base_offset)
     steps.append(("segment", "F18", "no segment has a batch at or after the offset: empty", {}))
@@ -126,7 +126,7 @@ def _position_steps(
     end = segment.size if found is None else found[0] + found[1]
     heads: list[dict[str, int]] = []
     for head in batch_scan.read_heads(segment.leased.file, start, end):
-        if len(heads) == HEADERS_TOLD_MAX:
+        if len(heads) == REPORTED_HEADERS_MAX:
             break
         heads.append({"position": head.position, "base_offset": head.base_offset,
                       "last_offset": head.last_offset, "size": head.size})  # fmt: skip
@@ -137,7 +137,7 @@ def _position_steps(
         scanned = (
             f"{count}: the batch at byte {found[0]}, {found[1]} bytes long, is the first to reach {offset}"
         )
-        if len(heads) < HEADERS_TOLD_MAX:
+        if len(heads) < REPORTED_HEADERS_MAX:
             scanned += f" ({heads[-1]['base_offset']}..{heads[-1]['last_offset']})"
     return [
         ("index", "F19", text, facts),
@@ -156,7 +156,7 @@ def _end_step(segment: LogSegment, read: LogRead, end: int | None) -> LogStep:
     return "end", "F20", text, {"end_position": end}
 
 
-def _cut_step(log: Log, place: _Place, read: LogRead, end: int) -> tuple[LogStep, int]:
+def _cut_step(log: Log, place: _BatchLocation, read: LogRead, end: int) -> tuple[LogStep, int]:
     available = end - place.position
     limit = max(read.max_bytes, place.size) if read.min_one_message else read.max_bytes
     length = min(available, limit)

@@ -45,7 +45,7 @@ _BOUND_NAMES: Final = {
     FetchIsolation.TXN_COMMITTED: ("last stable offset", "read_committed stops before open transactions"),
 }
 
-_NOW_WORDS: Final = {
+_REASON_TEXTS: Final = {
     FetchReason.NO_WAIT: "max.wait is 0",
     FetchReason.NOTHING_REQUESTED: "no partition is requested",
     FetchReason.ENOUGH_BYTES: "min.bytes is reached",
@@ -55,7 +55,7 @@ _NOW_WORDS: Final = {
 }
 
 
-class _Share(NamedTuple):
+class _RemainingLimit(NamedTuple):
     """The bytes that earlier partitions left of the limit, and whether they were all empty (F6, F7)."""
 
     left_bytes: int
@@ -122,7 +122,7 @@ def explain_fetch(
         request, result = requests[focus], results[focus]
         before = [other.records for other in results[:focus]]
         spent = sum(len(records) for records in before if records is not None)
-        share = _Share(max(0, params.max_bytes - spent), spent == 0)
+        share = _RemainingLimit(max(0, params.max_bytes - spent), spent == 0)
         steps = _partition_steps(partitions, params, request, result, share)
         records = result.records
         place = None if records is None else (records.path, records.position, records.length)
@@ -131,9 +131,9 @@ def explain_fetch(
         reason = reason_to_respond_now(params, len(requests), records_bytes, notable)
         decision: list[ExplainStep]
         if reason is not None:
-            decision = [_answered_now(params, records_bytes, reason)]
+            decision = [_respond_now_step(params, records_bytes, reason)]
         else:
-            reason, step = _second_look(partitions, params, requests, results, records_bytes)
+            reason, step = _recheck(partitions, params, requests, results, records_bytes)
             decision = [step]
         steps += decision
     finally:
@@ -153,7 +153,7 @@ def _partition_steps(
     params: FetchParams,
     request: FetchPartition,
     result: FetchPartitionResult,
-    share: _Share,
+    share: _RemainingLimit,
 ) -> list[ExplainStep]:
     """Return the steps from the partition lookup to the slice."""
     partition = partitions.by_name.get((request.topic, request.partition))
@@ -163,7 +163,7 @@ def _partition_steps(
     error = partition.access_error(request.current_leader_epoch, params.fetch_only_leader)
     steps += _leadership(partition, params, request, error)
     if error is not _NONE:
-        return _agree(steps, result.error_code is error, "access error")
+        return _check_agreement(steps, result.error_code is error, "access error")
     if params.is_from_follower and result.error_code is not _NONE and not _is_known(partition, params):
         steps.append(_unknown_follower(params, result))
         return steps
@@ -175,17 +175,21 @@ def _partition_steps(
         steps.append(_follower(params, request))
     steps += [_offsets(partition), _bound(partition, params)]
     if request.last_fetched_epoch != NO_LEADER_EPOCH:
-        diverges, step = _history(partition, request, result)
+        diverges, step = _divergence(partition, request, result)
         steps.append(step)
         if diverges:
             return steps
     in_range = partition.log.log_start_offset <= request.fetch_offset <= partition.log.log_end_offset
     steps.append(_range(partition, params, request))
     if not in_range:
-        return _agree(steps, result.error_code is ErrorCode.OFFSET_OUT_OF_RANGE, "offset out of range")
+        return _check_agreement(
+            steps, result.error_code is ErrorCode.OFFSET_OUT_OF_RANGE, "offset out of range"
+        )
     bound = partition.bound(params.isolation)
     if request.fetch_offset >= bound.message_offset:
-        return _agree(steps, result.records is None and result.error_code is _NONE, "nothing to read")
+        return _check_agreement(
+            steps, result.records is None and result.error_code is _NONE, "nothing to read"
+        )
     if request.fetch_offset < partition.log.local_log_start_offset:
         return [*steps, _remote(partition.log, request.fetch_offset, result)]
     left = share.left_bytes
@@ -194,7 +198,7 @@ def _partition_steps(
         bound=bound,
         max_bytes=min(request.max_bytes, left),
         min_one_message=share.is_first,
-        limit_words=_limit_words(request, left, params),
+        limit_words=_limit_text(request, left, params),
         include_aborted=params.isolation is FetchIsolation.TXN_COMMITTED,
     )
     if result.error_code is not _NONE:
@@ -204,7 +208,7 @@ def _partition_steps(
     steps += [
         ExplainStep(name=name, rule=rule, text=text, facts=facts) for name, rule, text, facts in log_steps
     ]
-    return _agree(steps, agrees, "slice")
+    return _check_agreement(steps, agrees, "slice")
 
 
 def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
@@ -237,14 +241,14 @@ def _failed_read(log: Log, read: LogRead, result: FetchPartitionResult) -> Expla
     )
 
 
-def _agree(steps: list[ExplainStep], agrees: bool, what: str) -> list[ExplainStep]:
+def _check_agreement(steps: list[ExplainStep], agrees: bool, what: str) -> list[ExplainStep]:
     if not agrees:
-        told = "\n".join(step.text for step in steps)
-        raise ExplainError(f"the explanation does not match the actual read ({what}):\n{told}")
+        subject = "\n".join(step.text for step in steps)
+        raise ExplainError(f"the explanation does not match the actual read ({what}):\n{subject}")
     return steps
 
 
-def _limit_words(request: FetchPartition, left: int, params: FetchParams) -> str:
+def _limit_text(request: FetchPartition, left: int, params: FetchParams) -> str:
     if request.max_bytes <= left:
         return f"partition.max.bytes {request.max_bytes}"
     return f"max.bytes {params.max_bytes}" if left == params.max_bytes else f"{left} bytes left of max.bytes"
@@ -339,7 +343,7 @@ def _offsets(partition: Partition) -> ExplainStep:
     start, end = snapshot.log_start_offset, snapshot.log_end_offset.message_offset
     high_watermark = snapshot.high_watermark.message_offset
     stable = snapshot.last_stable_offset.message_offset
-    why, replication = _held_back(partition) if high_watermark < end else ("", {})
+    why, replication = _lagging_replicas(partition) if high_watermark < end else ("", {})
     return ExplainStep(
         name="offsets",
         rule="F13",
@@ -357,7 +361,7 @@ def _offsets(partition: Partition) -> ExplainStep:
     )
 
 
-def _held_back(partition: Partition) -> tuple[str, dict[str, object]]:
+def _lagging_replicas(partition: Partition) -> tuple[str, dict[str, object]]:
     """Return which replicas keep the high watermark below the log end offset, as text and as facts."""
     replica_set, end = partition.replica_set, partition.log.log_end_offset
     if not partition.is_leader:
@@ -402,20 +406,20 @@ def _bound(partition: Partition, params: FetchParams) -> ExplainStep:
     )
 
 
-def _history(
+def _divergence(
     partition: Partition, request: FetchPartition, result: FetchPartitionResult
 ) -> tuple[bool, ExplainStep]:
     """Return whether the fetcher's log diverges, which ends the read, and the leader epoch step."""
     diverging = partition.diverging_epoch(request.last_fetched_epoch, request.fetch_offset)
-    told = f"last fetched epoch {request.last_fetched_epoch} at offset {request.fetch_offset}"
+    subject = f"last fetched epoch {request.last_fetched_epoch} at offset {request.fetch_offset}"
     facts: dict[str, object] = {"last_fetched_epoch": request.last_fetched_epoch, "diverging": diverging}
     if diverging is None:
-        text = f"{told} matches this log's leader epochs"
+        text = f"{subject} matches this log's leader epochs"
     elif result.error_code is not _NONE:
-        text = f"{told}: the point of divergence is unknown: {result.error_code.name}"
+        text = f"{subject}: the point of divergence is unknown: {result.error_code.name}"
     else:
         text = (
-            f"{told} diverges from this log: must truncate to offset {diverging[1]} of epoch {diverging[0]}; "
+            f"{subject} diverges from this log: must truncate to offset {diverging[1]} of epoch {diverging[0]}; "
             "no records"
         )
     return diverging is not None, ExplainStep(name="history", rule="F16", text=text, facts=facts)
@@ -447,7 +451,7 @@ def _range(partition: Partition, params: FetchParams, request: FetchPartition) -
 # The decision
 
 
-def _have(params: FetchParams, records_bytes: int) -> str:
+def _bytes_text(params: FetchParams, records_bytes: int) -> str:
     return f"{records_bytes} of min.bytes {params.min_bytes}"
 
 
@@ -459,16 +463,16 @@ def _decision_facts(params: FetchParams, records_bytes: int) -> dict[str, object
     }
 
 
-def _answered_now(params: FetchParams, records_bytes: int, reason: FetchReason) -> ExplainStep:
+def _respond_now_step(params: FetchParams, records_bytes: int, reason: FetchReason) -> ExplainStep:
     return ExplainStep(
         name="decision",
         rule="F15",
-        text=f"respond now: {_NOW_WORDS[reason]} ({_have(params, records_bytes)})",
+        text=f"respond now: {_REASON_TEXTS[reason]} ({_bytes_text(params, records_bytes)})",
         facts={**_decision_facts(params, records_bytes), "answer": "now", "reason": reason.value},
     )
 
 
-def _second_look(
+def _recheck(
     partitions: HostedPartitions,
     params: FetchParams,
     requests: Sequence[FetchPartition],
@@ -480,7 +484,7 @@ def _second_look(
     positions = [result.offset_metadata for result in results]
     reason = reason_to_respond(params, requests, watched, positions, None)
     facts = _decision_facts(params, records_bytes)
-    have = _have(params, records_bytes)
+    have = _bytes_text(params, records_bytes)
     if reason is not None:
         facts |= {"answer": "now", "reason": reason.value}
         text = f"completes without waiting: case {reason.value} ({have})"

@@ -23,7 +23,7 @@ _INT32: Final = 2**31
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FetchQuestion:
+class FetchQuery:
     """The Fetch to explain. The defaults are a consumer's.
 
     Attributes:
@@ -80,8 +80,8 @@ class FetchQuestion:
                 raise ValueError(f"Fetch carries {what} since version {since}, not in {self.version}")
 
 
-def question_of(arguments: Mapping[str, Any]) -> FetchQuestion:
-    """Parse and validate a `FetchQuestion` from a JSON object.
+def parse_query(arguments: Mapping[str, Any]) -> FetchQuery:
+    """Parse and validate a `FetchQuery` from a JSON object.
 
     Raises:
         ValueError: an unknown or missing field, or an invalid value.
@@ -101,7 +101,7 @@ def question_of(arguments: Mapping[str, Any]) -> FetchQuestion:
     if not all(isinstance(value, int) for value in values.get("session", ())):
         raise ValueError("session is a list of id and epoch")
     try:
-        question = FetchQuestion(**values)
+        question = FetchQuery(**values)
     except TypeError as error:
         raise ValueError(str(error)) from None
     question.check()

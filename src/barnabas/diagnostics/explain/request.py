@@ -18,7 +18,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID, uuid_text
 from barnabas.diagnostics.explain.client import authorization, throttling
 from barnabas.diagnostics.explain.partition import ExplainStep, FetchExplanation, explain_fetch
-from barnabas.diagnostics.explain.query import FetchQuestion
+from barnabas.diagnostics.explain.query import FetchQuery
 from barnabas.diagnostics.explain.transactions import HolderOf, held_back
 from barnabas.fetch.partitions import asked_partitions, sort_out
 from barnabas.fetch.permissions import DENIED
@@ -100,26 +100,26 @@ class ExplainedBroker:
     quotas: ClientQuotas | None = None
 
 
-def explain(broker: ExplainedBroker, question: FetchQuestion) -> dict[str, Any]:
+def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
     """Return the explanation as a JSON-serializable dict of `request`, `steps` and `answer`.
 
     Raises:
         ValueError: the parameters do not fit into a Fetch request.
     """
     question.check()
-    explaining = _Explaining(broker, question)
-    explaining.run()
+    builder = _ExplanationBuilder(broker, question)
+    builder.run()
     return {
-        "request": explaining.described(),
+        "request": builder.described(),
         "steps": [
             {"step": step.name, "rule": step.rule, "text": step.text, "facts": step.facts}
-            for step in explaining.steps
+            for step in builder.steps
         ],
-        "answer": explaining.answer,
+        "answer": builder.answer,
     }
 
 
-def cold_pages(broker: ExplainedBroker, question: FetchQuestion) -> ColdReadError | None:
+def cold_pages(broker: ExplainedBroker, question: FetchQuery) -> ColdReadError | None:
     """Return the disk reads that the explanation would block on, or None if there are none (F44).
 
     Only the requested partition is checked, not the others in its session.
@@ -146,10 +146,10 @@ def cold_pages(broker: ExplainedBroker, question: FetchQuestion) -> ColdReadErro
     return None
 
 
-class _Explaining:
+class _ExplanationBuilder:
     """Builds one explanation."""
 
-    def __init__(self, broker: ExplainedBroker, question: FetchQuestion) -> None:
+    def __init__(self, broker: ExplainedBroker, question: FetchQuery) -> None:
         self.broker = broker
         self.question = question
         self.steps: list[ExplainStep] = []
@@ -221,11 +221,11 @@ class _Explaining:
             bucket = quotas.of(self.question.principal, self.question.client_id).get(FETCH)
         quota_bytes = quotas.fetch_bytes_max(bucket) if quotas and bucket else None
         params = fetch_params(request, version, self.broker.settings.fetch_max_bytes, client, quota_bytes)
-        self._tell_reader(params)
+        self._explain_reader(params)
         session = self._session()
         if session is None and self.answer:
             return
-        self._tell_limits(params)
+        self._explain_limits(params)
         if self.broker.authorizer is not None:
             permitted, step = authorization(self.broker.authorizer, self.question)
             self.steps.append(step)
@@ -245,15 +245,15 @@ class _Explaining:
                 self.broker.image, in_order=params.is_from_follower, permitted=permitted
             )
             readable = list(session.reading)
-            codes = [code for part, code in missing if self._is_asked(part)]
-        self._tell_topic(codes)
-        focus = next((at for at, part in enumerate(readable) if self._is_asked(part)), None)
+            codes = [code for part, code in missing if self._is_requested(part)]
+        self._explain_topic(codes)
+        focus = next((at for at, part in enumerate(readable) if self._is_requested(part)), None)
         if focus is None:
-            self._answer_missing(codes[0], params, readable)
+            self._respond_missing(codes[0], params, readable)
             return
         explained = explain_fetch(self.broker.reader, self.broker.partitions, params, readable, focus)
         self.steps += explained.steps
-        self._tell_transaction(readable[focus])
+        self._explain_transaction(readable[focus])
         if quotas and bucket:
             size_bytes = explained.slice_place[2] if explained.slice_place else 0
             self.steps.append(throttling(bucket, quotas.clock.monotonic_ms(), size_bytes))
@@ -263,12 +263,12 @@ class _Explaining:
                 return
         self._respond(explained, session, readable[focus])
 
-    def _is_asked(self, partition: FetchPartition) -> bool:
+    def _is_requested(self, partition: FetchPartition) -> bool:
         name = self.topic_id if self.with_ids else self.question.topic
         theirs = partition.topic_id if self.with_ids else partition.topic
         return (theirs, partition.partition) == (name, self.question.partition)
 
-    def _tell_reader(self, params: FetchParams) -> None:
+    def _explain_reader(self, params: FetchParams) -> None:
         version, replica_id = self.question.version, params.replica_id
         if params.is_from_follower:
             who = f"the follower on node {replica_id}"
@@ -312,7 +312,7 @@ class _Explaining:
             self.answer = {"answer": "now", "reason": "session error", "error_code": int(error),
                            "error": error.name, "session_id": 0}  # fmt: skip
             return None
-        copy = _copied(session)
+        copy = _copy_session(session)
         copy.update(request.topics, request.forgotten_topics_data)
         self.step(
             "session", "F35",
@@ -322,7 +322,7 @@ class _Explaining:
         )  # fmt: skip
         return copy
 
-    def _tell_limits(self, params: FetchParams) -> None:
+    def _explain_limits(self, params: FetchParams) -> None:
         request, ours = self.request, self.broker.settings.fetch_max_bytes
         capped = " (fetch.max.bytes of the broker)" if request.max_bytes > ours else ""
         if params.max_bytes < min(request.max_bytes, ours):
@@ -335,7 +335,7 @@ class _Explaining:
             partition_max_bytes=self.question.partition_max_bytes, broker_max_bytes=ours,
         )  # fmt: skip
 
-    def _tell_topic(self, codes: Sequence[ErrorCode]) -> None:
+    def _explain_topic(self, codes: Sequence[ErrorCode]) -> None:
         question = self.question
         facts: dict[str, object] = {"topic": question.topic, "topic_id": uuid_text(self.topic_id)}
         if codes:
@@ -349,7 +349,7 @@ class _Explaining:
             text = f"topic {question.topic} is in the metadata"
         self.step("topic", "F9", text, **facts)
 
-    def _tell_transaction(self, asked: FetchPartition) -> None:
+    def _explain_transaction(self, asked: FetchPartition) -> None:
         partition = self.broker.partitions.by_name.get((asked.topic, asked.partition))
         if self.question.read_committed and partition is not None:
             step = held_back(partition, self.broker.holder_of)
@@ -358,7 +358,7 @@ class _Explaining:
 
     # The response
 
-    def _answer_missing(
+    def _respond_missing(
         self, code: ErrorCode, params: FetchParams, readable: Sequence[FetchPartition]
     ) -> None:
         self.answer = {
@@ -399,11 +399,11 @@ class _Explaining:
         }  # fmt: skip
         if session is not None:
             assert isinstance(partition, CachedPartition)
-            self._tell_news(explained, partition)
+            self._explain_incremental(explained, partition)
         if explained.reason is not None and place is not None:
-            self._tell_sending(place[2])
+            self._explain_sending(place[2])
 
-    def _tell_news(self, explained: FetchExplanation, partition: CachedPartition) -> None:
+    def _explain_incremental(self, explained: FetchExplanation, partition: CachedPartition) -> None:
         """Add the step that says whether an incremental response includes the partition (F37)."""
         alone = FetchSession(1, {}, self.with_ids, False, 0, "", "")
         told, _ = alone.news([partition], [explained.result], [])
@@ -414,7 +414,7 @@ class _Explaining:
             text = "unchanged since the session's last response: the partition is omitted"
         self.step("news", "F37", text, in_response=bool(told))
 
-    def _tell_sending(self, length: int) -> None:
+    def _explain_sending(self, length: int) -> None:
         for listener in self.broker.listeners:
             how = listener.how_sent(length)
             text = _HOW_SENT[how]
@@ -425,7 +425,7 @@ class _Explaining:
             )  # fmt: skip
 
 
-def _copied(session: FetchSession) -> FetchSession:
+def _copy_session(session: FetchSession) -> FetchSession:
     """Return a deep copy of a session, which is safe to modify."""
     partitions = {}
     for key, cached in session.partitions.items():

@@ -43,7 +43,7 @@ from barnabas.security.resources import Operation, Resource
 from barnabas.timing.steps import Steps, in_thread, map_in_steps
 
 _FIRST_WITH_NULL_FOR_ALL = 1
-_FIRST_WITH_TOPIC_IDS_ASKED = 12
+_FIRST_WITH_LOOKUP_BY_ID = 12
 _CHECKS_PER_STEP = 1000
 _CREATIONS_PER_STEP = 32
 _OPENING_MS_MAX = 5000  # the request has no timeout of its own
@@ -121,7 +121,7 @@ def error_response(
 
 
 def _check(context: RequestContext, asked: messages.MetadataRequestMetadataRequestTopic) -> None:
-    if context.api_version >= _FIRST_WITH_TOPIC_IDS_ASKED:
+    if context.api_version >= _FIRST_WITH_LOOKUP_BY_ID:
         if asked.name is None and asked.topic_id == NULL_UUID:
             raise ApiError(ErrorCode.INVALID_REQUEST, "a topic needs a name or an id")
     elif asked.name is None:
@@ -161,7 +161,7 @@ def _by_name(
     if topic is not None:
         return topic
     unknown = messages.MetadataResponseMetadataResponseTopic(
-        error_code=errors.get(name) or _why_missing(name),
+        error_code=errors.get(name) or _missing_topic_error(name),
         name=name,
         is_internal=is_internal(name),
         topic_authorized_operations=_topic_operations(context, request, name),
@@ -199,7 +199,7 @@ def _create_missing(
     return errors
 
 
-def _why_missing(name: str) -> ErrorCode:
+def _missing_topic_error(name: str) -> ErrorCode:
     try:
         validate_topic_name(name)
     except ApiError as error:

@@ -22,14 +22,14 @@ from barnabas.protocol import messages
 _FIRST_WITH_TOPIC_IDS = 10
 
 Topic = messages.OffsetCommitRequestOffsetCommitRequestTopic
-TopicAnswer = messages.OffsetCommitResponseOffsetCommitResponseTopic
+TopicResponse = messages.OffsetCommitResponseOffsetCommitResponseTopic
 
 
 def handle(
     context: RequestContext, request: messages.OffsetCommitRequest
 ) -> messages.OffsetCommitResponse | None:
     """Respond when the offset records are committed."""
-    failed = _take_out_unknown(context, request)
+    failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)
     version = context.api_version
@@ -53,11 +53,11 @@ def error_response(
     return messages.OffsetCommitResponse(topics=[_failed(topic, error.code) for topic in request.topics])
 
 
-def _take_out_unknown(context: RequestContext, request: messages.OffsetCommitRequest) -> list[TopicAnswer]:
+def _remove_unknown(context: RequestContext, request: messages.OffsetCommitRequest) -> list[TopicResponse]:
     """Resolve topic names and ids. Remove unknown partitions from the request and return their errors."""
     image = context.services.image
     by_id = context.api_version >= _FIRST_WITH_TOPIC_IDS
-    failed: list[TopicAnswer] = []
+    failed: list[TopicResponse] = []
     for topic in request.topics:
         known = image.topics_by_id.get(topic.topic_id) if by_id else image.topics.get(topic.name)
         if known is None:
@@ -85,8 +85,8 @@ def _take_out_unknown(context: RequestContext, request: messages.OffsetCommitReq
     return failed
 
 
-def _failed(topic: Topic, error: ErrorCode) -> TopicAnswer:
-    return TopicAnswer(
+def _failed(topic: Topic, error: ErrorCode) -> TopicResponse:
+    return TopicResponse(
         name=topic.name,
         topic_id=topic.topic_id,
         partitions=[
@@ -99,10 +99,10 @@ def _failed(topic: Topic, error: ErrorCode) -> TopicAnswer:
 
 
 def _merged(
-    failed: list[TopicAnswer], response: messages.OffsetCommitResponse, *, by_id: bool
+    failed: list[TopicResponse], response: messages.OffsetCommitResponse, *, by_id: bool
 ) -> messages.OffsetCommitResponse:
     """Merge the failed partitions into the response, ahead of the others and with one entry per topic."""
-    merged: dict[bytes | str, TopicAnswer] = {}
+    merged: dict[bytes | str, TopicResponse] = {}
     for topic in (*failed, *response.topics):
         present = merged.setdefault(topic.topic_id if by_id else topic.name, topic)
         if present is not topic:

@@ -29,8 +29,8 @@ _FIRST_WITH_GROUPS = 8
 _FIRST_WITH_TOPIC_IDS = 10
 
 Group = messages.OffsetFetchRequestOffsetFetchRequestGroup
-GroupAnswer = messages.OffsetFetchResponseOffsetFetchResponseGroup
-TopicAnswer = messages.OffsetFetchResponseOffsetFetchResponseTopics
+GroupResponse = messages.OffsetFetchResponseOffsetFetchResponseGroup
+TopicResponse = messages.OffsetFetchResponseOffsetFetchResponseTopics
 
 
 def handle(
@@ -41,21 +41,21 @@ def handle(
     asked = request.groups if version >= _FIRST_WITH_GROUPS else [_only_group(request)]
     if not asked:
         return messages.OffsetFetchResponse()
-    answers: dict[int, GroupAnswer] = {}
+    answers: dict[int, GroupResponse] = {}
 
-    def answered(place: int, answer: GroupAnswer) -> None:
+    def answered(place: int, answer: GroupResponse) -> None:
         answers[place] = answer
         if len(answers) == len(asked):
             in_order = [answers[index] for index in range(len(asked))]
             context.respond(
                 messages.OffsetFetchResponse(groups=in_order)
                 if version >= _FIRST_WITH_GROUPS
-                else _response_of_one(in_order[0])
+                else _single_group_response(in_order[0])
             )
 
     room = ResponseBudget()
     for place, group in enumerate(asked):
-        _ask(context, group, request.require_stable, room, partial(answered, place))
+        _fetch_group(context, group, request.require_stable, room, partial(answered, place))
     return None
 
 
@@ -67,22 +67,22 @@ def error_response(
         return messages.OffsetFetchResponse(
             groups=[_group_error(group, error, version) for group in request.groups]
         )
-    return _response_of_one(_group_error(_only_group(request), error, version))
+    return _single_group_response(_group_error(_only_group(request), error, version))
 
 
-def _ask(
+def _fetch_group(
     context: RequestContext,
     group: Group,
     require_stable: bool,
     room: ResponseBudget,
-    answered: Callable[[GroupAnswer], None],
+    answered: Callable[[GroupResponse], None],
 ) -> None:
     image = context.services.image
     version = context.api_version
     unknown = _resolve_topics(image, group, by_id=version >= _FIRST_WITH_TOPIC_IDS)
     asks_for_all = group.topics is None
 
-    def complete(answer: GroupAnswer) -> None:
+    def complete(answer: GroupResponse) -> None:
         if asks_for_all and version >= _FIRST_WITH_TOPIC_IDS:
             answer.topics = _with_ids(image, answer.topics)
         answer.topics += unknown
@@ -96,9 +96,9 @@ def _ask(
     )
 
 
-def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[TopicAnswer]:
+def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[TopicResponse]:
     """Resolve topic names and ids. Remove unknown ids from the request and return their errors."""
-    unknown: list[TopicAnswer] = []
+    unknown: list[TopicResponse] = []
     for topic in group.topics or ():
         known = image.topics_by_id.get(topic.topic_id) if by_id else image.topics.get(topic.name)
         if known is not None:
@@ -107,13 +107,13 @@ def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[
         elif by_id:
             error = ErrorCode.UNKNOWN_TOPIC_ID
             partitions = [no_offset(number, error) for number in topic.partition_indexes]
-            unknown.append(TopicAnswer(topic_id=topic.topic_id, partitions=partitions))
+            unknown.append(TopicResponse(topic_id=topic.topic_id, partitions=partitions))
     if unknown:
         group.topics = [topic for topic in group.topics or () if topic.name]
     return unknown
 
 
-def _with_ids(image: MetadataImage, topics: list[TopicAnswer]) -> list[TopicAnswer]:
+def _with_ids(image: MetadataImage, topics: list[TopicResponse]) -> list[TopicResponse]:
     """Fill in topic ids, and drop topics that no longer exist."""
     for topic in topics:
         known = image.topics.get(topic.name)
@@ -134,7 +134,7 @@ def _only_group(request: messages.OffsetFetchRequest) -> Group:
     return Group(group_id=request.group_id, topics=topics)
 
 
-def _response_of_one(group: GroupAnswer) -> messages.OffsetFetchResponse:
+def _single_group_response(group: GroupResponse) -> messages.OffsetFetchResponse:
     return messages.OffsetFetchResponse(
         error_code=group.error_code,
         topics=[
@@ -156,14 +156,14 @@ def _response_of_one(group: GroupAnswer) -> messages.OffsetFetchResponse:
     )
 
 
-def _group_error(group: Group, error: ApiError, version: int) -> GroupAnswer:
+def _group_error(group: Group, error: ApiError, version: int) -> GroupResponse:
     """Return a group's error. Version 1 can only report it per partition."""
     if version >= _FIRST_WITH_ERROR_OF_GROUP:
-        return GroupAnswer(group_id=group.group_id, error_code=error.code)
+        return GroupResponse(group_id=group.group_id, error_code=error.code)
     topics = [
-        TopicAnswer(
+        TopicResponse(
             name=topic.name, partitions=[no_offset(number, error.code) for number in topic.partition_indexes]
         )
         for topic in group.topics or ()
     ]
-    return GroupAnswer(group_id=group.group_id, topics=topics)
+    return GroupResponse(group_id=group.group_id, topics=topics)

@@ -35,12 +35,12 @@ def handle(
     services = context.services
     if request.key_type == _GROUP:
         services.groups.ensure_topic()
-        return _answer(context, request, services.groups.leader_of)
+        return _response(context, request, services.groups.leader_of)
     if request.key_type == _TRANSACTION:
         services.transactions.ensure_topic()
-        return _answer(context, request, services.transactions.leader_of)
+        return _response(context, request, services.transactions.leader_of)
     if request.key_type == _SHARE and context.api_version >= _FIRST_WITH_SHARE_GROUPS:
-        return _answer(context, request, services.shares.persister.find)
+        return _response(context, request, services.shares.persister.find)
     raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown coordinator key type {request.key_type}")
 
 
@@ -57,7 +57,7 @@ def error_response(
     )
 
 
-def _answer(
+def _response(
     context: RequestContext, request: messages.FindCoordinatorRequest, leader_of: Callable[[str], int]
 ) -> messages.FindCoordinatorResponse:
     if context.api_version < _FIRST_WITH_BATCH:

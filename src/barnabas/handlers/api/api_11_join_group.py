@@ -32,7 +32,7 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
         refused = messages.JoinGroupResponse(
             error_code=ErrorCode.INVALID_GROUP_ID, member_id=request.member_id
         )
-        return _named(refused, version)
+        return _for_version(refused, version)
     # The reply can outlast the connection, and must not keep the request in memory.
     client, failure = (
         group_client(context),
@@ -41,7 +41,7 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
     reply = respond_once(context, request.group_id, failure)
 
     def respond(response: messages.JoinGroupResponse) -> None:
-        reply(_named(response, version))
+        reply(_for_version(response, version))
 
     context.services.groups.write(
         request.group_id,
@@ -55,10 +55,10 @@ def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messa
 def error_response(
     request: messages.JoinGroupRequest, error: ApiError, version: int
 ) -> messages.JoinGroupResponse:
-    return _named(messages.JoinGroupResponse(error_code=error.code), version)
+    return _for_version(messages.JoinGroupResponse(error_code=error.code), version)
 
 
-def _named(response: messages.JoinGroupResponse, version: int) -> messages.JoinGroupResponse:
+def _for_version(response: messages.JoinGroupResponse, version: int) -> messages.JoinGroupResponse:
     """Represent a missing protocol name as empty before v7 and as null from v7 on."""
     response.protocol_name = response.protocol_name or ("" if version < _FIRST_WITHOUT_EMPTY_NAMES else None)
     return response

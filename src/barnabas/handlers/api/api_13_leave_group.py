@@ -32,7 +32,7 @@ def handle(context: RequestContext, request: messages.LeaveGroupRequest) -> None
     context.services.groups.write(
         request.group_id,
         lambda shard, now_ms: member_requests.leave(shard, client, request, version, now_ms),
-        lambda response: context.respond(_in_version(response, version)),
+        lambda response: context.respond(_for_version(response, version)),
         lambda error: context.respond(error_response(request, error, version)),
     )
 
@@ -55,7 +55,7 @@ def error_response(
     return messages.LeaveGroupResponse(error_code=error.code)
 
 
-def _in_version(response: messages.LeaveGroupResponse, version: int) -> messages.LeaveGroupResponse:
+def _for_version(response: messages.LeaveGroupResponse, version: int) -> messages.LeaveGroupResponse:
     """Before v3, report the single member's error as the top-level error."""
     if version >= _FIRST_WITH_BATCH or response.error_code or not response.members:
         return response

@@ -36,7 +36,7 @@ SUPPORTED_FEATURES = {
 """Feature -> lowest and highest level that Apache Kafka 4.4 supports, and that our metadata log can hold."""
 
 
-def _is_software(text: str) -> bool:
+def _is_valid_software_field(text: str) -> bool:
     """Return whether the text has only ASCII letters and digits, with dashes and dots allowed inside."""
     return (
         text[:1].isalnum() and text[-1:].isalnum() and text.isascii()
@@ -48,7 +48,8 @@ def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> mes
     """Validate the client's software name and version, and return the supported APIs."""
     version = context.api_version
     if version >= _FIRST_WITH_SOFTWARE and not (
-        _is_software(request.client_software_name) and _is_software(request.client_software_version)
+        _is_valid_software_field(request.client_software_name)
+        and _is_valid_software_field(request.client_software_version)
     ):
         raise ApiError(
             ErrorCode.INVALID_REQUEST, "the client software name or version has invalid characters"
@@ -57,7 +58,7 @@ def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> mes
         raise ApiError(
             ErrorCode.INVALID_REQUEST, "the expected cluster id and node id must be given together"
         )
-    if version >= _FIRST_WITH_EXPECTED_NODE and _expects_another(context, request):
+    if version >= _FIRST_WITH_EXPECTED_NODE and _is_misrouted(context, request):
         raise ApiError(ErrorCode.REBOOTSTRAP_REQUIRED)
     if version >= _FIRST_WITH_SOFTWARE:
         context.connection.context = ClientInformation(
@@ -83,7 +84,7 @@ def unsupported_version(context: RequestContext) -> messages.ApiVersionsResponse
     return response
 
 
-def _expects_another(context: RequestContext, request: messages.ApiVersionsRequest) -> bool:
+def _is_misrouted(context: RequestContext, request: messages.ApiVersionsRequest) -> bool:
     """Whether the client expects another cluster or node. It sends both ids or neither."""
     if request.cluster_id is None or request.node_id < 0:
         return False

@@ -33,7 +33,7 @@ def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> No
     for topic in request.topics:
         if named[topic.name] > 1:
             continue
-        partition = _placed_twice(topic)
+        partition = _duplicate_assignment(topic)
         if partition is None:
             creations.append(_creation(topic))
             continue
@@ -71,7 +71,7 @@ def error_response(
     return messages.CreateTopicsResponse(topics=[_failed(topic.name, error) for topic in request.topics])
 
 
-def _placed_twice(topic: messages.CreateTopicsRequestCreatableTopic) -> int | None:
+def _duplicate_assignment(topic: messages.CreateTopicsRequestCreatableTopic) -> int | None:
     """Return the first partition that has more than one assignment."""
     placed: set[int] = set()
     for part in topic.assignments:

@@ -24,7 +24,7 @@ from barnabas.timing.steps import Steps
 _FIRST_WITH_DISABLED = 3
 _FIRST_WITH_STATES = 6
 
-_Asked = tuple[str | None, bytes]
+_Requested = tuple[str | None, bytes]
 """Name and topic id; one of them is absent (None, NULL_UUID)."""
 
 
@@ -38,7 +38,7 @@ def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> No
             else ErrorCode.INVALID_REQUEST
         )
         raise ApiError(code, "Topics cannot be deleted while delete.topic.enable is false.")
-    asked = _asked(request, context.api_version)
+    asked = _requested(request, context.api_version)
     counts = Counter(asked)
     response = messages.DeleteTopicsResponse()
     names: list[str] = []
@@ -79,13 +79,13 @@ def error_response(
 ) -> messages.DeleteTopicsResponse:
     """Return the same error for every topic."""
     states = [(state.name, state.topic_id) for state in request.topics]
-    names: list[_Asked] = [(name, NULL_UUID) for name in request.topic_names]
+    names: list[_Requested] = [(name, NULL_UUID) for name in request.topic_names]
     return messages.DeleteTopicsResponse(
         responses=[_result(name, topic_id, error) for name, topic_id in [*states, *names]]
     )
 
 
-def _asked(request: messages.DeleteTopicsRequest, version: int) -> list[_Asked]:
+def _requested(request: messages.DeleteTopicsRequest, version: int) -> list[_Requested]:
     if version >= _FIRST_WITH_STATES:
         return [(state.name, state.topic_id) for state in request.topics]
     return [(name, NULL_UUID) for name in request.topic_names]

@@ -45,10 +45,10 @@ def _response(
     following = iter(results)
     response = messages.DeleteRecordsResponse()
     for topic in request.topics:
-        answers = []
+        responses = []
         for part in topic.partitions:
             result = next(following)
-            answers.append(
+            responses.append(
                 messages.DeleteRecordsResponseDeleteRecordsPartitionResult(
                     partition_index=part.partition_index,
                     low_watermark=result.low_watermark,
@@ -56,6 +56,6 @@ def _response(
                 )
             )
         response.topics.append(
-            messages.DeleteRecordsResponseDeleteRecordsTopicResult(name=topic.name, partitions=answers)
+            messages.DeleteRecordsResponseDeleteRecordsTopicResult(name=topic.name, partitions=responses)
         )
     return response

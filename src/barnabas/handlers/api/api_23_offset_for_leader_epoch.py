@@ -46,10 +46,10 @@ def _response(
     following = iter(results)
     response = messages.OffsetForLeaderEpochResponse()
     for topic in request.topics:
-        answers = []
+        responses = []
         for part in topic.partitions:
             result = next(following)
-            answers.append(
+            responses.append(
                 messages.OffsetForLeaderEpochResponseEpochEndOffset(
                     error_code=result.error_code,
                     partition=part.partition,
@@ -59,7 +59,7 @@ def _response(
             )
         response.topics.append(
             messages.OffsetForLeaderEpochResponseOffsetForLeaderTopicResult(
-                topic=topic.topic, partitions=answers
+                topic=topic.topic, partitions=responses
             )
         )
     return response

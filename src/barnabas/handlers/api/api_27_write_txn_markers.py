@@ -23,7 +23,7 @@ from barnabas.protocol import messages
 
 Marker = messages.WriteTxnMarkersRequestWritableTxnMarker
 
-_NOT_HERE = (
+_NOT_HOSTED = (
     ErrorCode.NOT_COORDINATOR,
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
@@ -77,7 +77,7 @@ def _write(context: RequestContext, marker: Marker, done: Callable[[MarkerResult
     def told(results: MarkerResults) -> None:
         done(
             {
-                partition: ErrorCode.NOT_LEADER_OR_FOLLOWER if code in _NOT_HERE else code
+                partition: ErrorCode.NOT_LEADER_OR_FOLLOWER if code in _NOT_HOSTED else code
                 for partition, code in results.items()
             }
         )

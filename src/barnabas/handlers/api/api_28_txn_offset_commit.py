@@ -31,8 +31,8 @@ _FIRST_WITH_IMPLICIT_ADD = 5
 _FIRST_WITH_TOPIC_IDS = 6
 
 Topic = messages.TxnOffsetCommitRequestTxnOffsetCommitRequestTopic
-TopicAnswer = messages.TxnOffsetCommitResponseTxnOffsetCommitResponseTopic
-PartitionAnswer = messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition
+TopicResponse = messages.TxnOffsetCommitResponseTxnOffsetCommitResponseTopic
+PartitionResponse = messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition
 
 
 def handle(
@@ -45,7 +45,7 @@ def handle(
     """
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
-    failed = _take_out_unknown(context, request)
+    failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.TxnOffsetCommitResponse(topics=failed)
     version = context.api_version
@@ -125,12 +125,12 @@ class _Admission:
             if code is ErrorCode.NONE:
                 admitted()
             else:
-                refused(ApiError(_told_code(code, context.api_version)))
+                refused(ApiError(_client_error(code, context.api_version)))
 
         services.transactions.admit(request.transactional_id, producer, [self._partition], told, adds=adds)
 
 
-def _told_code(code: ErrorCode, version: int) -> ErrorCode:
+def _client_error(code: ErrorCode, version: int) -> ErrorCode:
     """Translate a coordinator error into one that this request version supports."""
     if code is ErrorCode.PRODUCER_FENCED:
         return ErrorCode.INVALID_PRODUCER_EPOCH
@@ -139,11 +139,11 @@ def _told_code(code: ErrorCode, version: int) -> ErrorCode:
     return code
 
 
-def _take_out_unknown(context: RequestContext, request: messages.TxnOffsetCommitRequest) -> list[TopicAnswer]:
+def _remove_unknown(context: RequestContext, request: messages.TxnOffsetCommitRequest) -> list[TopicResponse]:
     """Resolve topic names and ids. Remove unknown partitions from the request and return their errors."""
     image = context.services.image
     by_id = context.api_version >= _FIRST_WITH_TOPIC_IDS
-    failed: list[TopicAnswer] = []
+    failed: list[TopicResponse] = []
     kept: list[Topic] = []
     for topic in request.topics:
         known = image.topics_by_id.get(topic.topic_id) if by_id else image.topics.get(topic.name)
@@ -164,19 +164,19 @@ def _take_out_unknown(context: RequestContext, request: messages.TxnOffsetCommit
     return failed
 
 
-def _failed(topic: Topic, partitions: list[int], code: ErrorCode) -> TopicAnswer:
-    return TopicAnswer(
+def _failed(topic: Topic, partitions: list[int], code: ErrorCode) -> TopicResponse:
+    return TopicResponse(
         name=topic.name,
         topic_id=topic.topic_id,
-        partitions=[PartitionAnswer(partition_index=number, error_code=code) for number in partitions],
+        partitions=[PartitionResponse(partition_index=number, error_code=code) for number in partitions],
     )
 
 
 def _merged(
-    failed: list[TopicAnswer], response: messages.TxnOffsetCommitResponse, *, by_id: bool
+    failed: list[TopicResponse], response: messages.TxnOffsetCommitResponse, *, by_id: bool
 ) -> messages.TxnOffsetCommitResponse:
     """Merge the failed partitions into the response, ahead of the others and with one entry per topic."""
-    merged: dict[bytes | str, TopicAnswer] = {}
+    merged: dict[bytes | str, TopicResponse] = {}
     for topic in (*failed, *response.topics):
         present = merged.setdefault(topic.topic_id if by_id else topic.name, topic)
         if present is not topic:

@@ -40,7 +40,7 @@ from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.protocol import messages
 
 _Config = messages.DescribeConfigsResponseDescribeConfigsResourceResult
-_Made = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], list[_Config]]
+_ConfigCache = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], list[_Config]]
 """Cache of response configs, by (topic overrides, requested keys)."""
 
 _UNKNOWN_TYPE = 0
@@ -54,7 +54,7 @@ def handle(
     context: RequestContext, request: messages.DescribeConfigsRequest
 ) -> messages.DescribeConfigsResponse:
     """Describe each resource. Topics with identical overrides share one config list."""
-    made: _Made = {}
+    made: _ConfigCache = {}
     return messages.DescribeConfigsResponse(
         results=[_describe(context, request, resource, made) for resource in request.resources]
     )
@@ -73,7 +73,7 @@ def _describe(
     context: RequestContext,
     request: messages.DescribeConfigsRequest,
     resource: messages.DescribeConfigsRequestDescribeConfigsResource,
-    made: _Made,
+    made: _ConfigCache,
 ) -> messages.DescribeConfigsResponseDescribeConfigsResult:
     kind, name = resource.resource_type, resource.resource_name
     keys = frozenset(resource.configuration_keys or ())

@@ -25,7 +25,7 @@ from barnabas.security.resources import Operation, Resource
 def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
     """Reject duplicates and pass the other topics to the controller."""
     named = Counter(topic.name for topic in request.topics)
-    growths = [_growth(topic) for topic in request.topics if named[topic.name] == 1]
+    growths = [_creation(topic) for topic in request.topics if named[topic.name] == 1]
     results = context.services.controller.create_partitions(growths, validate_only=request.validate_only)
     response = messages.CreatePartitionsResponse(
         results=[_result(result.name, ApiError(result.error, result.message)) for result in results]
@@ -53,7 +53,7 @@ def error_response(
     return messages.CreatePartitionsResponse(results=[_result(topic.name, error) for topic in request.topics])
 
 
-def _growth(topic: messages.CreatePartitionsRequestCreatePartitionsTopic) -> PartitionsCreation:
+def _creation(topic: messages.CreatePartitionsRequestCreatePartitionsTopic) -> PartitionsCreation:
     assignments = topic.assignments
     return PartitionsCreation(
         name=topic.name,

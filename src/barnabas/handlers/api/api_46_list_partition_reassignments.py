@@ -21,7 +21,7 @@ def handle(
 ) -> messages.ListPartitionReassignmentsResponse:
     """List the partitions that have adding or removing replicas."""
     topics: dict[str, messages.ListPartitionReassignmentsResponseOngoingTopicReassignment] = {}
-    for name, partition in _asked(context, request):
+    for name, partition in _requested(context, request):
         if not (partition.adding_replicas or partition.removing_replicas):
             continue
         topic = topics.get(name)
@@ -55,7 +55,7 @@ def error_response(
     )
 
 
-def _asked(
+def _requested(
     context: RequestContext, request: messages.ListPartitionReassignmentsRequest
 ) -> Iterator[tuple[str, PartitionImage]]:
     image = context.services.image

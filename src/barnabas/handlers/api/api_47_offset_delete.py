@@ -16,14 +16,14 @@ from barnabas.coordinator.offsets.commits import delete_offsets
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
-TopicAnswer = messages.OffsetDeleteResponseOffsetDeleteResponseTopic
+TopicResponse = messages.OffsetDeleteResponseOffsetDeleteResponseTopic
 
 
 def handle(context: RequestContext, request: messages.OffsetDeleteRequest) -> None:
     """Respond when the tombstones are committed."""
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
-    failed = _take_out_unknown(context, request)
+    failed = _remove_unknown(context, request)
 
     def reply(response: messages.OffsetDeleteResponse) -> None:
         merged = {topic.name: topic for topic in failed}
@@ -48,7 +48,7 @@ def error_response(
     return messages.OffsetDeleteResponse(error_code=error.code)
 
 
-def _take_out_unknown(context: RequestContext, request: messages.OffsetDeleteRequest) -> list[TopicAnswer]:
+def _remove_unknown(context: RequestContext, request: messages.OffsetDeleteRequest) -> list[TopicResponse]:
     """Remove unknown partitions from the request and return their errors."""
     failed = []
     for topic in request.topics:
@@ -63,6 +63,6 @@ def _take_out_unknown(context: RequestContext, request: messages.OffsetDeleteReq
                 )
                 for one in missing
             ]
-            failed.append(TopicAnswer(name=topic.name, partitions=answers))
+            failed.append(TopicResponse(name=topic.name, partitions=answers))
     request.topics = [topic for topic in request.topics if topic.partitions]
     return failed

@@ -115,13 +115,13 @@ def _describe(
         )
         return unknown, None
     numbers = [number for number in sorted(topic.partitions) if number >= first_partition]
-    told = numbers[:count_max]
+    listed = numbers[:count_max]
     leaderless = unopened(context, topic.topic_id)
     described = _Topic(
         name=name,
         topic_id=topic.topic_id,
         is_internal=is_internal(name),
-        partitions=[_partition(context, topic.partitions[number], leaderless) for number in told],
+        partitions=[_partition(context, topic.partitions[number], leaderless) for number in listed],
         topic_authorized_operations=topic_operations(context, name),
     )
     return described, numbers[count_max] if len(numbers) > count_max else None

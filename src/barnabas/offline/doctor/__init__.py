@@ -17,6 +17,6 @@ recovery, which startup relies on anyway.
     restoring.py      repairs header fields and single flipped bits
     findings.py       findings: location, cause, and what a repair loses
     repair.py         plans and applies repairs in a crash-safe order
-    mending.py        rewrites a segment without its corrupt batches
+    rewriting.py      rewrites a segment without its corrupt batches
     backup.py         backs up the files that a repair changes
 """

@@ -39,7 +39,7 @@ class Backup:
         """
         if path in self._kept or not os.path.exists(path):
             return
-        copy = self._place(path)
+        copy = self._backup_path(path)
         if path.endswith(LINKED_ENDINGS):
             try:
                 os.link(path, copy)
@@ -55,7 +55,7 @@ class Backup:
         Raises:
             OSError: it cannot be moved, for example across file systems.
         """
-        os.rename(path, self._place(path))
+        os.rename(path, self._backup_path(path))
         _sync_dir(os.path.dirname(path))
 
     def sync(self) -> None:
@@ -63,7 +63,7 @@ class Backup:
         for folder, _, _ in os.walk(self.target):
             _sync_dir(folder)
 
-    def _place(self, path: str) -> str:
+    def _backup_path(self, path: str) -> str:
         copy = os.path.join(self.target, os.path.relpath(path, self.root))
         os.makedirs(os.path.dirname(copy), exist_ok=True)
         self.used = True

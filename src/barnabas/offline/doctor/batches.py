@@ -37,7 +37,7 @@ WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
 _CODEC_MAX = 4
 _OFFSET = Struct(">q")
 _KNOWN_ATTRIBUTES = 0x7F
-_FINE = ("", "")
+_NO_PROBLEM = ("", "")
 _RESTORED = {
     LENGTH_POSITION: ("batch-length", "length"),
     MAGIC_POSITION: ("batch-magic", "magic"),
@@ -104,7 +104,7 @@ class SegmentScan:
         self._size = file.size()
         self._place = place
         self._reader = BatchReader(file, self._size, WINDOW_BYTES)
-        self._bad: tuple[int, int, str, str] | None = None  # corrupt range; the next batch gives its end
+        self._corrupt: tuple[int, int, str, str] | None = None  # corrupt range; the next batch gives its end
         self._suspect: GoodBatch | None = None  # out of order; judged by the next batch
 
     def __iter__(self) -> Iterator[GoodBatch]:
@@ -114,11 +114,11 @@ class SegmentScan:
             if batch is not None:
                 yield from self._in_order(batch)
             else:
-                yield from self._settle(None)
-                self._note_bad(position, end, *damage)
+                yield from self._resolve_suspect(None)
+                self._mark_corrupt(position, end, *damage)
             position = end
-        yield from self._settle(None)
-        self._tell_bad(None)
+        yield from self._resolve_suspect(None)
+        self._report_corrupt(None)
 
     # Finding batches
 
@@ -128,17 +128,17 @@ class SegmentScan:
         if header is not None and (content := self._verified(position, header)):
             batch = GoodBatch(position=position, header=header, content=content)
             if records_are_whole(content):
-                return batch, batch.end, _FINE
+                return batch, batch.end, _NO_PROBLEM
             what = f"the batch at offset {header.base_offset} has a valid checksum but corrupt records"
             return None, batch.end, ("batch-records", what)
         if header is not None:
             restored = self._restored(position, position + header.size_bytes)
             if restored is not None:
-                return restored, restored.end, _FINE
+                return restored, restored.end, _NO_PROBLEM
         end = self._resync(position, header)
         restored = self._restored(position, end)
         if restored is not None:
-            return restored, end, _FINE
+            return restored, end, _NO_PROBLEM
         cut = end == self._size and self._place.limit is None
         why = "an invalid or truncated batch" if header is None else "a batch whose checksum is wrong"
         return None, end, ("batch-cut" if cut else "batch-crc", f"bytes {position} to {end - 1} hold {why}")
@@ -203,11 +203,11 @@ class SegmentScan:
         patches = restore_batch(data, size, position)
         if not patches:
             return None
-        mended = bytearray(data)
+        repaired = bytearray(data)
         for patch in patches:
             at = patch.position - position
-            mended[at : at + len(patch.content)] = patch.content
-        content = bytes(mended)
+            repaired[at : at + len(patch.content)] = patch.content
+        content = bytes(repaired)
         header = BatchHeader._make(HEADER.unpack_from(content))
         if not _is_plausible(header) or not records_are_whole(content):
             return None
@@ -236,7 +236,7 @@ class SegmentScan:
 
     def _in_order(self, batch: GoodBatch) -> Iterator[GoodBatch]:
         """Yield the batches whose offsets are now confirmed, and hold this one back if it is out of order."""
-        yield from self._settle(batch.header.base_offset)
+        yield from self._resolve_suspect(batch.header.base_offset)
         if batch.header.base_offset == self.next_offset and self._below_limit(batch.header.last_offset):
             yield self._accept(batch)
         else:
@@ -245,7 +245,7 @@ class SegmentScan:
     def _below_limit(self, offset: int) -> bool:
         return self._place.limit is None or offset < self._place.limit
 
-    def _settle(self, following: int | None) -> Iterator[GoodBatch]:
+    def _resolve_suspect(self, following: int | None) -> Iterator[GoodBatch]:
         """Accept, renumber or reject the held-back batch, given the next batch's base offset, if any."""
         batch, self._suspect = self._suspect, None
         if batch is None:
@@ -253,14 +253,14 @@ class SegmentScan:
         header = batch.header
         due, count = self.next_offset, header.last_offset_delta + 1
         behind = following if following is not None else self._place.limit
-        if self._bad is None and behind == due + count and header.base_offset != due:
+        if self._corrupt is None and behind == due + count and header.base_offset != due:
             yield self._renumbered(batch, due)
         elif header.base_offset >= due and (behind is None or header.next_offset <= behind):
             yield self._accept(batch)
-        elif self._bad is None and behind is None and not self._place.gaps:
+        elif self._corrupt is None and behind is None and not self._place.gaps:
             yield self._renumbered(batch, due)
         else:
-            self._note_bad(
+            self._mark_corrupt(
                 batch.position,
                 batch.end,
                 "batch-order",
@@ -287,8 +287,8 @@ class SegmentScan:
 
     def _accept(self, batch: GoodBatch) -> GoodBatch:
         base = batch.header.base_offset
-        had_damage = self._bad is not None
-        self._tell_bad(base)
+        had_damage = self._corrupt is not None
+        self._report_corrupt(base)
         if base > self.next_offset and not had_damage and not self._place.gaps:
             self.findings.append(
                 Finding(
@@ -305,21 +305,21 @@ class SegmentScan:
 
     # Corruption
 
-    def _note_bad(self, position: int, end: int, kind: str, cause: str) -> None:
-        if self._bad is not None:
-            start, _, first_kind, first_cause = self._bad
-            if self._bad[1] == position:
-                self._bad = (start, end, first_kind, first_cause)
+    def _mark_corrupt(self, position: int, end: int, kind: str, cause: str) -> None:
+        if self._corrupt is not None:
+            start, _, first_kind, first_cause = self._corrupt
+            if self._corrupt[1] == position:
+                self._corrupt = (start, end, first_kind, first_cause)
                 return
-            self._tell_bad(None)
-        self._bad = (position, end, kind, cause)
+            self._report_corrupt(None)
+        self._corrupt = (position, end, kind, cause)
 
-    def _tell_bad(self, following: int | None) -> None:
+    def _report_corrupt(self, following: int | None) -> None:
         """Record a finding for the pending corrupt range, given the base offset after it, if known."""
-        if self._bad is None:
+        if self._corrupt is None:
             return
-        position, end, kind, cause = self._bad
-        self._bad = None
+        position, end, kind, cause = self._corrupt
+        self._corrupt = None
         following = following if following is not None else self._place.limit
         last = following - 1 if following is not None else -1
         at_end = end == self._size and self._place.limit is None

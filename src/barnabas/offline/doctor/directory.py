@@ -11,7 +11,7 @@ from barnabas.offline.doctor.cluster import Cluster
 from barnabas.offline.doctor.epochs import is_as_written
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.metadata_files import check_snapshot
-from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionQuestion
+from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -26,8 +26,10 @@ OFFSET_FILES = (
     checkpoint_file.HIGH_WATERMARK_FILE,
     checkpoint_file.CLEANER_OFFSET_FILE,
 )
-_LEAVING = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)\.[0-9a-f]{32}-(?P<how>delete|future|stray)")
-_LEAVING_CUT = re.compile(r".+\.[0-9a-f]{32}-(delete|stray)")
+_SUFFIXED_DIRECTORY = re.compile(
+    r"(?P<topic>.+)-(?P<partition>\d+)\.[0-9a-f]{32}-(?P<how>delete|future|stray)"
+)
+_SHORTENED_DIRECTORY = re.compile(r".+\.[0-9a-f]{32}-(delete|stray)")
 _MARKER_BYTES_MAX = 4096
 
 
@@ -64,7 +66,7 @@ class RootReport:
         return log.readable and start > max(log.log_end_offset, reached)
 
 
-def look_at_root(disk: Disk, root: str) -> RootReport:
+def examine_root(disk: Disk, root: str) -> RootReport:
     """Read the clean shutdown marker and the checkpoints of a log directory."""
     report = RootReport(path=root)
     marker = f"{root}/{CLEAN_SHUTDOWN_FILE}"
@@ -108,16 +110,18 @@ def _check_marker(disk: Disk, path: str, report: RootReport) -> None:
         )
 
 
-def questions(disk: Disk, report: RootReport, cluster: Cluster, *, live: bool) -> Iterator[PartitionQuestion]:
+def questions(
+    disk: Disk, report: RootReport, cluster: Cluster, *, live: bool
+) -> Iterator[PartitionToExamine]:
     """Yield the partitions to examine, and record findings for the other subdirectories."""
     for name in disk.list_dir(report.path):
         path = f"{report.path}/{name}"
         if not disk.is_dir(path):
             continue
-        leaving = _LEAVING.fullmatch(name)
+        leaving = _SUFFIXED_DIRECTORY.fullmatch(name)
         key = parse_name(name)
-        if leaving is not None or _LEAVING_CUT.fullmatch(name):
-            report.findings.append(_leaving(path, leaving["how"] if leaving else "delete"))
+        if leaving is not None or _SHORTENED_DIRECTORY.fullmatch(name):
+            report.findings.append(_suffixed_finding(path, leaving["how"] if leaving else "delete"))
             if leaving is None or leaving["how"] != "future":
                 continue
             key = TopicPartition(leaving["topic"], int(leaving["partition"]))
@@ -136,7 +140,7 @@ def questions(disk: Disk, report: RootReport, cluster: Cluster, *, live: bool) -
         cleaned = report.offsets.get(checkpoint_file.CLEANER_OFFSET_FILE, {})
         starts = report.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
         _check_known(disk, report, cluster, key, path)
-        yield PartitionQuestion(
+        yield PartitionToExamine(
             path=path,
             topic=key.topic,
             partition=key.partition,
@@ -162,7 +166,7 @@ def compare_marker(report: RootReport, cluster: Cluster) -> None:
         report.findings.append(_finding("clean-marker", path, cause, Fix.SET_ASIDE))
 
 
-def _leaving(path: str, how: str) -> Finding:
+def _suffixed_finding(path: str, how: str) -> Finding:
     what = {
         "delete": "is being deleted; startup completes the deletion",
         "stray": "was marked as stray because it was not in the metadata; nothing reads it",
@@ -204,7 +208,7 @@ def compare_checkpoints(
             if log is None:
                 _missing_log(report, path, key, offset, cluster)
             elif log.readable:
-                wrong = _misfit(name, key, offset, log, clean=report.clean and not live)
+                wrong = _checkpoint_mismatch(name, key, offset, log, clean=report.clean and not live)
                 if wrong is not None and not live:
                     report.findings.append(_finding("checkpoint", path, wrong, Fix.REBUILD))
     points = report.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
@@ -233,7 +237,9 @@ def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int
         report.findings.append(_finding("checkpoint", path, cause, Fix.REBUILD))
 
 
-def _misfit(name: str, key: TopicPartition, offset: int, log: PartitionReport, *, clean: bool) -> str | None:
+def _checkpoint_mismatch(
+    name: str, key: TopicPartition, offset: int, log: PartitionReport, *, clean: bool
+) -> str | None:
     start, end = log.log_start_offset, log.log_end_offset
     if name == checkpoint_file.LOG_START_OFFSET_FILE:
         fits = start <= offset <= end or (offset < start)

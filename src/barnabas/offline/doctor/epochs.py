@@ -16,7 +16,7 @@ from barnabas.system.disk import Disk
 
 _EPOCH = Struct(">i")
 _EPOCH_POSITION = 12
-_PLACES_MAX = 64
+_RUN_BATCHES_MAX = 64
 """The most batches remembered per run. A longer run is assumed to have the correct epoch."""
 
 
@@ -41,7 +41,7 @@ class EpochRuns:
         if not self._runs or self._runs[-1].epoch != epoch:
             self._runs.append(_Run(epoch=epoch, first_offset=base_offset))
         run = self._runs[-1]
-        if len(run.places) < _PLACES_MAX:
+        if len(run.places) < _RUN_BATCHES_MAX:
             run.places.append((path, position))
         else:
             run.more = True
@@ -50,7 +50,7 @@ class EpochRuns:
         """Return (epoch, first offset) pairs, skipping the runs whose epoch is corrupt."""
         found: list[tuple[int, int]] = []
         for number, run in enumerate(self._runs):
-            if self._right_epoch(number, None) is None and (not found or run.epoch != found[-1][0]):
+            if self._correct_epoch(number, None) is None and (not found or run.epoch != found[-1][0]):
                 found.append((run.epoch, run.first_offset))
         return found
 
@@ -65,7 +65,7 @@ class EpochRuns:
         """
         for number, run in enumerate(self._runs):
             is_lacking = may_lack_from is not None and run.first_offset >= may_lack_from
-            right = self._right_epoch(number, None if is_lacking else file)
+            right = self._correct_epoch(number, None if is_lacking else file)
             if right is None:
                 continue
             for path, position in run.places:
@@ -80,7 +80,7 @@ class EpochRuns:
                     patches=(Patch(position=position + _EPOCH_POSITION, content=_EPOCH.pack(right)),),
                 )
 
-    def _right_epoch(self, number: int, file: Sequence[tuple[int, int]] | None) -> int | None:
+    def _correct_epoch(self, number: int, file: Sequence[tuple[int, int]] | None) -> int | None:
         """Return the correct epoch for a run, or None if there is no evidence that its epoch is wrong."""
         run = self._runs[number]
         if run.more:
@@ -93,8 +93,8 @@ class EpochRuns:
         if file is not None:
             if (run.epoch, run.first_offset) in file:
                 return None
-            told = [epoch for epoch, start in file if start <= run.first_offset]
-            known = told[-1] if told else None
+            stored = [epoch for epoch, start in file if start <= run.first_offset]
+            known = stored[-1] if stored else None
             if known is not None and known != run.epoch and known in (before, after):
                 return known
         if in_order:

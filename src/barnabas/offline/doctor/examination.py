@@ -15,12 +15,12 @@ from barnabas.offline.doctor.directory import (
     RootReport,
     compare_checkpoints,
     compare_marker,
-    look_at_root,
+    examine_root,
     questions,
     twins,
 )
 from barnabas.offline.doctor.findings import Finding, PartitionReport, Severity
-from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionQuestion, examine_partition
+from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.loading.directory_check import check_formats
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -34,7 +34,7 @@ from barnabas.system.disk import Disk, DiskFile, OsDisk
 _SPECIAL = (stat.S_IFIFO, stat.S_IFCHR, stat.S_IFBLK)
 _FILE_ENDINGS = (*SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE)
 
-Tell = Callable[[PartitionReport, int, int], None]
+OnProgress = Callable[[PartitionReport, int, int], None]
 """A progress callback: receives a partition's report, the number done and the total."""
 
 
@@ -48,7 +48,7 @@ class Examination:
 
     roots: list[RootReport] = field(default_factory=list)
     cluster: Cluster = field(default_factory=Cluster)
-    partitions: list[tuple[PartitionQuestion, PartitionReport]] = field(default_factory=list)
+    partitions: list[tuple[PartitionToExamine, PartitionReport]] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
 
     def all_findings(self) -> Iterator[Finding]:
@@ -107,7 +107,7 @@ def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool)
     return locks
 
 
-def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tell: Tell) -> Examination:
+def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tell: OnProgress) -> Examination:
     """Lock and examine the directories.
 
     Args:
@@ -123,12 +123,12 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
     try:
         for path in roots:
             _refuse_special_files(path)
-        found.roots = [look_at_root(disk, root) for root in roots]
+        found.roots = [examine_root(disk, root) for root in roots]
         for root, lock in zip(found.roots, locks, strict=True):
             root.lock = lock
         check_formats(disk, roots)  # or valid old messages would be reported as corrupt batches
         found.cluster = read_cluster(disk, roots)
-        asked: list[PartitionQuestion] = []
+        asked: list[PartitionToExamine] = []
         for root in found.roots:
             compare_marker(root, found.cluster)
             asked += questions(disk, root, found.cluster, live=live)
@@ -149,12 +149,14 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
     return found
 
 
-def _is_future(question: PartitionQuestion) -> bool:
+def _is_future(question: PartitionToExamine) -> bool:
     return not question.path.endswith(f"/{question.name}")
 
 
-def _examine_all(asked: Sequence[PartitionQuestion], found: Examination, jobs: int, tell: Tell) -> None:
-    def done(question: PartitionQuestion, report: PartitionReport) -> None:
+def _examine_all(
+    asked: Sequence[PartitionToExamine], found: Examination, jobs: int, tell: OnProgress
+) -> None:
+    def done(question: PartitionToExamine, report: PartitionReport) -> None:
         found.partitions.append((question, report))
         tell(report, len(found.partitions), len(asked))
 
@@ -167,10 +169,10 @@ def _examine_all(asked: Sequence[PartitionQuestion], found: Examination, jobs: i
             done(question, report)
 
 
-def _examine_one(question: PartitionQuestion) -> PartitionReport:
+def _examine_one(question: PartitionToExamine) -> PartitionReport:
     """Examine one partition. An I/O error becomes a finding, so that the others are still examined."""
     try:
-        _refuse_what_is_no_file(question.path)
+        _require_regular_files(question.path)
         return examine_partition(OsDisk(), question)
     except OSError as error:
         report = PartitionReport(path=question.path, name=question.name, readable=False)
@@ -194,10 +196,10 @@ def _refuse_special_files(root: str) -> None:
                 raise OSError(errno.EINVAL, "it is not a regular file", entry.path)
     metadata = f"{root}/{METADATA_TOPIC}-0"
     if os.path.isdir(metadata):
-        _refuse_what_is_no_file(metadata)
+        _require_regular_files(metadata)
 
 
-def _refuse_what_is_no_file(folder: str) -> None:
+def _require_regular_files(folder: str) -> None:
     """Reject a directory in which a broker's file is a pipe, a device, a directory or a dangling link.
 
     Opening a pipe blocks until there is a writer, and reading a device may never end.

@@ -36,13 +36,13 @@ from barnabas.system.disk import Disk
 
 EVERYTHING = 2**63 - 1
 METADATA_TOPIC = "__cluster_metadata"
-_OTHERS_OF_METADATA = re.compile(
+_METADATA_FILES = re.compile(
     r"\d{20}-\d{10}\.checkpoint(\.part|\.deleted)?|bootstrap\.checkpoint|quorum-state"
 )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PartitionQuestion:
+class PartitionToExamine:
     """A partition directory to examine, with its context from the checkpoints and the metadata.
 
     Attributes:
@@ -78,14 +78,14 @@ class _Files:
     names: set[str] = field(default_factory=set)
 
 
-def examine_partition(disk: Disk, question: PartitionQuestion) -> PartitionReport:
+def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionReport:
     """Check all files of a partition.
 
     Raises:
         OSError: a file cannot be read.
     """
     report = PartitionReport(path=question.path, name=question.name)
-    files = _sort_out(disk, question, report)
+    files = _classify_files(disk, question, report)
     _Examination(disk, question, report, files).run()
     _check_topic_id(disk, question, report, files)
     if question.topic == METADATA_TOPIC:
@@ -94,7 +94,7 @@ def examine_partition(disk: Disk, question: PartitionQuestion) -> PartitionRepor
     return report
 
 
-def _sort_out(disk: Disk, question: PartitionQuestion, report: PartitionReport) -> _Files:
+def _classify_files(disk: Disk, question: PartitionToExamine, report: PartitionReport) -> _Files:
     files = _Files()
     names = disk.list_dir(question.path)
     files.names = set(names)
@@ -110,7 +110,7 @@ def _sort_out(disk: Disk, question: PartitionQuestion, report: PartitionReport) 
             if stem + LOG_SUFFIX not in files.names:
                 report.add(_leftover(question, name, "belongs to no segment; startup deletes it"))
         elif name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX) or (
-            question.topic == METADATA_TOPIC and _OTHERS_OF_METADATA.fullmatch(name)
+            question.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name)
         ):
             continue
         elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
@@ -136,11 +136,11 @@ def _sort_out(disk: Disk, question: PartitionQuestion, report: PartitionReport) 
     return files
 
 
-def _leftover(question: PartitionQuestion, name: str, cause: str) -> Finding:
+def _leftover(question: PartitionToExamine, name: str, cause: str) -> Finding:
     return Finding(severity=Severity.NOTE, kind="leftover", file=f"{question.path}/{name}", cause=cause)
 
 
-def _check_topic_id(disk: Disk, question: PartitionQuestion, report: PartitionReport, files: _Files) -> None:
+def _check_topic_id(disk: Disk, question: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
     path = f"{question.path}/{PARTITION_METADATA_FILE}"
     wrong = None
     try:
@@ -176,7 +176,7 @@ class _Examination:
     """One pass over all segments."""
 
     def __init__(
-        self, disk: Disk, question: PartitionQuestion, report: PartitionReport, files: _Files
+        self, disk: Disk, question: PartitionToExamine, report: PartitionReport, files: _Files
     ) -> None:
         self._disk = disk
         self._question = question
@@ -204,7 +204,7 @@ class _Examination:
         report.log_end_offset = self._next_offset
         self._compare_snapshots(None)
         self._check_end()
-        report.add_all(self._epochs.findings(self._epoch_entries(), self._epochs_may_lack_from()))
+        report.add_all(self._epochs.findings(self._epoch_entries(), self._epochs_incomplete_from()))
         report.epochs = self._epochs.first_offsets()
         report.cut_loss = self._cut_loss()
 
@@ -231,11 +231,11 @@ class _Examination:
             )
             transactions = TransactionIndexCheck(self._disk, stem + TRANSACTION_INDEX_SUFFIX, base)
             for batch in scan:
-                self._take(scan)
+                self._collect_findings(scan)
                 self._batch(batch, base, path)
                 offsets.batch(batch)
                 times.batch(batch)
-            self._take(scan)
+            self._collect_findings(scan)
             self._next_offset = scan.next_offset
             report.segments += 1
             report.size_bytes += file.size()
@@ -262,7 +262,7 @@ class _Examination:
             return
         else:
             cause = f"offsets {due} to {base - 1} are missing before it, and the topic is not compacted"
-        self._producers.lost_some()
+        self._producers.mark_uncertain()
         self._report.add(
             Finding(severity=Severity.DAMAGE, kind="offset-gap", file=path, offset=due, cause=cause)
         )
@@ -273,13 +273,13 @@ class _Examination:
             return 0
         return EVERYTHING if question.clean else max(question.recovery_point or 0, 0)
 
-    def _take(self, scan: SegmentScan) -> None:
+    def _collect_findings(self, scan: SegmentScan) -> None:
         """Move the scan's findings into the report."""
         for found in scan.findings:
             finding = self._with_lost_end(replace(found, leader_epoch=self._epoch))
             self._report.add(finding)
             if finding.fix in (Fix.CUT, Fix.DROP) or finding.kind == "offset-gap":
-                self._producers.lost_some()
+                self._producers.mark_uncertain()
                 self._first_damage = self._first_damage or finding
         scan.findings.clear()
 
@@ -389,14 +389,14 @@ class _Examination:
             self._epochs.first_offsets(),
             report=self._report,
             log_start_offset=max(question.log_start_offset, self._report.log_start_offset),
-            may_lack_from=self._epochs_may_lack_from(),
+            may_lack_from=self._epochs_incomplete_from(),
             compacted=question.compacted,
         )
         if finding is not None:
             self._report.add(finding)
         return entries
 
-    def _epochs_may_lack_from(self) -> int | None:
+    def _epochs_incomplete_from(self) -> int | None:
         """Return the offset from which the checkpoint may lack epochs; None after a clean shutdown."""
         question = self._question
         return None if question.clean and not question.live else max(question.recovery_point or 0, 0)

@@ -92,7 +92,7 @@ class ProducerTracker:
         )
         self.aborted.append((entry, known))
 
-    def lost_some(self) -> None:
+    def mark_uncertain(self) -> None:
         """Note that batches are missing, which makes the state uncertain from here on."""
         self._certain = False
 
@@ -113,12 +113,12 @@ class ProducerTracker:
             of_log = state.snapshot()
             if of_log.last_offset < 0 or self._gaps:
                 continue
-            told = (entry.producer_epoch, entry.last_sequence, entry.last_offset)
+            stored = (entry.producer_epoch, entry.last_sequence, entry.last_offset)
             right = (of_log.producer_epoch, of_log.last_sequence, of_log.last_offset)
-            if told != right or (self._certain and entry.txn_first_offset != of_log.txn_first_offset):
+            if stored != right or (self._certain and entry.txn_first_offset != of_log.txn_first_offset):
                 yield _finding(
                     path,
-                    f"producer {entry.producer_id}: (epoch, sequence, offset) {told}, the log says {right}",
+                    f"producer {entry.producer_id}: (epoch, sequence, offset) {stored}, the log says {right}",
                 )
                 return
 

@@ -21,8 +21,8 @@ from barnabas.offline.doctor.backup import Backup, free_name
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
-from barnabas.offline.doctor.mending import TEMPORARY_SUFFIX, SegmentMending, mend_segment
-from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionQuestion, examine_partition
+from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
+from barnabas.offline.doctor.rewriting import TEMPORARY_SUFFIX, SegmentRewrite, rewrite_segment
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.deletions import PendingDeletions
@@ -67,7 +67,7 @@ class Repaired:
     left: int = 0
     copies: list[str] = field(default_factory=list)
 
-    def did(self, path: str, what: str) -> None:
+    def record(self, path: str, what: str) -> None:
         self.actions.append(Action(path=path, what=what))
 
 
@@ -75,9 +75,9 @@ class Repaired:
 class _Plan:
     """The repairs planned for one partition."""
 
-    question: PartitionQuestion
+    question: PartitionToExamine
     report: PartitionReport
-    mendings: Sequence[SegmentMending]
+    rewrites: Sequence[SegmentRewrite]
     removed: Sequence[str]
     set_aside: Sequence[str]
     rebuild: bool
@@ -130,20 +130,20 @@ def _repair_root(  # noqa: PLR0917 - called once
     if backup.used:
         backup.sync()
         done.copies.append(backup.target)
-    _forget_wrong_starts(disk, root, mine, done)
-    _doubt(disk, root, plans)
+    _drop_invalid_log_starts(disk, root, mine, done)
+    _force_recovery(disk, root, plans)
     for plan in plans:
-        _carry_out(disk, found, root, plan, backup, done)
+        _apply_plan(disk, found, root, plan, backup, done)
     for finding in list(of_root):
         if finding.fix is Fix.SET_ASIDE and os.path.exists(finding.file):
             backup.move(finding.file)
-            done.did(finding.file, f"moved to {backup.target}")
+            done.record(finding.file, f"moved to {backup.target}")
         root.findings.remove(finding)
     _write_checkpoints(disk, found, root, done, told={f.file for f in of_root})
 
 
-def _forget_wrong_starts(
-    disk: Disk, root: RootReport, mine: Sequence[tuple[PartitionQuestion, PartitionReport]], done: Repaired
+def _drop_invalid_log_starts(
+    disk: Disk, root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]], done: Repaired
 ) -> None:
     """Remove impossible log start offsets from the checkpoint, or recovery would delete the records."""
     starts = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
@@ -159,10 +159,10 @@ def _forget_wrong_starts(
         path = f"{root.path}/{checkpoint_file.LOG_START_OFFSET_FILE}"
         checkpoint_file.write_offsets(disk, path, right)
         root.offsets[checkpoint_file.LOG_START_OFFSET_FILE] = right
-        done.did(path, "rewritten without log start offsets past the log end")
+        done.record(path, "rewritten without log start offsets past the log end")
 
 
-def _doubt(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
+def _force_recovery(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
     """Force the next startup to fully recover the logs that are about to change."""
     marker = f"{root.path}/{CLEAN_SHUTDOWN_FILE}"
     if disk.exists(marker):
@@ -175,7 +175,7 @@ def _doubt(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
     checkpoint_file.write_offsets(disk, f"{root.path}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
 
 
-def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _Plan | None:
+def _plan(question: PartitionToExamine, report: PartitionReport, mode: str) -> _Plan | None:
     """Return the repairs for a partition, or None if there are none."""
     if not question.path.endswith(f"/{question.name}"):
         return None  # an unfinished move between directories starts over
@@ -207,8 +207,8 @@ def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _P
                 else:
                     dropped.setdefault(finding.file, []).append(finding)
     files = sorted({*patches, *ends, *dropped} - set(removed))
-    mendings = [
-        SegmentMending(
+    rewrites = [
+        SegmentRewrite(
             path=path, patches=patches.get(path, ()), dropped=dropped.get(path, ()), end=ends.get(path)
         )
         for path in files
@@ -217,17 +217,17 @@ def _plan(question: PartitionQuestion, report: PartitionReport, mode: str) -> _P
     plan = _Plan(
         question=question,
         report=report,
-        mendings=mendings,
+        rewrites=rewrites,
         removed=removed,
         set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE],
         # Recovery would truncate the log at corruption that this mode must leave in place.
         rebuild=not damage or allowed,
         topic_id=question.topic_id if names_id else None,
     )
-    return plan if plan.rebuild or plan.mendings or plan.set_aside or plan.topic_id is not None else None
+    return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None
 
 
-def _missing_end(question: PartitionQuestion, report: PartitionReport) -> list[Finding]:
+def _missing_end(question: PartitionToExamine, report: PartitionReport) -> list[Finding]:
     """Return synced batches that are gone from the end of a log, as corruption after its last byte."""
     return [
         replace(finding, file=last, position=os.path.getsize(last))
@@ -243,7 +243,7 @@ def _segments(path: str) -> list[str]:
     return sorted(f"{path}/{name}" for name in os.listdir(path) if name.endswith(LOG_SUFFIX))
 
 
-def _carry_out(  # noqa: PLR0917 - called once
+def _apply_plan(  # noqa: PLR0917 - called once
     disk: Disk, found: Examination, root: RootReport, plan: _Plan, backup: Backup, done: Repaired
 ) -> None:
     question = plan.question
@@ -252,38 +252,38 @@ def _carry_out(  # noqa: PLR0917 - called once
             disk.unlink(f"{question.path}/{name}")  # left by an interrupted repair
     for path in plan.set_aside:
         backup.move(path)
-        done.did(path, f"moved to {backup.target}")
+        done.record(path, f"moved to {backup.target}")
     # Delete from the end, so that a crash in between leaves no gap.
     for path in reversed(plan.removed):
         os.unlink(path)
-        done.did(path, "removed: it follows the first corrupt batch")
-    for mending in reversed(plan.mendings):
-        mend_segment(disk, mending)
-        done.did(mending.path, _mending_text(mending))
+        done.record(path, "removed: it follows the first corrupt batch")
+    for rewrite in reversed(plan.rewrites):
+        rewrite_segment(disk, rewrite)
+        done.record(rewrite.path, _rewrite_text(rewrite))
     if plan.topic_id is not None:
         write_topic_id(disk, question.path, plan.topic_id)
-        done.did(f"{question.path}/partition.metadata", "written with the topic id of the metadata")
+        done.record(f"{question.path}/partition.metadata", "written with the topic id of the metadata")
     if plan.rebuild:
         _rebuild(disk, root, plan, done)
-    report = examine_partition(disk, _as_mended(question))
+    report = examine_partition(disk, _after_repair(question))
     for number, (known, _) in enumerate(found.partitions):
         if known is question:
             found.partitions[number] = (question, report)
 
 
-def _mending_text(mending: SegmentMending) -> str:
+def _rewrite_text(rewrite: SegmentRewrite) -> str:
     parts = []
-    if mending.patches:
-        parts.append(f"{len(mending.patches)} byte ranges restored")
-    if mending.dropped:
-        parts.append(f"{len(mending.dropped)} corrupt ranges dropped")
-    if mending.end is not None:
-        parts.append(f"truncated at byte {mending.end}")
+    if rewrite.patches:
+        parts.append(f"{len(rewrite.patches)} byte ranges restored")
+    if rewrite.dropped:
+        parts.append(f"{len(rewrite.dropped)} corrupt ranges dropped")
+    if rewrite.end is not None:
+        parts.append(f"truncated at byte {rewrite.end}")
     return ", ".join(parts)
 
 
-def _as_mended(question: PartitionQuestion) -> PartitionQuestion:
-    return PartitionQuestion(
+def _after_repair(question: PartitionToExamine) -> PartitionToExamine:
+    return PartitionToExamine(
         path=question.path,
         topic=question.topic,
         partition=question.partition,
@@ -324,7 +324,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
         open_log(opening).log.close()
     except (ApiError, UnsupportedLogError) as error:
         raise CannotRepairError(f"{question.path}: {error}") from error
-    done.did(question.path, "indexes, producer snapshots and leader epochs rebuilt")
+    done.record(question.path, "indexes, producer snapshots and leader epochs rebuilt")
 
 
 def _write_checkpoints(
@@ -365,6 +365,6 @@ def _write_checkpoints(
             checkpoint_file.write_offsets(disk, path, offsets)
             root.offsets[name] = offsets
             if path in told:
-                done.did(path, "rebuilt from the logs")
+                done.record(path, "rebuilt from the logs")
         elif name == checkpoint_file.RECOVERY_POINT_FILE:
             checkpoint_file.write_offsets(disk, path, offsets)

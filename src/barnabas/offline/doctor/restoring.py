@@ -71,11 +71,11 @@ def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
     if bit is None:
         return ()
     at = ATTRIBUTES_POSITION + bit // 8
-    mended = bytearray(data[:size])
-    mended[at] ^= 1 << (bit % 8)
-    if not records_are_whole(bytes(mended)):
+    repaired = bytearray(data[:size])
+    repaired[at] ^= 1 << (bit % 8)
+    if not records_are_whole(bytes(repaired)):
         return ()
-    return (Patch(position=position + at, content=bytes((mended[at],))),)
+    return (Patch(position=position + at, content=bytes((repaired[at],))),)
 
 
 def records_are_whole(batch: bytes) -> bool:

@@ -25,7 +25,7 @@ from barnabas.system.disk import Disk, DiskFile
 STATE_FILE_BYTES_MAX = 256 * 1024 * 1024
 """State files are read whole, so a larger one is rejected."""
 
-_LEFT_ENDINGS = (".deleted", ".cleaned", ".swap", ".part")
+_TEMPORARY_SUFFIXES = (".deleted", ".cleaned", ".swap", ".part")
 """Temporary suffixes used during deletion or compaction. They are ignored when choosing the reader."""
 
 _OFFSET_DIGITS = 20
@@ -73,7 +73,7 @@ def files_under(disk: Disk, path: str) -> Iterator[str]:
         if disk.is_dir(inner):
             if _PARTITION_DIRECTORY.fullmatch(name):
                 yield from files_under(disk, inner)
-        elif name in _KNOWN_NAMES or _without_left_ending(name)[0].endswith(_KNOWN_ENDINGS):
+        elif name in _KNOWN_NAMES or _split_temporary_suffix(name)[0].endswith(_KNOWN_ENDINGS):
             yield inner
 
 
@@ -91,7 +91,7 @@ def dump_file(disk: Disk, path: str, options: DumpOptions) -> Findings:
 
 
 def _dump(disk: Disk, path: str, file: DiskFile, options: DumpOptions) -> Findings:
-    name, left_ending = _without_left_ending(os.path.basename(path))
+    name, left_ending = _split_temporary_suffix(os.path.basename(path))
     stem, ending = os.path.splitext(name)
     base_offset = _base_offset(stem)
     if ending == ".log" or (ending == ".checkpoint" and (stem == "bootstrap" or "-" in stem)):
@@ -139,9 +139,9 @@ def _dump_state(name: str, file: DiskFile) -> Findings:
         yield Problem(text="not a file of a log directory")
 
 
-def _without_left_ending(name: str) -> tuple[str, str]:
+def _split_temporary_suffix(name: str) -> tuple[str, str]:
     """Split a file name into its base name and its temporary suffix, if any."""
-    for ending in _LEFT_ENDINGS:
+    for ending in _TEMPORARY_SUFFIXES:
         if name.endswith(ending):
             return name.removesuffix(ending), ending
     return name, ""

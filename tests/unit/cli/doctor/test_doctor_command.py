@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from barnabas.metadata.formatting import MetaProperties, write_meta_properties
 from barnabas.offline.doctor import repair as repairing
-from barnabas.offline.doctor.mending import empty_batch
+from barnabas.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE

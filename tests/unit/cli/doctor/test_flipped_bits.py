@@ -18,7 +18,7 @@ import pytest
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.fetch.verifier import FetchVerifier
 from barnabas.offline.doctor.findings import Fix, Severity
-from barnabas.offline.doctor.partition import PartitionQuestion, examine_partition
+from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.replica.fetch import FetchIsolation, FetchParams, FetchPartition, FetchPartitionResult
@@ -100,8 +100,8 @@ def disk_with(files: Files) -> MemoryDisk:
     return disk
 
 
-def question(end: int) -> PartitionQuestion:
-    return PartitionQuestion(
+def question(end: int) -> PartitionToExamine:
+    return PartitionToExamine(
         path="/data/t-0", topic="t", partition=0, clean=True, recovery_point=end, topic_id=TOPIC_ID
     )
 

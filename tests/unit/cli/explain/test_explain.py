@@ -8,7 +8,7 @@ import click
 import pytest
 
 from barnabas.cli.explain.command import SessionName
-from barnabas.cli.explain.output import answer_lines, print_explanation
+from barnabas.cli.explain.output import print_explanation, response_lines
 from barnabas.cli.explain.source import explain_directory
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.serve_options import ServeOptions
@@ -37,7 +37,7 @@ EXPLANATION: dict[str, Any] = {
 
 
 def test_records_and_offsets() -> None:
-    assert answer_lines(ANSWER) == [
+    assert response_lines(ANSWER) == [
         "Response: now (min_bytes reached), with:",
         "  offsets  high watermark 30, last stable 20, log start 10",
         "  records  7 bytes from byte 5 of /d/t-0/0.log",
@@ -45,7 +45,9 @@ def test_records_and_offsets() -> None:
 
 
 def test_a_delayed_fetch_and_an_omitted_partition() -> None:
-    lines = answer_lines({**ANSWER, "answer": "park", "reason": None, "records": None, "in_response": False})
+    lines = response_lines(
+        {**ANSWER, "answer": "park", "reason": None, "records": None, "in_response": False}
+    )
     assert lines[0] == "Response: delayed; unless something changes, at the timeout with:"
     assert lines[-2:] == [
         "  records  none",
@@ -54,12 +56,12 @@ def test_a_delayed_fetch_and_an_omitted_partition() -> None:
 
 
 def test_errors_aborted_transactions_and_diverging_epochs() -> None:
-    failed = answer_lines(
+    failed = response_lines(
         {"answer": "now", "reason": "x", "error_code": 70, "error": "FETCH_SESSION_ID_NOT_FOUND"}
     )
     assert failed == ["Response: now (x), with:", "  error    FETCH_SESSION_ID_NOT_FOUND (70)"]
     aborted = [{"producer_id": 7, "first_offset": 3}, {"producer_id": 8, "first_offset": 4}]
-    lines = answer_lines({**ANSWER, "aborted_transactions": aborted, "diverging_epoch": [2, 11]})
+    lines = response_lines({**ANSWER, "aborted_transactions": aborted, "diverging_epoch": [2, 11]})
     assert "  aborted  producer 7 from 3, producer 8 from 4" in lines
     assert "  diverges at the end of epoch 2, offset 11" in lines
 

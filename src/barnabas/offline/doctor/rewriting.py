@@ -25,7 +25,7 @@ _DELTA_MAX = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SegmentMending:
+class SegmentRewrite:
     """The changes to make to a segment file.
 
     Attributes:
@@ -61,30 +61,30 @@ def empty_batch(base_offset: int, last_offset: int, leader_epoch: int) -> bytes:
     return HEADER.pack(*fields)
 
 
-def mend_segment(disk: Disk, mending: SegmentMending) -> None:
+def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
     """Write the repaired segment and atomically replace the old file with it.
 
     Raises:
         OSError: an I/O error; the segment is never left half written.
     """
-    path = mending.path
+    path = rewrite.path
     temporary = path + TEMPORARY_SUFFIX
     source = disk.open_readonly(path)
     target = disk.open(temporary, create=True)
     try:
         target.truncate(0)
-        end = source.size() if mending.end is None else mending.end
+        end = source.size() if rewrite.end is None else rewrite.end
         position = written = 0
-        for damage in sorted(mending.dropped, key=lambda finding: finding.position or 0):
+        for damage in sorted(rewrite.dropped, key=lambda finding: finding.position or 0):
             start = damage.position or 0
             if start > end:
                 break
-            written += _copy(source, target, position, start, written, mending.patches)
+            written += _copy(source, target, position, start, written, rewrite.patches)
             first, last = damage.loss.first_offset, damage.loss.last_offset
             if 0 <= first <= last and last - first <= _DELTA_MAX:
                 written += target.write_at(written, [empty_batch(first, last, max(damage.leader_epoch, 0))])
             position = damage.end if damage.end is not None else end
-        _copy(source, target, position, end, written, mending.patches)
+        _copy(source, target, position, end, written, rewrite.patches)
         target.sync()
     finally:
         source.close()
