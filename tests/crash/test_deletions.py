@@ -82,8 +82,8 @@ class Machine:
                     flush_messages=1, file_delete_delay_ms=0,
                 )  # fmt: skip
                 manager.retention.begin()
-                while manager.retention.wants_turn:
-                    manager.retention.take_turn()
+                while manager.retention.has_step:
+                    manager.retention.run_step()
                 log.config = CONFIG
             case 2:
                 self.clock.advance_ms(self.dice.randrange(70_000))

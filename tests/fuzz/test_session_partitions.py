@@ -152,8 +152,8 @@ class World:
                 found = self.broker.partition(partition.partition, partition.topic)
                 result = found.read(partition, fetch_params(isolation=how), 10**6, True)
                 assert (result.records, result.error_code, result.diverging_epoch) == (None, 0, None)
-                assert result.high_watermark == partition.told_high_watermark  # type: ignore[attr-defined]
-                assert result.log_start_offset == partition.told_log_start_offset  # type: ignore[attr-defined]
+                assert result.high_watermark == partition.sent_high_watermark  # type: ignore[attr-defined]
+                assert result.log_start_offset == partition.sent_log_start_offset  # type: ignore[attr-defined]
                 assert result.offset_metadata == partition.position
 
     def check_that_nobody_is_forgotten(self) -> None:

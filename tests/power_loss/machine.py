@@ -24,7 +24,7 @@ from typing import Any
 from barnabas.config.settings import Settings
 from barnabas.protocol import frames, messages
 from barnabas.server import broker as broker_module
-from barnabas.server import component_configs, helper_threads
+from barnabas.server import component_configs, worker_threads
 from barnabas.server.broker import Broker
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
@@ -232,7 +232,7 @@ def simulated_parts(machine: Machine) -> Iterator[None]:
 
     replaced = (
         (broker_module, "Reactor", SimulatedLoop),
-        (helper_threads, "WorkerPool", pool),
+        (worker_threads, "WorkerPool", pool),
         (worker, "WorkerPool", pool),
     )
     kept = [getattr(module, name) for module, name, _ in replaced]

@@ -11,7 +11,7 @@ import pytest
 from barnabas.storage.compaction import cleaning_process
 from barnabas.storage.compaction.cleaning_process import ProcessCleaning
 from barnabas.storage.compaction.task import CleaningResult, CleaningTask, FailureKind
-from barnabas.storage.compaction.task_json import decode_answer, decode_task, encode_result, encode_task
+from barnabas.storage.compaction.task_json import decode_reply, decode_task, encode_result, encode_task
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.child_process import ChildProcess
 from barnabas.system.disk import OsDisk
@@ -69,10 +69,10 @@ def test_a_task_and_a_result_pass_the_pipe_unchanged() -> None:
     assert decode_task(encode_task(task)) == task
     result = log.cleaning().run()
     assert result.groups
-    assert decode_answer(encode_result(result)) == result
+    assert decode_reply(encode_result(result)) == result
     failed = log.cleaning(path="/nowhere").run()
     assert failed.failure is not None
-    assert decode_answer(encode_result(failed)) == failed
+    assert decode_reply(encode_result(failed)) == failed
 
 
 def test_an_abort_kills_the_process_and_removes_its_files(tmp_path: Path) -> None:

@@ -136,7 +136,7 @@ One is for the index, one for the batch headers, and two for pages evicted or tr
 TIME_SEARCH_TRIES_MAX = 64
 """The same limit for a timestamp lookup, which may load the indexes of many segments, a few per attempt."""
 
-GROUPS_ANSWER_BYTES_MAX = RESPONSE_BYTES_MAX
+GROUPS_RESPONSE_BYTES_MAX = RESPONSE_BYTES_MAX
 """The size of a response about groups, not counting each group's first occurrence.
 
 Otherwise a request of a few kilobytes could ask for all offsets or members of a large group a thousand times.

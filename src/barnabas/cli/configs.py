@@ -30,7 +30,7 @@ KINDS = {
     "client-metrics": ConfigResourceType.CLIENT_METRICS,
     "broker-loggers": ConfigResourceType.BROKER_LOGGER,
 }
-_WORDS = {kind: word for word, kind in KINDS.items()}
+_KIND_NAMES = {kind: word for word, kind in KINDS.items()}
 _BY_NUMBER = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 _HIDDEN = "[hidden]"
 
@@ -86,10 +86,10 @@ def list_resources(kind: str | None, bootstrap_server: Bootstrap, timeout: float
     with connect(bootstrap_server, timeout) as cluster:
         found = client.list_resources(cluster, kinds)
     if output == "json":
-        print_json([{"type": _WORDS[resource.kind], "name": resource.name} for resource in found])
+        print_json([{"type": _KIND_NAMES[resource.kind], "name": resource.name} for resource in found])
     else:
         columns = (Column(heading="Type"), Column(heading="Name"))
-        print_table(columns, [[_WORDS[resource.kind], resource.name] for resource in found])
+        print_table(columns, [[_KIND_NAMES[resource.kind], resource.name] for resource in found])
 
 
 @command.command()
@@ -128,7 +128,7 @@ def describe(
     _check_names(kind, names, of_all=of_all)
     with connect(bootstrap_server, timeout) as cluster:
         described = []
-        for resource in _named(cluster, KINDS[kind], names, of_all=of_all):
+        for resource in _selected_resources(cluster, KINDS[kind], names, of_all=of_all):
             found = client.describe(cluster, resource, keys=keys or None, documentation=documentation)
             if not (everything or keys):
                 found = [config for config in found if config.is_altered(resource.kind)]
@@ -216,7 +216,7 @@ def _check_alterations(alterations: list[Alteration]) -> None:
         raise click.UsageError(f"{', '.join(twice)} can be altered only once at a time")
 
 
-def _named(
+def _selected_resources(
     cluster: Cluster, kind: ConfigResourceType, names: tuple[str, ...], *, of_all: bool
 ) -> list[Resource]:
     default = Resource(kind=ConfigResourceType.BROKER, name="")
@@ -230,7 +230,7 @@ def _named(
 
 def _document(resource: Resource, found: list[Config]) -> dict[str, Any]:
     return {
-        "type": _WORDS[resource.kind],
+        "type": _KIND_NAMES[resource.kind],
         "name": resource.name,
         "configs": [
             {

@@ -18,7 +18,7 @@ from barnabas.offline.doctor.remote import examine_remote
 from barnabas.tiered.store import StoreError, open_store
 
 _MODES = ("lossless", "drop-batches", "truncate")
-_TOLD_MAX = 200
+_SHOWN_FINDINGS_MAX = 200
 """The most findings in the table. --output json shows all."""
 
 
@@ -91,7 +91,7 @@ def command(
     logging.disable(logging.CRITICAL)
     context.call_on_close(lambda: logging.disable(silenced))
     try:
-        found = examine(roots, jobs=jobs, live=live, must_lock=repair is not None, tell=progress.tell)
+        found = examine(roots, jobs=jobs, live=live, must_lock=repair is not None, tell=progress.update)
     except CannotExamineError as error:
         print_notice(str(error))
         context.exit(EXIT_USAGE)
@@ -145,7 +145,7 @@ class _Progress:
         self._live = not quiet and sys.stderr.isatty()
         self._bytes = 0
 
-    def tell(self, report: PartitionReport, done: int, count: int) -> None:
+    def update(self, report: PartitionReport, done: int, count: int) -> None:
         """Update the line after a partition is examined."""
         self._bytes += report.size_bytes
         if self._live:
@@ -177,8 +177,10 @@ def _show(found: Examination, output: str) -> None:
             Column(heading="REPAIR"),
             Column(heading="LOSES"),
         ]
-        print_table(columns, [_row(finding) for finding in findings[:_TOLD_MAX]])
-        more = len(findings) - _TOLD_MAX + sum(report.more_findings for _, report in found.partitions)
+        print_table(columns, [_row(finding) for finding in findings[:_SHOWN_FINDINGS_MAX]])
+        more = (
+            len(findings) - _SHOWN_FINDINGS_MAX + sum(report.more_findings for _, report in found.partitions)
+        )
         if more > 0:
             print_line(f"and {more} more; --output json shows them")
     for _, report in found.partitions:

@@ -69,7 +69,7 @@ class TopicPartitions(ParamType):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Held:
+class PartitionOffsets:
     """A partition's start and end offsets, and the group's committed offset."""
 
     start: int
@@ -141,7 +141,7 @@ def reset_offsets(
                 raise CommandFailed(f"group {group} is {info.state}: it has members, stop them first")
             store = share_groups.reset_share_offsets if share else groups.commit_offsets
             store(cluster, group, {place: new for place, (_, new) in changes.items()})
-    _tell_changes(group, changes, is_done=execute, output=output)
+    _print_changes(group, changes, is_done=execute, output=output)
 
 
 def _find(cluster: Cluster, group: str) -> groups.GroupInfo | None:
@@ -193,13 +193,15 @@ def _changes(
             moment = value if strategy == "to_datetime" else int(time.time() * 1000) - value
             since = admin.list_offsets(cluster, name, numbers, moment)
         for number in numbers:
-            held = Held(start=starts[number], end=ends[number], committed=committed.get((name, number)))
+            held = PartitionOffsets(
+                start=starts[number], end=ends[number], committed=committed.get((name, number))
+            )
             new = new_offset(strategy, value, held, since.get(number, -1))
             changes[name, number] = held.committed, new
     return changes
 
 
-def new_offset(strategy: str, value: Any, held: Held, since: int) -> int:
+def new_offset(strategy: str, value: Any, held: PartitionOffsets, since: int) -> int:
     """Return the new offset for a reset strategy, clamped to the partition's range.
 
     Args:
@@ -235,7 +237,7 @@ _COLUMNS = (
 )
 
 
-def _tell_changes(
+def _print_changes(
     group: str, changes: Mapping[TopicPartition, tuple[int | None, int]], *, is_done: bool, output: str
 ) -> None:
     if output == "json":

@@ -171,7 +171,7 @@ def move(
             broker = known[0]
         log_dirs.move_replicas(cluster, broker, path, partitions)
         while wait:
-            left = _not_yet_there(log_dirs.describe_log_dirs(cluster, [broker]), path, set(partitions))
+            left = _still_moving(log_dirs.describe_log_dirs(cluster, [broker]), path, set(partitions))
             if not left:
                 break
             time.sleep(POLL_S)
@@ -179,7 +179,7 @@ def move(
         print_line(f"{name} is in {path}" if wait else f"{name} is moving to {path}")
 
 
-def _not_yet_there(found: list[LogDirInfo], path: str, wanted: set[tuple[str, int]]) -> set[tuple[str, int]]:
+def _still_moving(found: list[LogDirInfo], path: str, wanted: set[tuple[str, int]]) -> set[tuple[str, int]]:
     moving = set()
     for one in found:
         for replica in one.replicas:

@@ -293,7 +293,9 @@ def _records(
                 yield _PAUSE
                 continue
             if line_format is None and piece.strip():
-                yield encoder.encode(_placed(record_from_json(piece, warn, encoder.parts), partitions))
+                yield encoder.encode(
+                    _with_partition(record_from_json(piece, warn, encoder.parts), partitions)
+                )
             elif (
                 line_format is not None
                 and not line_format.is_blank(piece)
@@ -305,7 +307,7 @@ def _records(
         raise CommandFailed(f"{unit} {number}: {error}") from error
 
 
-def _placed(record: InputRecord, partitions: int | None) -> InputRecord:
+def _with_partition(record: InputRecord, partitions: int | None) -> InputRecord:
     if partitions is None:
         return replace(record, partition=None)
     if record.partition is not None and not 0 <= record.partition < partitions:

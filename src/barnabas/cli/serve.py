@@ -60,7 +60,7 @@ def serve(options: ServeOptions) -> int:
             scratch = _make_scratch()
         return _serve(options, scratch, cpu_before_s, wall_s)
     except UsageError as error:
-        _complain(str(error))
+        _print_error(str(error))
         return EXIT_USAGE
     except KeyboardInterrupt:  # before there was a broker to stop
         return EXIT_OK
@@ -85,10 +85,10 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     try:
         broker.start(progress)
     except StoppedError:
-        _complain("stopped during log recovery; the next startup repeats it")
+        _print_error("stopped during log recovery; the next startup repeats it")
         return EXIT_OK
     except StartError as error:
-        _complain(str(error))
+        _print_error(str(error))
         return EXIT_OK if settings.is_clustered and is_stopping() else EXIT_FAILURE
     progress.finish()
     reuse_large_buffers()
@@ -103,15 +103,15 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         broker.run()
         raise
     for address in broker.addresses:
-        _say(f"listening on {address_text(address.host, address.port)}")
+        _print(f"listening on {address_text(address.host, address.port)}")
     if metrics is not None and metrics.console:
-        _say(f"console on http://{address_text(*metrics.console)}/")
+        _print(f"console on http://{address_text(*metrics.console)}/")
     if metrics is not None and metrics.registry:
-        _say(f"schema registry on http://{address_text(*metrics.registry)}")
+        _print(f"schema registry on http://{address_text(*metrics.registry)}")
     if metrics is not None and metrics.port:
-        _say(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
+        _print(f"metrics on http://{address_text(metrics.host, metrics.port)}/metrics")
     # The CPU time used before this module ran approximates the interpreter's own startup time.
-    _say(f"ready in {(time.monotonic() - wall_s + cpu_before_s) * 1000:.0f} ms")
+    _print(f"ready in {(time.monotonic() - wall_s + cpu_before_s) * 1000:.0f} ms")
     try:
         return EXIT_OK if broker.run() else EXIT_FAILURE
     finally:
@@ -356,7 +356,7 @@ class RecoveryLines:
             sys.stderr.write(f"\r\x1b[Kbarnabas: {text}")
             sys.stderr.flush()
         else:
-            _complain(text)
+            _print_error(text)
 
     def finish(self) -> None:
         """Print a summary, if any progress was printed."""
@@ -365,7 +365,7 @@ class RecoveryLines:
         if self._live:
             sys.stderr.write("\r\x1b[K")
         seconds = self._now_s() - self._began_s
-        _complain(f"checked {_megabytes(self._last.bytes_checked)} of logs in {seconds:.1f} s")
+        _print_error(f"checked {_megabytes(self._last.bytes_checked)} of logs in {seconds:.1f} s")
 
 
 def _megabytes(size_bytes: int) -> str:
@@ -391,13 +391,13 @@ def _log_to_stderr() -> None:
     logging.basicConfig(level=logging.INFO, handlers=[handler])
 
 
-def _say(line: str) -> None:
+def _print(line: str) -> None:
     print(line, flush=True)  # noqa: T201
 
 
 def _warn(line: str) -> None:
-    _complain(f"warning: {line}")
+    _print_error(f"warning: {line}")
 
 
-def _complain(line: str) -> None:
+def _print_error(line: str) -> None:
     print(f"barnabas: {visible(line)}", file=sys.stderr, flush=True)  # noqa: T201

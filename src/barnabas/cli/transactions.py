@@ -184,8 +184,8 @@ def abort(
         try:
             transactions.abort_transaction(cluster, found)
         except BrokerError as error:
-            told = f"{topic}-{partition} rejected the abort marker for producer {found.producer_id}"
-            raise CommandFailed(f"{told}: {error_name(error.code)}") from error
+            message = f"{topic}-{partition} rejected the abort marker for producer {found.producer_id}"
+            raise CommandFailed(f"{message}: {error_name(error.code)}") from error
     print_line(f"aborted the transaction of producer {found.producer_id} in {topic}-{partition}")
 
 

@@ -41,8 +41,8 @@ class LossConsent:
         self._elections = controller.observer.unclean_elections
         self._partitions = partitions
         self._node_id = node_id
-        self._unasked: dict[Partition, None] = {}
-        self._is_storing = self._is_asking = False
+        self._to_query: dict[Partition, None] = {}
+        self._is_storing = self._is_querying = False
         self._refusal: str | None = None
 
     # What a follower may discard
@@ -62,15 +62,15 @@ class LossConsent:
             one for one in known if one and self._node_id in one.replicas and last_epoch < one.leader_epoch
         ]
         if not covering:
-            self._unasked[partition] = None
-            if not self._is_asking:
-                self._ask()
+            self._to_query[partition] = None
+            if not self._is_querying:
+                self._query_controller()
         return max(covering, key=lambda one: (one.leader_epoch, one.end_offset), default=None)
 
-    def _ask(self) -> None:
+    def _query_controller(self) -> None:
         """Ask the controller which topics allow unclean elections; only it knows its static config."""
-        asked = {one: _all_replicas(one) for one in self._unasked}
-        self._unasked, self._is_asking = {}, bool(asked)
+        asked = {one: _all_replicas(one) for one in self._to_query}
+        self._to_query, self._is_querying = {}, bool(asked)
 
         def received(response: Any) -> None:
             allowed = {
@@ -81,7 +81,7 @@ class LossConsent:
             for partition, loss in asked.items():
                 if partition.topic in allowed:
                     self._elections.accept((partition.topic_id, partition.partition), loss)
-            self._quorum.connector.call_later(_PAUSE_MS, self._ask)
+            self._quorum.connector.call_later(_PAUSE_MS, self._query_controller)
 
         resources = [
             m.DescribeConfigsRequestDescribeConfigsResource(

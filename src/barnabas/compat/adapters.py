@@ -10,7 +10,7 @@ from barnabas.handlers.api.gathered_groups import ask_all
 from barnabas.net.output import COPY_ALL, Buffer, copy_head
 from barnabas.offline.doctor.rewriting import SegmentRewrite, rewrite_segment
 from barnabas.replica import replica_manager
-from barnabas.replica.fetch import UNTOLD_CLIENT, FetchParams
+from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchParams
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.system.cold_reads import ColdReads
@@ -70,7 +70,7 @@ FIRST_WITH_ZSTD = 10
 
 
 def fetch_params(context: Any, request: Any, *, selects_replicas: bool) -> FetchParams:
-    client = fetch_request.client_metadata(context, request) if selects_replicas else UNTOLD_CLIENT
+    client = fetch_request.client_metadata(context, request) if selects_replicas else UNKNOWN_CLIENT
     max_bytes = context.services.settings.fetch_max_bytes
     return fetch_request.fetch_params(request, context.api_version, max_bytes, client)
 

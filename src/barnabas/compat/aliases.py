@@ -119,6 +119,7 @@ MODULES: dict[str, str] = {
     "offline.doctor.mending": ".offline.doctor.rewriting",
     "offline.overlay_disk": ".system.overlay_disk",
     "server.directory_view": ".offline.directory_view",
+    "server.helper_threads": ".server.worker_threads",
     "server.listeners": ".config.listeners",
     "server.settings": ".config.settings",
     "storage.partition_logs": ".storage.log_registry",
@@ -157,7 +158,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "system.worker": {".compat.pacing": "Worker"},
     "controller.directory_changes": {".controller.node_records": "offline_records"},
-    "base.limits": {".compat.net": "OUTPUT_QUEUE_BYTES_MAX"},
+    "base.limits": {
+        ".compat.net": "OUTPUT_QUEUE_BYTES_MAX",
+        "": "GROUPS_ANSWER_BYTES_MAX=GROUPS_RESPONSE_BYTES_MAX",
+    },
     "base.durations": {".compat.net": "BUCKET_OF TABLE_SIZE"},
     "handlers.request_times": {".compat.net": "count_at_once"},
     "net.connection": {
@@ -176,7 +180,7 @@ NAMES: dict[str, dict[str, str]] = {
     "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
     "replica.manager": {".compat.adapters": "ReplicaManager"},
     "handlers.api.api_01_fetch": {".compat.adapters": "FIRST_WITH_ZSTD fetch_params"},
-    "replica.fetch": {".compat.fetch": "SharedOutcome"},
+    "replica.fetch": {".compat.fetch": "SharedOutcome", "": "UNTOLD_CLIENT=UNKNOWN_CLIENT"},
     "replica.cold_lookups": {".compat.fetch": "Asked Fetch", ".fetch.service": "Respond"},
     "timing.purgatory": {".compat.fetch": "FIRST_TRIES_MAX Held"},
     "fetch.shared_reads": {".compat.fetch": "Key READS_MAX SharedOutcome SharedRead SharedReads key_of"},
@@ -230,6 +234,19 @@ NAMES: dict[str, dict[str, str]] = {
     "offline.doctor.examination": {"": "Tell=OnProgress"},
     "offline.doctor.partition": {"": "PartitionQuestion=PartitionToExamine"},
     "offline.doctor.rewriting": {"": "SegmentMending=SegmentRewrite", ".compat.adapters": "mend_segment"},
+    "cli.group_offsets": {"": "Held=PartitionOffsets"},
+    "config.broker_checks": {"": "FIXED_HERE=STARTUP_ONLY_KEYS"},
+    "controller.elections": {"": "answer_election=election_results"},
+    "controller.node_records": {"": "farewell_records=shutdown_records"},
+    "replica.produce": {"": "LOG_START_UNTOLD=ERRORS_WITHOUT_LOG_START"},
+    "server.log_cleaning": {"": "FIRST_LOOK_MS=FIRST_CHECK_MS"},
+    "server.worker_threads": {"": "HelperThreads=WorkerThreads"},
+    "storage.compaction.task_json": {"": "decode_answer=decode_reply"},
+    "storage.log_cleaner.trouble": {"": "NO_ROOM=DISK_FULL NOT_THE_DISK=RESOURCE_SHORTAGES"},
+    "storage.slice_check": {"": "SliceQuestion=SliceToCheck"},
+    "system.child_process": {"": "be_humble=lower_priority"},
+    "web.metrics_process": {"": "TEND_INTERVAL_MS=CHECK_INTERVAL_MS SETTLED_MS=STABLE_AFTER_MS"},
+    "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
 
@@ -287,6 +304,27 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},
     "offline.doctor.producers": {"ProducerTracker": {"": "lost_some=mark_uncertain"}},
     "offline.doctor.repair": {"Repaired": {"": "did=record"}},
+    "fetch.session": {
+        "CachedPartition": {
+            "": "told_high_watermark=sent_high_watermark told_log_start_offset=sent_log_start_offset "
+            "told=mark_sent"
+        },
+        "FetchSession": {"": "news=select_changed move_behind=move_to_end"},
+    },
+    "fetch.session_partitions": {
+        "QuietChanges": {"": "tell=notify"},
+        "SessionPartitions": {"": "move_behind=move_to_end"},
+    },
+    "replica.quiet_readers": {
+        "ChangeListener": {"": "tell=notify"},
+        "QuietReaders": {"": "told=has_changed"},
+    },
+    "server.log_cleaning": {"LogCleaning": {"": "look_now=check_now"}},
+    "server.log_moves": {"LogMoves": {"": "tell_all=report_all_directories tell=report_directories"}},
+    "storage.log_cleaner.trouble": {"CleanerTrouble": {"": "met=run_failed went_well=run_succeeded"}},
+    "storage.retention": {
+        "Retention": {"": "wants_turn=has_step look_at_soon=check_soon take_turn=run_step"}
+    },
 }
 """Module -> class -> target -> the members that moved there, written as in NAMES.
 

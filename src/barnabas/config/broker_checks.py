@@ -29,7 +29,7 @@ THREAD_COUNTS: Final = frozenset(
 They are validated the same way here, even where they have no effect, so that administration is the same.
 """
 
-FIXED_HERE: Final = frozenset({"listeners", "listener.security.protocol.map"})
+STARTUP_ONLY_KEYS: Final = frozenset({"listeners", "listener.security.protocol.map"})
 """Dynamic in Apache Kafka, but this broker opens its listeners only at startup."""
 
 CLEANER_BUFFER_BYTES_MIN: Final = 1024 * 1024
@@ -43,7 +43,7 @@ def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: Bro
         ApiError: INVALID_REQUEST.
     """
     for name in names:
-        if name in FIXED_HERE:
+        if name in STARTUP_ONLY_KEYS:
             raise _refused(f"{name} cannot change while this broker runs; set it statically and restart")
         if name in THREAD_COUNTS:
             _check_thread_count(name, before, after)

@@ -32,10 +32,10 @@ from barnabas.controller.node_records import (
     NodeIdentity,
     cordon_record,
     election_records,
-    farewell_records,
     first_records,
     offline_records,
     registration_records,
+    shutdown_records,
 )
 from barnabas.controller.placement import Placement, candidate
 from barnabas.controller.topic_changes import (
@@ -218,7 +218,7 @@ class Controller:
             ApiError: KAFKA_STORAGE_ERROR. The clean shutdown marker must not be written then.
         """
         if self.broker_epoch >= 0:
-            records = farewell_records(self._node, self.broker_epoch)
+            records = shutdown_records(self._node, self.broker_epoch)
             self._commit(records, MetadataDelta())
         self._log.close(self.image)
 

@@ -23,7 +23,7 @@ class ElectionResult:
     message: str | None = None
 
 
-def answer_election(
+def election_results(
     image: MetadataImage, election_type: int, partitions: Sequence[tuple[str, int]] | None
 ) -> list[ElectionResult]:
     """Return the results that `plan_elections` would have."""

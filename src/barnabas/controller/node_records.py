@@ -127,7 +127,7 @@ def cordon_record(node: NodeIdentity, broker_epoch: int, log_dirs: Sequence[byte
     return VersionedRecord(change, 3)
 
 
-def farewell_records(node: NodeIdentity, broker_epoch: int) -> list[VersionedRecord]:
+def shutdown_records(node: NodeIdentity, broker_epoch: int) -> list[VersionedRecord]:
     """Return the records for a clean shutdown: controlled shutdown, then fencing."""
     shutdown = messages.BrokerRegistrationChangeRecord(
         broker_id=node.node_id, broker_epoch=broker_epoch, in_controlled_shutdown=1

@@ -170,7 +170,7 @@ class FastFetches:
             self._replicas.replication_bytes_out += result.records_bytes
         if session is not None:
             requests, partitions, positions = result.requests, result.partitions, result.positions
-            session.move_behind(result.with_records)
+            session.move_to_end(result.with_records)
             changes = self._fetches.quiet_changes
             for index in result.at_end:
                 session.reading.make_quiet(requests[index], partitions[index], positions[index], changes)

@@ -22,7 +22,7 @@ from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, 
 from barnabas.fetch.session_cache import INVALID_SESSION_ID
 from barnabas.protocol import messages
 from barnabas.replica.fetch import (
-    UNTOLD_CLIENT,
+    UNKNOWN_CLIENT,
     ClientMetadata,
     FetchOutcome,
     FetchParams,
@@ -55,7 +55,7 @@ def serve_fetch(
         ApiError: INVALID_REQUEST for an unknown isolation level.
     """
     fetches, sessions = context.services.fetches, context.services.fetch_sessions
-    client = client_metadata(context, request) if fetches.selects_replicas else UNTOLD_CLIENT
+    client = client_metadata(context, request) if fetches.selects_replicas else UNKNOWN_CLIENT
     quota = context.fetch_quota
     quota_bytes = None if quota is None else quota.fetch_bytes_max()
     params = fetch_params(request, context.api_version, fetch_max_bytes, client, quota_bytes)
@@ -246,7 +246,7 @@ class PendingFetch:
                     outcome = without_revoked(outcome, permitted)
             partitions, results = outcome.partitions, outcome.results
             if session is not None:
-                partitions, results = session.news(partitions, results, self._failed)  # type: ignore[arg-type]
+                partitions, results = session.select_changed(partitions, results, self._failed)  # type: ignore[arg-type]
                 context.services.fetches.settle(session.reading, outcome)
             elif self._epoch == INITIAL_EPOCH and self.fits_session(False):
                 session_id = self._open_session(outcome)
@@ -267,7 +267,7 @@ class PendingFetch:
         partitions: dict[PartitionKey, CachedPartition] = {}
         for partition, result in chain(zip(outcome.partitions, outcome.results, strict=True), failed):
             assert isinstance(partition, CachedPartition)
-            partition.told(result.high_watermark, result.log_start_offset)
+            partition.mark_sent(result.high_watermark, result.log_start_offset)
             partitions[partition.topic_id if with_ids else partition.topic, partition.partition] = partition
         session = context.services.fetch_sessions.open(
             partitions,

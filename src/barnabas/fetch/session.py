@@ -45,18 +45,18 @@ class CachedPartition(SessionPartition):
 
     Attributes:
         topic: "" while the topic id is unknown; later requests resolve it again (F37).
-        told_high_watermark, told_log_start_offset: as last sent; -1 forces them into the next response.
+        sent_high_watermark, sent_log_start_offset: as last sent; -1 forces them into the next response.
     """
 
-    __slots__ = ("told_high_watermark", "told_log_start_offset")
+    __slots__ = ("sent_high_watermark", "sent_log_start_offset")
 
-    told_high_watermark: int
-    told_log_start_offset: int
+    sent_high_watermark: int
+    sent_log_start_offset: int
 
-    def told(self, high_watermark: int, log_start_offset: int) -> None:
+    def mark_sent(self, high_watermark: int, log_start_offset: int) -> None:
         """Record the offsets sent to the client."""
-        self.told_high_watermark = high_watermark
-        self.told_log_start_offset = log_start_offset
+        self.sent_high_watermark = high_watermark
+        self.sent_log_start_offset = log_start_offset
 
 
 class FetchSession:
@@ -137,7 +137,7 @@ class FetchSession:
                     cached = partitions[key] = CachedPartition(
                         topic.topic, topic.topic_id, part.partition, 0, 0
                     )
-                    cached.told(UNKNOWN_OFFSET, UNKNOWN_OFFSET)
+                    cached.mark_sent(UNKNOWN_OFFSET, UNKNOWN_OFFSET)
                     self._new.append(cached)
                 else:
                     self.reading.mark(cached)
@@ -205,7 +205,7 @@ class FetchSession:
 
     # Responses
 
-    def news(
+    def select_changed(
         self,
         read: Sequence[CachedPartition],
         results: Sequence[FetchPartitionResult],
@@ -224,24 +224,24 @@ class FetchSession:
             if result.records is not None:
                 moved[partition] = None
             elif (
-                partition.told_high_watermark == high_watermark
-                and partition.told_log_start_offset == result.log_start_offset
+                partition.sent_high_watermark == high_watermark
+                and partition.sent_log_start_offset == result.log_start_offset
                 and result.error_code is ErrorCode.NONE
                 and result.preferred_read_replica == NO_PREFERRED_REPLICA
                 and result.diverging_epoch is None
             ):
                 continue
             # An error's high watermark is -1, so the next good result counts as a change.
-            partition.told_high_watermark = high_watermark
-            partition.told_log_start_offset = result.log_start_offset
+            partition.sent_high_watermark = high_watermark
+            partition.sent_log_start_offset = result.log_start_offset
             changed.append(partition)
             changed_results.append(result)
         for missing, _ in failed:
-            missing.told(UNKNOWN_OFFSET, UNKNOWN_OFFSET)
-        self.move_behind(moved)
+            missing.mark_sent(UNKNOWN_OFFSET, UNKNOWN_OFFSET)
+        self.move_to_end(moved)
         return changed, changed_results
 
-    def move_behind(self, moved: Collection[CachedPartition]) -> None:
+    def move_to_end(self, moved: Collection[CachedPartition]) -> None:
         """Move partitions to the end of the read order."""
         partitions = self.partitions
         if len(moved) >= len(partitions):
@@ -249,7 +249,7 @@ class FetchSession:
         for partition in moved:
             key = self._key(partition)
             partitions[key] = partitions.pop(key)
-            self.reading.move_behind(partition)
+            self.reading.move_to_end(partition)
 
     def _key(self, partition: FetchPartition) -> PartitionKey:
         return (partition.topic_id if self.uses_topic_ids else partition.topic, partition.partition)

@@ -79,13 +79,13 @@ class QuietChanges:
     def readers_of(self, partition: Partition) -> QuietReaders:
         """Return the list in which sessions register a partition that becomes quiet now."""
         readers = partition.quiet_readers
-        if readers is None or readers.told:
+        if readers is None or readers.has_changed:
             before = readers if readers is not None and readers.by_session else None
             readers = partition.quiet_readers = QuietReaders(self, before)
             partition.log.watch.add(readers)
         return readers
 
-    def tell(self, readers: QuietReaders) -> None:
+    def notify(self, readers: QuietReaders) -> None:
         """Mark the partition in all registered sessions."""
         if len(readers.by_session) <= MARKED_AT_ONCE_MAX:
             for session, partition in readers.by_session.items():
@@ -117,7 +117,7 @@ class QuietChanges:
                 self._waiting.popleft()
 
 
-def _wake_nothing(_: Hashable) -> None:
+def _no_wake(_: Hashable) -> None:
     """No fetch of the session has been parked yet."""
 
 
@@ -135,7 +135,7 @@ class SessionPartitions:
         "_is_closed",
         "_isolation",
         "_marked",
-        "_next_place",
+        "_next_order",
         "_quiet",
         "_reads",
         "_replica_id",
@@ -148,14 +148,14 @@ class SessionPartitions:
         self._changes: QuietChanges | None = None
         self._marked: dict[SessionPartition, None] = {}
         self._quiet: dict[SessionPartition, None] = {}
-        self._next_place = 0
+        self._next_order = 0
         self._reads = 0
         self._isolation: FetchIsolation | None = None
         self._replica_id = -1
         self._is_closed = False
         self.fetches = 0
         self.marks = 0
-        self.wake: Callable[[Hashable], None] = _wake_nothing
+        self.wake: Callable[[Hashable], None] = _no_wake
 
     def __len__(self) -> int:
         """The number of partitions, quiet or marked."""
@@ -169,8 +169,8 @@ class SessionPartitions:
 
     def add(self, partition: SessionPartition) -> None:
         """Add a marked partition at the end of the read order."""
-        partition.turn = self._next_place
-        self._next_place += 1
+        partition.turn = self._next_order
+        self._next_order += 1
         partition.hosted = None
         partition._session = self
         self._marked[partition] = None
@@ -190,10 +190,10 @@ class SessionPartitions:
         del self._marked[partition]
         return True
 
-    def move_behind(self, partition: SessionPartition) -> None:
+    def move_to_end(self, partition: SessionPartition) -> None:
         """Move a partition to the end of the read order."""
-        partition.turn = self._next_place
-        self._next_place += 1
+        partition.turn = self._next_order
+        self._next_order += 1
 
     # Marked and quiet partitions
 

@@ -18,7 +18,7 @@ from barnabas.base.limits import FETCH_DAMAGE_REMEMBERED_MAX
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchPartitionResult
 from barnabas.replica.partition import Partition
 from barnabas.storage.segment import LogSegment
-from barnabas.storage.slice_check import CheckedSlice, SliceQuestion, check_slice, ends_soundly
+from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice, ends_soundly
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.region import FileSlice, LeasedFile
 
@@ -182,12 +182,12 @@ class FetchVerifier:
 
 def _check_request(
     partition: Partition, segment: LogSegment, request: FetchPartition, records: FileSlice, length: int
-) -> SliceQuestion:
+) -> SliceToCheck:
     log = partition.log
     higher = log.segments.higher(segment.base_offset)
     epochs = log.leader_epochs.entries
     known = log.leader_epochs.epoch_for(segment.base_offset)
-    return SliceQuestion(
+    return SliceToCheck(
         position=records.position,
         length=length,
         walk_from=segment.index_at_position(records.position).position_before(records.position),
@@ -208,7 +208,7 @@ def _first_batch_bytes(records: FileSlice) -> int:
 
 
 def _check_for(
-    checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], question: SliceQuestion
+    checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], question: SliceToCheck
 ) -> None:
     """Runs on a worker thread. The fetch does not read `checked` until this has finished."""
     checked[key] = check_slice(key[0].file, question)

@@ -18,7 +18,7 @@ from barnabas.metadata.image import METADATA_VERSION, ConfigResourceType, Metada
 from barnabas.metadata.records import MetadataError
 from barnabas.metadata.snapshots import Quorum
 
-_NAMED_MAX: Final = 3
+_LISTED_NAMES_MAX: Final = 3
 """The most names listed in an error message. The rest are only counted."""
 
 _ZK_MIGRATION_STATES: Final = {1: "before", 2: "in the middle of"}
@@ -74,7 +74,7 @@ def _check_replicas(image: MetadataImage, node_id: int) -> None:
     others.discard(node_id)
     if shared:
         raise MetadataError(
-            f"{_named(shared, 'partition')} {'has' if len(shared) == 1 else 'have'} replicas on other "
+            f"{_listed(shared, 'partition')} {'has' if len(shared) == 1 else 'have'} replicas on other "
             f"brokers ({_numbers(others)}); this broker runs alone as node {node_id}: move all replicas to "
             "it (kafka-reassign-partitions), or start on the directory of a cluster of one node"
         )
@@ -106,7 +106,7 @@ def check_not_tiered(image: MetadataImage) -> None:
     """Refuse tiered topics, for a broker without tiered storage."""
     if tiered := tiered_topics(image):
         raise MetadataError(
-            f"{_named(tiered, 'topic')} {'keeps' if len(tiered) == 1 else 'keep'} records in tiered storage "
+            f"{_listed(tiered, 'topic')} {'keeps' if len(tiered) == 1 else 'keep'} records in tiered storage "
             "(remote.storage.enable): set remote.log.storage.system.enable and remote.log.storage.url. "
             "What an Apache Kafka plugin has stored cannot be read: turn tiering off there first "
             "(remote.storage.enable=false, remote.log.delete.on.disable=true), or delete them there"
@@ -151,11 +151,11 @@ def check_first_features(levels: dict[str, int]) -> None:
     check_features((name, level) for name, level in levels.items() if level)
 
 
-def _named(names: list[str], what: str) -> str:
+def _listed(names: list[str], what: str) -> str:
     if len(names) == 1:
         return f"{what} {names[0]}"
-    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
-    return f"{what}s {', '.join(names[:_NAMED_MAX])}{more}"
+    more = f" and {len(names) - _LISTED_NAMES_MAX} more" if len(names) > _LISTED_NAMES_MAX else ""
+    return f"{what}s {', '.join(names[:_LISTED_NAMES_MAX])}{more}"
 
 
 def _numbers(ids: Iterable[int]) -> str:

@@ -45,19 +45,19 @@ class LogConfigs:
         brokers: returns the current broker configs.
     """
 
-    __slots__ = ("_brokers", "_known", "_made_for")
+    __slots__ = ("_brokers", "_cached_for", "_known")
 
     def __init__(self, brokers: Callable[[], BrokerConfigs]) -> None:
         self._brokers = brokers
         self._known: dict[frozenset[tuple[str, str]], LogConfig] = {}
-        self._made_for: tuple[dict[str, str], dict[str, str]] = ({}, {})
+        self._cached_for: tuple[dict[str, str], dict[str, str]] = ({}, {})
 
     def of(self, overrides: Mapping[str, str]) -> LogConfig:
         """Return the LogConfig of a topic with these overrides; raises as topic_log_config()."""
         brokers = self._brokers()
-        if self._made_for != (brokers.broker, brokers.cluster):
+        if self._cached_for != (brokers.broker, brokers.cluster):
             # Copy them, because the image modifies its dicts in place.
-            self._made_for = (dict(brokers.broker), dict(brokers.cluster))
+            self._cached_for = (dict(brokers.broker), dict(brokers.cluster))
             self._known.clear()
         key = frozenset(overrides.items())
         known = self._known.get(key)

@@ -1,5 +1,5 @@
 /* One read of all partitions of a fetch under its byte limit, and the response if it need not wait. The references
- * are FetchReader.read in fetch/reader.py and FetchSession.news in fetch/session.py. */
+ * are FetchReader.read in fetch/reader.py and FetchSession.select_changed in fetch/session.py. */
 #include "fast_path.h"
 
 typedef struct {
@@ -32,8 +32,8 @@ static Decline read_all(Fetch *f) {
 
 /* A session's response leaves out the partitions that are as the client knows them (F37). */
 static bool is_unchanged(const Fetched *one) {
-    return one->length == 0 && INT(one->request->object, told_high_watermark) == one->high_watermark &&
-           INT(one->request->object, told_log_start_offset) == one->log_start_offset;
+    return one->length == 0 && INT(one->request->object, sent_high_watermark) == one->high_watermark &&
+           INT(one->request->object, sent_log_start_offset) == one->log_start_offset;
 }
 
 static void count_read(const Fetch *f, bool is_sent) {
@@ -43,8 +43,8 @@ static void count_read(const Fetch *f, bool is_sent) {
         ADD(traffic, fetches, 1);
         if (is_sent && is_consumer && one->length) ADD(traffic, bytes_out, one->length);
         if (is_sent && f->response.session_id && !one->is_skipped) {
-            SET_INT(one->request->object, told_high_watermark, one->high_watermark);
-            SET_INT(one->request->object, told_log_start_offset, one->log_start_offset);
+            SET_INT(one->request->object, sent_high_watermark, one->high_watermark);
+            SET_INT(one->request->object, sent_log_start_offset, one->log_start_offset);
         }
     }
 }

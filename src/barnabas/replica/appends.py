@@ -14,8 +14,8 @@ from barnabas.replica.delayed_produce import DelayedProduce, DelayedSync, Undeci
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.partition import LATEST_PRODUCE_VERSION, Partition
 from barnabas.replica.produce import (
+    ERRORS_WITHOUT_LOG_START,
     INTERNAL_TOPICS,
-    LOG_START_UNTOLD,
     AppendOutcome,
     AppendPartition,
     AppendPartitionResult,
@@ -192,7 +192,7 @@ class Appends:
         error.__traceback__ = None  # a cycle through `request.validated` would keep the frame in memory
         result = AppendPartitionResult(error.code, error_message=error.message)
         partition = self._partitions.by_name.get((request.topic, request.partition))
-        if partition is not None and error.code not in LOG_START_UNTOLD:
+        if partition is not None and error.code not in ERRORS_WITHOUT_LOG_START:
             # From this, a producer with a rejected sequence can see whether retention removed its state.
             result.log_start_offset = partition.log.log_start_offset
             partition.traffic.failed_produces += 1

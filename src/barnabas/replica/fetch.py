@@ -70,7 +70,7 @@ class ClientMetadata:
     listener_name: str = ""
 
 
-UNTOLD_CLIENT = ClientMetadata()
+UNKNOWN_CLIENT = ClientMetadata()
 """A placeholder for version 11 and later when there is no replica selector."""
 
 

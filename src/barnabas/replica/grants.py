@@ -24,7 +24,7 @@ from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decode_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.replica.fast_results import Appended, DecodedFetch, Read
-from barnabas.replica.fetch import UNTOLD_CLIENT, FetchIsolation, FetchParams, FetchPartition
+from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import INTERNAL_TOPICS
@@ -229,7 +229,7 @@ class Grants:
         self.read_committed = FetchIsolation.TXN_COMMITTED
         self.read_uncommitted = FetchIsolation.HIGH_WATERMARK
         self.read_to_end = FetchIsolation.LOG_END
-        self.client_without_rack = UNTOLD_CLIENT
+        self.client_without_rack = UNKNOWN_CLIENT
         self.appended = Appended
         self.decoded_fetch = DecodedFetch
         self.read = Read

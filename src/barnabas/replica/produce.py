@@ -15,7 +15,7 @@ SHARE_STATE_TOPIC = "__share_group_state"
 INTERNAL_TOPICS = frozenset((OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC))
 """Topics that only the broker writes. Clients get INVALID_TOPIC_EXCEPTION."""
 
-LOG_START_UNTOLD = frozenset(
+ERRORS_WITHOUT_LOG_START = frozenset(
     (
         ErrorCode.CORRUPT_MESSAGE,
         ErrorCode.MESSAGE_TOO_LARGE,

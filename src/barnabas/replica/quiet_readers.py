@@ -8,7 +8,7 @@ from typing import Any, Protocol
 class ChangeListener(Protocol):
     """Makes the sessions read the partition again."""
 
-    def tell(self, readers: QuietReaders) -> None: ...
+    def notify(self, readers: QuietReaders) -> None: ...
 
 
 class QuietReaders:
@@ -16,17 +16,17 @@ class QuietReaders:
 
     Attributes:
         by_session: each session's entry for the partition.
-        told: whether the partition has changed, so that the remaining sessions have yet to be marked.
+        has_changed: whether the partition has changed, so that the remaining sessions have yet to be marked.
         before: the list from before the last change, while some of its sessions have yet to be marked.
     """
 
-    __slots__ = ("_changes", "before", "by_session", "told")
+    __slots__ = ("_changes", "before", "by_session", "has_changed")
 
     def __init__(self, changes: ChangeListener, before: QuietReaders | None) -> None:
         self._changes = changes
         self.before = before
         self.by_session: dict[Any, Any] = {}
-        self.told = False
+        self.has_changed = False
 
     def reads_spared(self) -> int:
         """The number of reads that these sessions have skipped."""
@@ -34,5 +34,5 @@ class QuietReaders:
         return spared if self.before is None else spared + self.before.reads_spared()
 
     def changed(self) -> None:
-        self.told = True
-        self._changes.tell(self)
+        self.has_changed = True
+        self._changes.notify(self)

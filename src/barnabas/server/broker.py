@@ -47,12 +47,12 @@ from barnabas.server import component_configs as configs
 from barnabas.server.coordinators import Coordinators
 from barnabas.server.directory_failures import DirectoryFailures
 from barnabas.server.dynamic_configs import DynamicConfigs
-from barnabas.server.helper_threads import HelperThreads
 from barnabas.server.log_cleaning import LogCleaning
 from barnabas.server.log_moves import LogMoves
 from barnabas.server.security import NodeSecurity
 from barnabas.server.slice_errors import SliceErrors
 from barnabas.server.start_directories import StartDirectories
+from barnabas.server.worker_threads import WorkerThreads
 from barnabas.storage.loading import directory_check
 from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.loading.scans import RecoveryProgress
@@ -106,7 +106,7 @@ class Broker:
             limits=configs.connection_limits(settings),
             on_slice_error=lambda failed, cause: self._slice_errors.failed(failed, cause),  # noqa: PLW0108
         )
-        self._threads = HelperThreads(
+        self._threads = WorkerThreads(
             self._reactor.call_soon_threadsafe,
             read_threads=settings.integer("cold.read.threads"),
             flush_threads=settings.integer("log.flush.threads"),
@@ -275,13 +275,13 @@ class Broker:
 
     def _start_parts(self, metadata_dir: str, progress: Callable[[RecoveryProgress], None] | None) -> None:
         settings = self._settings
-        told = self._advertise()
+        advertised = self._advertise()
         directories = StartDirectories(
             settings, disk=self._disk, clock=self._clock, entropy=self._entropy, logs=self._logs
         )
         plan = directories.inspect(metadata_dir)
         self._directory_ids = plan.log_dirs.directory_ids
-        node = self._identity(told)
+        node = self._identity(advertised)
         if self._cluster is None:
             self._controller = controller = self._make_controller(metadata_dir, node)
             if not plan.is_new:
@@ -303,7 +303,7 @@ class Broker:
         directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
         self._logs.start(progress)
         self._host(formatted, deleted_topic_ids)
-        self._serve(formatted, told)
+        self._serve(formatted, advertised)
         if self._cluster is not None:
             self._cluster.serve()
 
@@ -353,7 +353,7 @@ class Broker:
         self._replicas.start()
         self._logs.registry.group_commit.on_released = self._replicas.log_released
         self._logs.registry.retention_high_watermark = self._replicas.partitions.high_watermark
-        self._replicas.partitions.on_opened = self._moves.tell
+        self._replicas.partitions.on_opened = self._moves.report_directories
         self._dynamic.start()
         self._cleaning = LogCleaning(
             current_settings=self._dynamic.current,
@@ -367,9 +367,9 @@ class Broker:
         )
         self._cleaning.start()
         self._controller.subscribe(self._metadata_changed)
-        self._moves.tell_all()
+        self._moves.report_all_directories()
 
-    def _serve(self, formatted: LogDirs, told: dict[str, Endpoint]) -> None:
+    def _serve(self, formatted: LogDirs, advertised: dict[str, Endpoint]) -> None:
         """Build the services for the request handlers, and schedule the periodic tasks."""
         settings, cluster = self._settings, self._cluster
         coordinators = self.coordinators = Coordinators(
@@ -414,7 +414,7 @@ class Broker:
             ),
             settings=configs.handler_settings(self._dynamic.current()),
             advertised_apis={key: route.advertised for key, route in ROUTES.items()},
-            advertised=told,
+            advertised=advertised,
             request_log=self._request_log,
             make_groups=coordinators.make_groups,
             make_shares=coordinators.make_shares,
@@ -436,14 +436,14 @@ class Broker:
             self._start_tiering(formatted.metadata_dir or next(online))
         self._security.protect(self._dispatcher.services, self._listeners.values())
         self._listen_locally()
-        self._schedule_chores()
+        self._schedule_periodic_tasks()
         coordinators.load_soon()
 
-    def _identity(self, told: dict[str, Endpoint]) -> NodeIdentity:
+    def _identity(self, advertised: dict[str, Endpoint]) -> NodeIdentity:
         settings = self._settings
         return NodeIdentity(
             node_id=settings.node_id,
-            endpoints=tuple(told.values()),
+            endpoints=tuple(advertised.values()),
             controller_endpoint=configs.controller_endpoint(settings),
             log_dirs=tuple(self._directory_ids.values()),
             rack=settings.text("broker.rack"),
@@ -503,19 +503,19 @@ class Broker:
         return f"{os.path.abspath(self._settings.log_dirs[0])}/{SOCKET_FILE}"
 
     def _advertise(self) -> dict[str, Endpoint]:
-        told = {}
+        advertised = {}
         for bound in self._bound:
             address = advertised_address(bound, self._settings.advertised_listeners)
             warning = reach_warning(bound, address)
             if warning is not None:
                 _log.warning("%s", warning)
-            told[bound.name] = Endpoint(
+            advertised[bound.name] = Endpoint(
                 name=bound.name,
                 host=address.host,
                 port=address.port,
                 security_protocol=int(bound.security_protocol),
             )
-        return told
+        return advertised
 
     def _metadata_directory(self, path: str) -> LogDirectory:
         for directory in self._logs.directories:
@@ -535,12 +535,12 @@ class Broker:
     def _metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._replicas.apply_delta(delta, image)
         if self._cluster and self._cluster.replication:
-            self._moves.tell(self._cluster.replication.metadata_changed(delta))
+            self._moves.report_directories(self._cluster.replication.metadata_changed(delta))
         self._dynamic.changed(delta, self._reactor.call_soon)
         if self._tiering is not None:
             self._tiering.metadata_changed(delta)
         if delta.partitions_changed:
-            self._moves.tell(delta.partitions_changed)
+            self._moves.report_directories(delta.partitions_changed)
         if self.coordinators is not None:
             self.coordinators.metadata_changed(delta)
             if delta.configs_changed:
@@ -558,10 +558,10 @@ class Broker:
 
     # Periodic tasks ------------------------------------------------------------------------------
 
-    def _schedule_chores(self) -> None:
+    def _schedule_periodic_tasks(self) -> None:
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
         self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
-        self._tend_logs()
+        self._run_log_tasks()
 
     def _every(self, interval_ms: int, chore: Callable[[], None]) -> None:
         def run() -> None:
@@ -570,10 +570,10 @@ class Broker:
 
         self._reactor.call_later(interval_ms, run)
 
-    def _tend_logs(self) -> None:
+    def _run_log_tasks(self) -> None:
         now_ms = self._clock.monotonic_ms()
         self._logs.handle_timer(now_ms)
-        self._reactor.call_later(max(1, self._logs.next_deadline_ms() - now_ms), self._tend_logs)
+        self._reactor.call_later(max(1, self._logs.next_deadline_ms() - now_ms), self._run_log_tasks)
 
     # Run and stop ----------------------------------------------------------------------------------
 

@@ -149,7 +149,7 @@ class ClusterMember:
         before = observer.image.brokers.get(node.node_id)
         self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
         self._last_run = LastRunWriter(logs.directories, self._run_blocking)
-        self._note_run(admission.formatted)
+        self._write_last_run(admission.formatted)
         logs.require_online_directory()
         online = [plan.log_dirs.directory_ids[one.path] for one in logs.directories if one.online]
         node = replace(node, log_dirs=tuple(online))
@@ -164,7 +164,7 @@ class ClusterMember:
 
     def _admit(self, admission: Admission) -> bool:
         """Refuse to join if that could lose data (R22); return whether the directories seem complete."""
-        self._unless_accepted(
+        self._require_accepted(
             admission.lost_metadata(
                 has_position=self.controller.observer.has_expected,
                 deleted_topic_ids=self.controller.deleted_topic_ids,
@@ -174,7 +174,7 @@ class ClusterMember:
         )
         self._run_until(self.controller.membership.previous_session_has_ended)
         lost = admission.lost_replicas()
-        self._unless_accepted(
+        self._require_accepted(
             admission.refusal(lost),
             "Put the data back, or start the other replicas first; if they elect no leader, run "
             "`barnabas cluster recover`. To give up the records everywhere, start with --accept-data-loss",
@@ -183,13 +183,13 @@ class ClusterMember:
             _log.warning("--accept-data-loss turns off safety checks; restart without it when all is in sync")
         return not lost
 
-    def _unless_accepted(self, loss: str | None, remedy: str) -> None:
+    def _require_accepted(self, loss: str | None, remedy: str) -> None:
         if loss is not None:
             if not self._settings.boolean("unsafe.accept.data.loss"):
                 raise MetadataError(f"{loss}. {remedy}")
             _log.warning("accepting data loss: %s", loss)
 
-    def _note_run(self, now_in: Iterable[LogDirectory] | None = None) -> None:
+    def _write_last_run(self, now_in: Iterable[LogDirectory] | None = None) -> None:
         observer = self.controller.observer
         own = observer.image.brokers.get(self._settings.node_id)
         self._last_run.write(
@@ -198,8 +198,8 @@ class ClusterMember:
 
     def use(self, directories: Iterable[LogDirectory]) -> None:
         """Record this run in the directories, which are formatted now, and after each metadata change."""
-        self._note_run(directories)
-        self.controller.subscribe(lambda *_: self._note_run())
+        self._write_last_run(directories)
+        self.controller.subscribe(lambda *_: self._write_last_run())
 
     def keep_alive(
         self, report: Callable[[RecoveryProgress], None] | None, progress: RecoveryProgress

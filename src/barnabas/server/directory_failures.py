@@ -57,24 +57,24 @@ class DirectoryFailures:
     def failed(self, directory: LogDirectory) -> None:
         """Handle a directory that went offline. May be called during a request or a metadata change."""
         if directory.path == self._metadata_dir:
-            self._end(f"the directory of the metadata log, {directory.path}, failed")
+            self._shut_down(f"the directory of the metadata log, {directory.path}, failed")
         elif not any(one.online for one in self._logs.directories):
-            self._end("all log directories have failed")
+            self._shut_down("all log directories have failed")
         else:
-            self._call_soon(self._tell_controller)
+            self._call_soon(self._report_to_controller)
 
     def metadata_directory_failed(self, directory: LogDirectory, error: OSError) -> None:
         """Handle the failure of a metadata.log.dir that is not in log.dirs."""
         _log.error("%s goes offline: %s: %s", directory.path, directory.failed_while, error)
         self.failed(directory)
 
-    def _end(self, why: str) -> None:
+    def _shut_down(self, why: str) -> None:
         if self.fatal is None:
             self.fatal = why
             _log.error("shutting down: %s", why)
             self._stop()
 
-    def _tell_controller(self) -> None:
+    def _report_to_controller(self) -> None:
         if self.fatal is not None:
             return
         ids = self._directory_ids()

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 THREADS_MAX: Final = 64
 """The most concurrent compactions, even if `log.cleaner.threads` is higher."""
 
-FIRST_LOOK_MS: Final = 1_000
+FIRST_CHECK_MS: Final = 1_000
 """The longest delay before the first check, so that a backlog does not wait for `log.cleaner.backoff.ms`."""
 
 IDLE_PROCESS_MS: Final = 60_000
@@ -69,7 +69,7 @@ class LogCleaning:
         self._cleaner: LogCleaner | None = None
         self._threads: WorkerPool | None = None
         self._is_stopped = False
-        self._looks = 0
+        self._check_count = 0
         self._idle: list[ChildProcess] = []
         self._idle_timer: Timer | None = None
 
@@ -82,14 +82,14 @@ class LogCleaning:
         if settings.boolean("log.cleaner.enable"):
             self._reactor.add_stopping_hook(self.stop)
             self._controller.subscribe(self._metadata_changed)
-            self._look_later(min(FIRST_LOOK_MS, settings.integer("log.cleaner.backoff.ms")))
+            self._schedule_check(min(FIRST_CHECK_MS, settings.integer("log.cleaner.backoff.ms")))
 
-    def look_now(self) -> None:
+    def check_now(self) -> None:
         """Look for logs to compact without waiting for `log.cleaner.backoff.ms`."""
         if self._cleaner is not None:
             self._cleaner.start()
         elif self._current_settings().boolean("log.cleaner.enable"):
-            self._look_later(0)
+            self._schedule_check(0)
 
     def stop(self) -> None:
         """Cancel all compactions. Called on the event loop when shutdown begins."""
@@ -102,24 +102,24 @@ class LogCleaning:
         self.stop()
         if self._threads is not None:
             self._threads.close()
-        self._end_idle()
+        self._close_idle()
         if self._cleaner is not None:
             self._cleaner.abandon()
 
-    def _look_later(self, delay_ms: int) -> None:
-        self._looks += 1
-        self._reactor.call_later(max(1, delay_ms), partial(self._look, self._looks))
+    def _schedule_check(self, delay_ms: int) -> None:
+        self._check_count += 1
+        self._reactor.call_later(max(1, delay_ms), partial(self._check, self._check_count))
 
-    def _look(self, number: int) -> None:
+    def _check(self, number: int) -> None:
         """Create the cleaner if a log may need compaction. Only the latest scheduled check runs."""
-        if self._is_stopped or number != self._looks:
+        if self._is_stopped or number != self._check_count:
             return
         logs = self._logs.registry.logs.values()
         if any("compact" in log.config.cleanup_policy and len(log.segments) > 1 for log in logs):
             self._cleaner = self._logs.cleaner = self._make()
             self._cleaner.start()
         else:
-            self._look_later(self._current_settings().integer("log.cleaner.backoff.ms"))
+            self._schedule_check(self._current_settings().integer("log.cleaner.backoff.ms"))
 
     def _make(self) -> LogCleaner:
         from barnabas.storage.log_cleaner.cleaner import LogCleaner  # noqa: PLC0415
@@ -141,7 +141,7 @@ class LogCleaning:
             run_blocking=self._run_blocking,
             call_later=self._reactor.call_later,
             call_soon=self._reactor.call_soon,
-            expire=self._logs.retention.look_at_soon,
+            expire=self._logs.retention.check_soon,
         )
 
     def _make_cleaning(self, task: CleaningTask) -> Cleaning:
@@ -158,11 +158,11 @@ class LogCleaning:
         return InProcessCleaning(task, self._disk, self._clock, lambda _: None)
 
     def _on_idle_timer(self) -> None:
-        self._end_idle()
+        self._close_idle()
         if self._cleaner is not None and self._cleaner.running:
             self._idle_timer = self._reactor.call_later(IDLE_PROCESS_MS, self._on_idle_timer)
 
-    def _end_idle(self) -> None:
+    def _close_idle(self) -> None:
         while self._idle:
             self._idle.pop().close()
 
@@ -176,7 +176,7 @@ class LogCleaning:
             if concerns_broker:
                 self._cleaner.reconfigure(_config(self._current_settings()))
         elif concerns_broker:
-            self._look_later(self._current_settings().integer("log.cleaner.backoff.ms"))
+            self._schedule_check(self._current_settings().integer("log.cleaner.backoff.ms"))
 
 
 def _config(settings: Settings) -> CleanerConfig:

@@ -121,15 +121,15 @@ class LogMoves:
         """Resume the moves that the last run left unfinished. Call it after logs and metadata are loaded."""
         self._logs.registry.settle_future_logs(self._assigned)
 
-    def tell_all(self) -> None:
+    def report_all_directories(self) -> None:
         """Report every partition's directory, since a log may have been moved while the broker was down."""
-        self.tell(
+        self.report_directories(
             (topic.topic_id, number)
             for topic in self._controller.image.topics.values()
             for number in topic.partitions
         )
 
-    def tell(self, partitions: Iterable[tuple[bytes, int]]) -> None:
+    def report_directories(self, partitions: Iterable[tuple[bytes, int]]) -> None:
         """Report these partitions' log directories to the controller, if it needs them (KIP-858).
 
         Args:
@@ -138,9 +138,9 @@ class LogMoves:
         if len(self._directory_ids) > 1 or self._is_clustered:  # a replaced disk has a new id
             which = list(partitions)
             # Deferred: other subscribers may not have seen this change yet, and a log may be about to move.
-            self._reactor.call_soon(lambda: self._tell(which))
+            self._reactor.call_soon(lambda: self._send_assignments(which))
 
-    def _tell(self, partitions: list[tuple[bytes, int]]) -> None:
+    def _send_assignments(self, partitions: list[tuple[bytes, int]]) -> None:
         placed = {}
         for topic_id, number in partitions:
             topic = self._controller.image.topics_by_id.get(topic_id)
@@ -178,11 +178,11 @@ class LogMoves:
         if partition is None or self._node_id not in partition.replicas:
             return None
         if self._is_clustered:
-            return self._found(key)
+            return self._current_directory(key)
         directory_id = partition.directories[partition.replicas.index(self._node_id)]
         return next((path for path, known in self._directory_ids.items() if known == directory_id), "")
 
-    def _found(self, key: TopicPartition) -> str:
+    def _current_directory(self, key: TopicPartition) -> str:
         """Return the directory of the log, or else of its future replica.
 
         The disks decide, because a remote controller learns of a move late.

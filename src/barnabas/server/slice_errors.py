@@ -29,25 +29,25 @@ class SliceErrors:
         directories: returns the log directories.
     """
 
-    __slots__ = ("_directories", "_run_blocking", "_under_way")
+    __slots__ = ("_directories", "_in_flight", "_run_blocking")
 
     def __init__(self, run_blocking: RunBlocking, directories: Callable[[], Iterable[LogDirectory]]) -> None:
         self._run_blocking = run_blocking
         self._directories = directories
-        self._under_way: set[tuple[str, int, int]] = set()
+        self._in_flight: set[tuple[str, int, int]] = set()
 
     def failed(self, failed: FileSlice, cause: OSError) -> None:
         """Start rereading the slice. The caller may release it as soon as this returns."""
         directory = self._directory_of(failed.path)
         key = (failed.path, failed.position, failed.length)
-        if directory is None or not directory.online or key in self._under_way:
+        if directory is None or not directory.online or key in self._in_flight:
             return
         leased, position, length = failed.leased, failed.position, failed.length
         leased.acquire()
-        self._under_way.add(key)
+        self._in_flight.add(key)
 
         def done(error: OSError | None) -> None:
-            self._under_way.discard(key)
+            self._in_flight.discard(key)
             leased.release()
             if error is None:
                 _log.warning("%s is readable, although sending from it failed: %s", key[0], cause)

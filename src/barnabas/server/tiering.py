@@ -208,7 +208,7 @@ class Tiering:
                     and partition.topic_id == topic.topic_id
                     and partition.state is PartitionState.ONLINE
                 ):
-                    self._tend(partition, now_ms)
+                    self._ensure_task(partition, now_ms)
         for partition in [p for p in self._tasks if p.state is not PartitionState.ONLINE]:
             if not self._tasks[partition][1].is_running:
                 del self._tasks[partition]
@@ -223,7 +223,7 @@ class Tiering:
         ):
             self._context.tasks.run(self._update_topics(added, deleted))
 
-    def _tend(self, partition: Partition, now_ms: int) -> None:
+    def _ensure_task(self, partition: Partition, now_ms: int) -> None:
         if partition not in self._tasks:
             prefix = f"{topic_prefix(self._services.cluster_id, partition.topic_id)}{partition.partition}/"
             task = PartitionTask(

@@ -391,10 +391,10 @@ class MemoryDisk:
             keep_all: the kernel survives, so every write is kept. Open files and locks are still lost.
         """
         self.generation += 1
-        _settle(self._root, random, keep_all, set())
+        _crash_directory(self._root, random, keep_all, set())
 
 
-def _settle(directory: _Directory, random: SeededRandom, keep_all: bool, seen: set[int]) -> None:
+def _crash_directory(directory: _Directory, random: SeededRandom, keep_all: bool, seen: set[int]) -> None:
     kept = len(directory.pending) if keep_all else random.randrange(len(directory.pending) + 1)
     for number, (names, syncs_before) in enumerate(directory.pending):
         if number < kept or (_syncs(names) > syncs_before and random.randrange(2)):
@@ -407,12 +407,12 @@ def _settle(directory: _Directory, random: SeededRandom, keep_all: bool, seen: s
             continue
         seen.add(id(node))
         if isinstance(node, _Directory):
-            _settle(node, random, keep_all, seen)
+            _crash_directory(node, random, keep_all, seen)
         else:
-            _settle_file(node, random, keep_all)
+            _crash_file(node, random, keep_all)
 
 
-def _settle_file(inode: _Inode, random: SeededRandom, keep_all: bool) -> None:
+def _crash_file(inode: _Inode, random: SeededRandom, keep_all: bool) -> None:
     inode.locked = False
     if not keep_all and inode.pending:
         content = inode.durable
@@ -425,13 +425,13 @@ def _settle_file(inode: _Inode, random: SeededRandom, keep_all: bool) -> None:
             if data is None:
                 _resize(content, position)
             else:
-                _settle_write(content, position, data, fate, random)
+                _crash_write(content, position, data, fate, random)
         inode.content = bytearray(content)
     inode.durable = bytearray(inode.content)
     inode.pending.clear()
 
 
-def _settle_write(content: bytearray, position: int, data: bytes, fate: int, random: SeededRandom) -> None:
+def _crash_write(content: bytearray, position: int, data: bytes, fate: int, random: SeededRandom) -> None:
     """Apply the part of an unsynced write that survives the crash.
 
     Args:

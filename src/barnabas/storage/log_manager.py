@@ -281,7 +281,7 @@ class LogManager:
 
     def next_deadline_ms(self) -> int:
         """Return the monotonic time at which to call `handle_timer`."""
-        if self.retention.wants_turn:
+        if self.retention.has_step:
             return 0
         deletion_ms = self.registry.deletions.next_deadline_ms()
         deadline_ms = min(self._due_ms.values())
@@ -305,9 +305,9 @@ class LogManager:
             if now_ms >= self._due_ms[task]:
                 self._due_ms[task] = now_ms + interval_ms
                 run[task]()
-        if self.retention.wants_turn:
+        if self.retention.has_step:
             self.retention.trusts_future = self.registry.config.trusts_future_timestamps
-            self.retention.take_turn()
+            self.retention.run_step()
 
     def _checkpoint_recovery_points(self, now_ms: int) -> None:
         checkpoints = self.registry.checkpoints

@@ -162,7 +162,7 @@ def _with_end_offsets(retained: Log) -> Iterator[tuple[LogSegment, int]]:
 
 
 class Retention:
-    """The periodic retention check. Call `begin`, then `take_turn` while `wants_turn`.
+    """The periodic retention check. Call `begin`, then `run_step` while `has_step`.
 
     Args:
         logs: a live view of the open logs.
@@ -191,7 +191,7 @@ class Retention:
         self.dropped_segments = 0
 
     @property
-    def wants_turn(self) -> bool:
+    def has_step(self) -> bool:
         """Whether a step is ready. While ages are being read, the check continues by itself."""
         return bool(self._left) and not self._reading
 
@@ -201,15 +201,15 @@ class Retention:
             self._left = OrderedDict.fromkeys(self._logs)
             self._dropping.clear()
 
-    def look_at_soon(self, key: TopicPartition) -> None:
+    def check_soon(self, key: TopicPartition) -> None:
         """Queue one log without waiting for the next check."""
         self._left[key] = None
 
-    def _look_at_next(self, key: TopicPartition) -> None:
+    def _queue_first(self, key: TopicPartition) -> None:
         self._left[key] = None
         self._left.move_to_end(key, last=False)
 
-    def take_turn(self) -> None:
+    def run_step(self) -> None:
         """Run one step of the check. An I/O error takes its directory offline."""
         rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
         dropped = 0
@@ -241,7 +241,7 @@ class Retention:
             return 0
         if dropped:
             self._dropping.add(key)
-            self._look_at_next(key)  # until nothing more expires
+            self._queue_first(key)  # until nothing more expires
         return dropped
 
     def _read_ages(self, unknown: list[tuple[TopicPartition, Log, list[LogSegment]]]) -> None:
@@ -267,9 +267,9 @@ class Retention:
                 if self._logs.get(key) is known and known.directory.online:
                     self._store_ages(key, known, segments, ages, failed)
             # Delete what is now known to be expired, then start the next read.
-            self.take_turn()
-            if self.wants_turn:
-                self.take_turn()
+            self.run_step()
+            if self.has_step:
+                self.run_step()
 
         self._reading = True
         self._run_blocking(work, done)
@@ -288,4 +288,4 @@ class Retention:
             elif segment in known.segments:  # otherwise it was deleted meanwhile
                 log.error("%s", known.directory.failed(failed[segment], f"reading the age of {segment!r}"))
                 return
-        self._look_at_next(key)
+        self._queue_first(key)

@@ -41,7 +41,7 @@ _unpack_head = Struct(">qiibIhi").unpack_from
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SliceQuestion:
+class SliceToCheck:
     """A slice to verify, with its context.
 
     Attributes:
@@ -99,7 +99,7 @@ class _Order:
         return position if self.contiguous or self.start == _NO_POSITION else self.start
 
 
-def check_slice(file: DiskFile, question: SliceQuestion) -> CheckedSlice:
+def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
     """Return how much of a slice may be served. Runs on any thread that holds a lease. Raises OSError."""
     order, misled = _batches_before(file, question)
     walk = _Walk(question, order)
@@ -127,7 +127,7 @@ def check_slice(file: DiskFile, question: SliceQuestion) -> CheckedSlice:
     return CheckedSlice(good_end=good_end, damage=order.damage, misled=misled, guard=guard)
 
 
-def _batches_before(file: DiskFile, question: SliceQuestion) -> tuple[_Order, bool]:
+def _batches_before(file: DiskFile, question: SliceToCheck) -> tuple[_Order, bool]:
     """Walk the headers up to the slice. Return the expected order, and whether the slice starts too late."""
     order = _Order(question.base_offset, question.position == 0, question.offset_limit)
     walked_to = question.walk_from
@@ -189,7 +189,7 @@ class _Walk:
 
     __slots__ = ("_carried", "_crc", "_left", "_order", "_request", "_size", "_stored", "position")
 
-    def __init__(self, question: SliceQuestion, order: _Order) -> None:
+    def __init__(self, question: SliceToCheck, order: _Order) -> None:
         self._request = question
         self._order = order
         self.position = question.position
@@ -295,7 +295,7 @@ class _Walk:
         self.position += self._size
 
 
-def _check_successor(file: DiskFile, question: SliceQuestion, order: _Order, good_end: int) -> int:
+def _check_successor(file: DiskFile, question: SliceToCheck, order: _Order, good_end: int) -> int:
     """Compare the slice's last whole batch with its successor, and return where the valid ones end."""
     if order.start == _NO_POSITION or order.contiguous:
         return good_end

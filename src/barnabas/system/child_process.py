@@ -179,7 +179,7 @@ def write_line(line: bytes) -> None:
         rest = rest[os.write(1, rest) :]
 
 
-def be_humble(niceness: int) -> None:
+def lower_priority(niceness: int) -> None:
     """In the child: lower the CPU priority."""
     with suppress(OSError):  # sandboxes refuse it
         os.nice(niceness)

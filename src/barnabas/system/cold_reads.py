@@ -154,7 +154,7 @@ class ColdReads:
         self._ahead_max = max(1, threads // 2)
         self._ahead_bytes_max = ahead_bytes_max
         self._streams: dict[LeasedFile, list[_Stream]] = {}  # least recently added first
-        self._held: set[_Ticket] = set()  # reads in progress, which hold leases
+        self._held: set[_PendingRead] = set()  # reads in progress, which hold leases
         self._is_closed = False
         self.hits = 0
         self.misses = 0
@@ -256,16 +256,16 @@ class ColdReads:
         self, leased: LeasedFile, position: int, length: int, ready: Ready, work: Work | None = None
     ) -> None:
         self._waiting += 1
-        ticket = _Ticket(leased, position, length, work)
+        ticket = _PendingRead(leased, position, length, work)
         begun_us = self._clock.monotonic_us()
         self._start(ticket, partial(self._is_read, ticket, ready, begun_us))
 
-    def _start(self, ticket: _Ticket, done: Done) -> None:
+    def _start(self, ticket: _PendingRead, done: Done) -> None:
         ticket.leased.acquire()
         self._held.add(ticket)
         self._run(ticket.bring_in, done)
 
-    def _is_back(self, ticket: _Ticket, error: OSError | None) -> bool:
+    def _release_finished(self, ticket: _PendingRead, error: OSError | None) -> bool:
         """Release a finished read's lease; return False if `close` already has."""
         if ticket not in self._held:
             return False
@@ -275,8 +275,8 @@ class ColdReads:
             self._failures += 1
         return True
 
-    def _is_read(self, ticket: _Ticket, ready: Ready, begun_us: int, error: OSError | None) -> None:
-        if not self._is_back(ticket, error):
+    def _is_read(self, ticket: _PendingRead, ready: Ready, begun_us: int, error: OSError | None) -> None:
+        if not self._release_finished(ticket, error):
             return
         waited_us = self._clock.monotonic_us() - begun_us
         self._waiting -= 1
@@ -286,10 +286,10 @@ class ColdReads:
         self._read_bytes += ticket.got
         ready(error)
 
-    def _is_read_ahead(self, ticket: _Ticket, stream: _Stream, error: OSError | None) -> None:
+    def _is_read_ahead(self, ticket: _PendingRead, stream: _Stream, error: OSError | None) -> None:
         self._ahead_now -= 1
         stream.is_ahead = False
-        if not self._is_back(ticket, error):
+        if not self._release_finished(ticket, error):
             return
         self._ahead_bytes += ticket.got
         if error is not None or ticket.got < ticket.length:
@@ -311,7 +311,7 @@ class ColdReads:
         ):
             return
         stream.step = min(max(2 * stream.step, AHEAD_BYTES_MIN), self._ahead_bytes_max)
-        ticket = _Ticket(leased, stream.ahead_end, stream.step)
+        ticket = _PendingRead(leased, stream.ahead_end, stream.step)
         stream.ahead_end += stream.step
         stream.is_ahead = True
         self._ahead_now += 1
@@ -343,7 +343,7 @@ class ColdReads:
                 del self._streams[leased]
 
 
-class _Ticket:
+class _PendingRead:
     """One read for a worker thread, and the number of bytes that it loaded."""
 
     __slots__ = ("_work", "got", "leased", "length", "position")

@@ -38,19 +38,19 @@ _BRING_IN_BYTES: Final = 1024 * 1024
 class PageCache:
     """The kernel's page cache, by descriptor. `holds` is for one thread, `bring_in` for any."""
 
-    __slots__ = ("_answer", "_answer_at", "_call", "_question", "_question_at")
+    __slots__ = ("_call", "_range", "_range_address", "_result", "_result_address")
 
     def __init__(self) -> None:
-        self._question: Any = None  # None until first used
-        self._answer: Any = None
-        self._question_at = 0
-        self._answer_at = 0
+        self._range: Any = None  # None until first used
+        self._result: Any = None
+        self._range_address = 0
+        self._result_address = 0
         self._call: Callable[..., int] | None = None
 
     @property
     def has_cachestat(self) -> bool:
         """Whether cachestat is available, as far as is known yet."""
-        if self._question is None:
+        if self._range is None:
             self._load()
         return self._call is not None
 
@@ -62,33 +62,33 @@ class PageCache:
         Raises:
             OSError: the descriptor is invalid.
         """
-        if self._question is None:
+        if self._range is None:
             self._load()
         call = self._call
         if call is None:
             return _holds_stretches(fd, position, length)
         start = position & ~_PAGE_MASK
         span = ((position + length + _PAGE_MASK) & ~_PAGE_MASK) - start
-        question = self._question
+        question = self._range
         question[0] = start
         question[1] = span
-        if call(_CACHESTAT_CALL, fd, self._question_at, self._answer_at, 0):
+        if call(_CACHESTAT_CALL, fd, self._range_address, self._result_address, 0):
             self._call = None
             return _holds_stretches(fd, position, length)
-        return bool(self._answer[0] * PAGE_BYTES >= span) and _can_read(fd, position + length - 1)
+        return bool(self._result[0] * PAGE_BYTES >= span) and _can_read(fd, position + length - 1)
 
     def _load(self) -> None:
         if features.LINUX_LIBC is None:
-            self._question = ()
+            self._range = ()
             return
         import ctypes  # noqa: PLC0415 - optional, and already loaded
 
-        self._question = (ctypes.c_uint64 * 2)()  # offset, length
-        self._answer = (
+        self._range = (ctypes.c_uint64 * 2)()  # offset, length
+        self._result = (
             ctypes.c_uint64 * 5
         )()  # pages cached, dirty, under writeback, evicted, recently evicted
-        self._question_at = ctypes.addressof(self._question)
-        self._answer_at = ctypes.addressof(self._answer)
+        self._range_address = ctypes.addressof(self._range)
+        self._result_address = ctypes.addressof(self._result)
         call = features.LINUX_LIBC.syscall
         call.restype = ctypes.c_long
         call.argtypes = (ctypes.c_long, ctypes.c_uint, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_uint)

@@ -8,7 +8,7 @@ import os
 
 from barnabas.system import features
 
-_TELLS_ERRORS_SINCE = (5, 8)
+_REPORTS_ERRORS_SINCE = (5, 8)
 """Before this Linux version, syncfs returned 0 even after a writeback error."""
 
 
@@ -25,7 +25,7 @@ def sync_volume(fd: int) -> bool:
         OSError: writes to the volume may be lost.
     """
     syncfs = getattr(features.LINUX_LIBC, "syncfs", None)
-    if syncfs is None or kernel_version(os.uname().release) < _TELLS_ERRORS_SINCE:
+    if syncfs is None or kernel_version(os.uname().release) < _REPORTS_ERRORS_SINCE:
         return False
     import ctypes  # noqa: PLC0415 - optional, and already loaded
 

@@ -70,7 +70,7 @@ class FaultBroker(Broker):
         super().__init__(settings, clock=clock, dispatcher_type=FaultDispatcher)
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
-        self._dispatcher.compact = lambda: self._cleaning.look_now()  # noqa: PLW0108 - made at startup
+        self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - made at startup
         self._dispatcher.restart = self._restart if may_restart else None
 
     @property

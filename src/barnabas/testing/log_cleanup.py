@@ -24,8 +24,8 @@ def pending_cleanup(services: Services) -> Iterator[str]:
         elif log.config.delete and any(
             find(log, high_watermark, rules) for find in (expired_by_time, expired_by_size)
         ):
-            logs.retention.look_at_soon(key)
-            logs.retention.take_turn()
+            logs.retention.check_soon(key)
+            logs.retention.run_step()
             yield f"{log.name} has expired segments"
         elif log.config.compact:
             _roll_if_old(log, now_ms)

@@ -12,7 +12,7 @@ import threading
 from functools import partial
 from typing import Any
 
-from barnabas.system.child_process import be_humble
+from barnabas.system.child_process import lower_priority
 from barnabas.web.metrics_process import CONSOLE_FD, LISTEN_FD, REGISTRY_FD, REGISTRY_TARGET_FD, TARGET_FD
 
 _NICENESS = 5
@@ -22,8 +22,8 @@ _NICENESS = 5
 def main() -> None:
     """Serve until the broker exits."""
     broker_socket, broker_pid = sys.argv[1], int(sys.argv[2])
-    threading.Thread(target=_end_with_the_broker, daemon=True).start()
-    be_humble(_NICENESS)
+    threading.Thread(target=_exit_with_broker, daemon=True).start()
+    lower_priority(_NICENESS)
 
     import uvicorn  # slow, so imported after the exit watcher has started
 
@@ -86,7 +86,7 @@ def _read_json(fd: int) -> Any:
     return json.loads(os.pread(fd, os.fstat(fd).st_size, 0))
 
 
-def _end_with_the_broker() -> None:
+def _exit_with_broker() -> None:
     os.read(0, 1)
     os._exit(0)
 

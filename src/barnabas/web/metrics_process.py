@@ -23,13 +23,13 @@ from typing import IO
 from barnabas.system.child_process import spawn_module
 from barnabas.system.extras import install_hint
 
-TEND_INTERVAL_MS = 1_000
+CHECK_INTERVAL_MS = 1_000
 """How often it is looked whether the child is still there."""
 
 RESTART_DELAYS_MS = (1_000, 2_000, 5_000, 15_000, 60_000)
 """From a death to the next start; the last one for all further deaths."""
 
-SETTLED_MS = 60_000
+STABLE_AFTER_MS = 60_000
 """A child that lived so long starts the delays anew."""
 
 STOP_WAIT_S = 0.3
@@ -89,21 +89,21 @@ class MetricsProcess:
         self.registry: tuple[str, int] | None = None
         self.pid = 0
         self._alive_fd = -1
-        self._deaths = 0
+        self._exits = 0
         self._started_s = 0.0
         self._is_stopped = False
 
     def add_console(self, address: tuple[str, int], target: Mapping[str, object]) -> None:
         """Serve the console too. Call before `start`; raises MetricsError."""
         self.console = self._listen("console.listener", address, CONSOLE_FD, _CONSOLE_MODULES)
-        self._hand_down(TARGET_FD, target)
+        self._pass_target(TARGET_FD, target)
 
     def add_registry(self, address: tuple[str, int], target: Mapping[str, object]) -> None:
         """Serve the schema registry too. Call before `start`; raises MetricsError."""
         self.registry = self._listen("schema.registry.listener", address, REGISTRY_FD, _REGISTRY_MODULES)
-        self._hand_down(REGISTRY_TARGET_FD, target)
+        self._pass_target(REGISTRY_TARGET_FD, target)
 
-    def _hand_down(self, fd: int, target: Mapping[str, object]) -> None:
+    def _pass_target(self, fd: int, target: Mapping[str, object]) -> None:
         """Through a file, because a trust store can exceed the size limit of an argument."""
         file = tempfile.TemporaryFile(buffering=0, dir=os.path.dirname(self._broker_socket))  # noqa: SIM115
         self._inherited[fd] = file
@@ -119,7 +119,7 @@ class MetricsProcess:
     def start(self) -> None:
         """Start the child and mind it from now on."""
         self._spawn()
-        self._call_later(TEND_INTERVAL_MS, self._tend)
+        self._call_later(CHECK_INTERVAL_MS, self._supervise)
 
     def stop(self) -> None:
         """End the child and give the port back; stopping twice is harmless. Takes STOP_WAIT_S at most."""
@@ -128,38 +128,38 @@ class MetricsProcess:
         self._is_stopped = True
         for inherited in self._inherited.values():
             inherited.close()
-        self._hang_up()
+        self._close_pipe()
         if self.pid:
             deadline_s = time.monotonic() + STOP_WAIT_S
             while time.monotonic() < deadline_s:
-                if self._is_gone():
+                if self._has_exited():
                     return
                 time.sleep(0.005)
             os.kill(self.pid, signal.SIGKILL)
             os.waitpid(self.pid, 0)
             self.pid = 0
 
-    def _tend(self) -> None:
+    def _supervise(self) -> None:
         """Look after the child; a dead one is followed by another after a while."""
         if self._is_stopped:
             return
-        if not self._is_gone():
-            self._call_later(TEND_INTERVAL_MS, self._tend)
+        if not self._has_exited():
+            self._call_later(CHECK_INTERVAL_MS, self._supervise)
             return
-        self._hang_up()
-        if (time.monotonic() - self._started_s) * 1000 >= SETTLED_MS:
-            self._deaths = 0
-        delay_ms = RESTART_DELAYS_MS[min(self._deaths, len(RESTART_DELAYS_MS) - 1)]
-        if self._deaths == 0:
+        self._close_pipe()
+        if (time.monotonic() - self._started_s) * 1000 >= STABLE_AFTER_MS:
+            self._exits = 0
+        delay_ms = RESTART_DELAYS_MS[min(self._exits, len(RESTART_DELAYS_MS) - 1)]
+        if self._exits == 0:
             _log.warning("the process that serves metrics has ended; it is started again")
-        self._deaths += 1
-        self._call_later(delay_ms, self._start_again)
+        self._exits += 1
+        self._call_later(delay_ms, self._restart)
 
-    def _start_again(self) -> None:
+    def _restart(self) -> None:
         if not self._is_stopped:
             self.start()
 
-    def _is_gone(self) -> bool:
+    def _has_exited(self) -> bool:
         if self.pid:
             try:
                 ended, _ = os.waitpid(self.pid, os.WNOHANG)
@@ -169,7 +169,7 @@ class MetricsProcess:
                 self.pid = 0
         return self.pid == 0
 
-    def _hang_up(self) -> None:
+    def _close_pipe(self) -> None:
         if self._alive_fd >= 0:
             os.close(self._alive_fd)
             self._alive_fd = -1

@@ -94,13 +94,15 @@ def times_of(requests: list[dict[str, Any]]) -> Times:
     found: Times = {}
     for entry in requests:
         for phase in PHASES:
-            told = entry[phase]
-            buckets = dict(map(tuple, told["buckets"]))
+            histogram = entry[phase]
+            buckets = dict(map(tuple, histogram["buckets"]))
             zeros = entry["requests"] - sum(buckets.values())
             times = found.setdefault((entry["api_key"], phase), PhaseTimes())
-            times.add(buckets, zeros, told["sum_us"])
+            times.add(buckets, zeros, histogram["sum_us"])
             if entry.get("from_followers"):
-                found.setdefault((FETCH_FOLLOWER, phase), PhaseTimes()).add(buckets, zeros, told["sum_us"])
+                found.setdefault((FETCH_FOLLOWER, phase), PhaseTimes()).add(
+                    buckets, zeros, histogram["sum_us"]
+                )
     return found
 
 

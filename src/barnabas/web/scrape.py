@@ -18,7 +18,7 @@ from barnabas.net.local_client import ask
 from barnabas.web.metrics.broker import families
 from barnabas.web.recent import RecentTimes, flushes_as_requests
 
-ANSWER_TIMEOUT_S = 5.0
+RESPONSE_TIMEOUT_S = 5.0
 """A broker that has not responded by then is reported as down."""
 
 
@@ -42,14 +42,14 @@ class Scraper:
         """
         encoder, content_type = choose_encoder(accept)
         with self._lock:
-            statistics = ask(self._broker_socket, "statistics", timeout_s=ANSWER_TIMEOUT_S)
+            statistics = ask(self._broker_socket, "statistics", timeout_s=RESPONSE_TIMEOUT_S)
             times, recent = self._recent.update(statistics["now_us"], statistics["requests"])
             flushes = self._recent_flushes.update(
                 statistics["now_us"], flushes_as_requests(statistics["flushes"]["times"])
             )
             registry = CollectorRegistry(auto_describe=False)
-            registry.register(_Given(self._process.collect()))
-            registry.register(_Given(families(statistics, times, recent, flushes)))
+            registry.register(_FixedCollector(self._process.collect()))
+            registry.register(_FixedCollector(families(statistics, times, recent, flushes)))
             return content_type, encoder(registry)
 
     def health(self) -> dict[str, Any]:
@@ -58,11 +58,11 @@ class Scraper:
         Raises:
             NoBrokerError, CommandError: the broker did not respond.
         """
-        health: dict[str, Any] = ask(self._broker_socket, "health", timeout_s=ANSWER_TIMEOUT_S)
+        health: dict[str, Any] = ask(self._broker_socket, "health", timeout_s=RESPONSE_TIMEOUT_S)
         return health
 
 
-class _Given(Collector):
+class _FixedCollector(Collector):
     """A collector that yields precomputed metrics."""
 
     def __init__(self, metrics: Iterable[Metric]) -> None:

@@ -3,13 +3,13 @@
 import pytest
 from click import BadParameter
 
-from barnabas.cli.group_offsets import Duration, Held, TopicPartitions, new_offset
+from barnabas.cli.group_offsets import Duration, PartitionOffsets, TopicPartitions, new_offset
 from barnabas.cli.root import CommandFailed
 from barnabas.client.groups import decode_assignment
 from barnabas.protocol import messages
 
-HELD = Held(start=10, end=20, committed=15)
-NEVER = Held(start=10, end=20, committed=None)
+HELD = PartitionOffsets(start=10, end=20, committed=15)
+NEVER = PartitionOffsets(start=10, end=20, committed=None)
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,7 @@ NEVER = Held(start=10, end=20, committed=None)
     ],
 )
 def test_a_reset_offset_is_clamped_to_the_partitions_range(
-    strategy: str, value: int, held: Held, since: int, new: int
+    strategy: str, value: int, held: PartitionOffsets, since: int, new: int
 ) -> None:
     assert new_offset(strategy, value, held, since) == new
 

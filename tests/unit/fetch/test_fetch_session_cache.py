@@ -65,7 +65,7 @@ def partitions(count):
     made = {}
     for number in range(count):
         made["t", number] = CachedPartition("t", bytes(16), number, 0, 100)
-        made["t", number].told(-1, -1)
+        made["t", number].mark_sent(-1, -1)
     return made
 
 

@@ -53,7 +53,7 @@ def test_f37_only_changed_partitions_are_read(broker: Broker, reader: Reader) ->
 
 
 def test_f37_a_partition_moved_to_the_end_is_read_last(broker: Broker, reader: Reader) -> None:
-    reader.session.move_behind(reader.asked[1])
+    reader.session.move_to_end(reader.asked[1])
     for number in (0, 1, 2):
         broker.append(number)
     assert reader.reads() == [0, 2, 1]

@@ -82,7 +82,7 @@ def test_the_session_of_a_failed_response_is_closed(broker, peer, monkeypatch):
     session_id = peer.send(fetch(BATCHES, min_bytes=0, session_epoch=0), 17).session_id
     assert peer.send(fetch(BATCHES, session_id=session_id, session_epoch=1), 17) is None
     with monkeypatch.context() as patch:
-        patch.setattr(FetchSession, "news", broken)
+        patch.setattr(FetchSession, "select_changed", broken)
         end_waits(broker)
     assert peer.decode("Fetch", 17).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
     continued = peer.send(fetch(BATCHES, session_id=session_id, session_epoch=2), 17)

@@ -299,8 +299,8 @@ def expire(manager: LogManager) -> int:
     """Look for expired segments and return how many were dropped."""
     before = manager.retention.dropped_segments
     manager.retention.begin()
-    while manager.retention.wants_turn:
-        manager.retention.take_turn()
+    while manager.retention.has_step:
+        manager.retention.run_step()
     return manager.retention.dropped_segments - before
 
 

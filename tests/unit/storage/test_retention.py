@@ -75,8 +75,8 @@ class Machine:
     def search(self) -> None:
         """Run a retention check of all logs."""
         self.manager.retention.begin()
-        while self.manager.retention.wants_turn or self.given:
-            self.manager.retention.take_turn()
+        while self.manager.retention.has_step or self.given:
+            self.manager.retention.run_step()
             self.help()
 
 
@@ -100,10 +100,10 @@ def test_time_indexes_of_sealed_segments_are_read_off_the_event_loop() -> None:
     read: list[str] = []
     machine.disk.on_operation = lambda what, path: read.append(path) if what == "read" else None
     manager.retention.begin()
-    manager.retention.take_turn()
+    manager.retention.run_step()
     assert not [path for path in read if "timeindex" in path]
     assert log.log_start_offset == 0
-    assert not manager.retention.wants_turn, "it goes on by itself"
+    assert not manager.retention.has_step, "it goes on by itself"
     machine.search()
     assert (log.log_start_offset, log.size) == (9, 0)
     whole = [path for path in read if path.endswith(".timeindex")]
@@ -132,9 +132,9 @@ def test_each_iteration_handles_a_bounded_number_of_logs_and_segments(
     manager = machine.manager
     manager.retention.begin()
     turns = []
-    while manager.retention.wants_turn:
+    while manager.retention.has_step:
         before = manager.retention.dropped_segments
-        manager.retention.take_turn()
+        manager.retention.run_step()
         turns.append(manager.retention.dropped_segments - before)
     assert max(turns) <= 3 + 4, "a log is begun when there is room for one"
     assert sum(turns) == 4 * 11
@@ -255,10 +255,10 @@ def test_a_failed_read_takes_the_directory_offline() -> None:
 
     machine.disk.on_operation = refuse
     manager.retention.begin()
-    manager.retention.take_turn()
+    manager.retention.run_step()
     machine.help()
     assert not manager.directories[0].online
-    assert not manager.retention.wants_turn
+    assert not manager.retention.has_step
 
 
 @pytest.mark.parametrize("meanwhile", ["dropped", "deleted"])
@@ -268,7 +268,7 @@ def test_deleting_a_segment_while_its_age_is_read_is_not_a_disk_failure(meanwhil
     manager = machine.restart()
     log = machine.log()
     manager.retention.begin()
-    manager.retention.take_turn()
+    manager.retention.run_step()
     if meanwhile == "dropped":
         log.delete_records(4, 6)
     else:

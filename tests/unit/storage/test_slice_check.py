@@ -8,7 +8,7 @@ import pytest
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk, MemoryFile
 from barnabas.storage.leader_epochs import EpochEntry
-from barnabas.storage.slice_check import CheckedSlice, SliceQuestion, check_slice, ends_soundly
+from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice, ends_soundly
 from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice, LeasedFile
 from tests.support.storage_setup import batch
 
@@ -40,7 +40,7 @@ def check(file: MemoryFile, start: int, end: int, **more: object) -> CheckedSlic
         "base_offset": 0, "fetch_offset": 0 if not start else 10**9, "offset_limit": sum(COUNTS),
         "may_skip": False,
     }  # fmt: skip
-    return check_slice(file, SliceQuestion(**(given | more)))  # type: ignore[arg-type]
+    return check_slice(file, SliceToCheck(**(given | more)))  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("value_bytes", [10, 70_000])

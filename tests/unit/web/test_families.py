@@ -9,7 +9,7 @@ from barnabas.diagnostics.group_statistics import GROUP_COLUMNS, GROUP_OFFSET_CO
 from barnabas.diagnostics.local_statistics import PARTITION_COLUMNS
 from barnabas.web.metrics.broker import METRICS, families
 from barnabas.web.recent import flushes_as_requests, times_of
-from barnabas.web.scrape import _Given
+from barnabas.web.scrape import _FixedCollector
 from tools.generate import metrics as reference
 
 PURGATORY = {
@@ -211,7 +211,7 @@ def samples(statistics):
     times = times_of(statistics["requests"])
     registry = CollectorRegistry()
     flushes = times_of(flushes_as_requests(statistics["flushes"]["times"]))
-    registry.register(_Given(families(statistics, times, times, (flushes, flushes))))
+    registry.register(_FixedCollector(families(statistics, times, times, (flushes, flushes))))
     text = generate_latest(registry).decode()
     return {
         (sample.name, *(sample.labels[name] for name in sorted(sample.labels))): sample.value

@@ -20,7 +20,7 @@ DEFAULT_BOOTSTRAP = [("localhost", 9092)]
 TIMEOUT_S = 10.0
 _BOOTSTRAP_TIMEOUT_S = 3.0
 _DESCRIBE_LOG_DIRS = 35
-_LOOKS_MAX = 5
+_OPEN_ATTEMPTS_MAX = 5
 """Attempts to open a directory in which a running broker is deleting files."""
 
 
@@ -117,7 +117,7 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
     from barnabas.system.disk import OsDisk
 
     fetch = FetchQuery(**question)
-    for tries_left in reversed(range(_LOOKS_MAX)):
+    for tries_left in reversed(range(_OPEN_ATTEMPTS_MAX)):
         warnings = _Warnings()
         try:
             fetch.check()

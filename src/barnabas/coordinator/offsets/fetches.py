@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import GROUPS_ANSWER_BYTES_MAX
+from barnabas.base.limits import GROUPS_RESPONSE_BYTES_MAX
 from barnabas.base.uuids import NULL_UUID
 from barnabas.coordinator.offsets.committed import CommittedOffset, PartitionOffsets
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets
@@ -26,7 +26,7 @@ class ResponseBudget:
 
     __slots__ = ("_bytes_left",)
 
-    def __init__(self, bytes_max: int = GROUPS_ANSWER_BYTES_MAX) -> None:
+    def __init__(self, bytes_max: int = GROUPS_RESPONSE_BYTES_MAX) -> None:
         self._bytes_left = bytes_max
 
     def take(self, partitions: int, metadata_bytes: int) -> None:

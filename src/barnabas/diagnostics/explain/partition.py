@@ -419,8 +419,8 @@ def _divergence(
         text = f"{subject}: the point of divergence is unknown: {result.error_code.name}"
     else:
         text = (
-            f"{subject} diverges from this log: must truncate to offset {diverging[1]} of epoch {diverging[0]}; "
-            "no records"
+            f"{subject} diverges from this log: must truncate to offset {diverging[1]} "
+            f"of epoch {diverging[0]}; no records"
         )
     return diverging is not None, ExplainStep(name="history", rule="F16", text=text, facts=facts)
 

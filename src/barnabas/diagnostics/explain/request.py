@@ -406,7 +406,7 @@ class _ExplanationBuilder:
     def _explain_incremental(self, explained: FetchExplanation, partition: CachedPartition) -> None:
         """Add the step that says whether an incremental response includes the partition (F37)."""
         alone = FetchSession(1, {}, self.with_ids, False, 0, "", "")
-        told, _ = alone.news([partition], [explained.result], [])
+        told, _ = alone.select_changed([partition], [explained.result], [])
         self.answer["in_response"] = bool(told)
         if told:
             text = "the partition changed, so it is in the response"
@@ -433,7 +433,7 @@ def _copy_session(session: FetchSession) -> FetchSession:
             cached.topic, cached.topic_id, cached.partition, cached.fetch_offset, cached.max_bytes,
             cached.current_leader_epoch, cached.last_fetched_epoch, cached.log_start_offset,
         )  # fmt: skip
-        copy.told(cached.told_high_watermark, cached.told_log_start_offset)
+        copy.mark_sent(cached.sent_high_watermark, cached.sent_log_start_offset)
         partitions[key] = copy
     return FetchSession(
         session.id, partitions, session.uses_topic_ids, session.privileged, session.created_ms,

@@ -15,7 +15,7 @@ from typing import Any, Final
 from barnabas.registry.errors import Code, InvalidSchemaError, RegistryError
 from barnabas.registry.formats import EXACT, Parsed, Parser, Style
 from barnabas.registry.model import Bundle
-from barnabas.system.child_process import be_humble
+from barnabas.system.child_process import lower_priority
 
 _LOCAL_BYTES_MAX: Final = 8 << 10
 """Smaller schemas take a few milliseconds, far less than starting a child."""
@@ -107,7 +107,7 @@ class _Summarized(Parsed):
 
 def serve() -> None:
     """Run in the child. Ctrl-C in a terminal reaches it too, and is for the broker to handle."""
-    be_humble(_NICENESS)
+    lower_priority(_NICENESS)
     parser = Parser()
     with suppress(EOFError, OSError, pickle.UnpicklingError, KeyboardInterrupt):
         while True:

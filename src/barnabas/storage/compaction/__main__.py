@@ -11,7 +11,7 @@ from barnabas.base.clock import SystemClock, sleep_ms
 from barnabas.storage.compaction.cleaning import InProcessCleaning
 from barnabas.storage.compaction.task import CleaningProgress
 from barnabas.storage.compaction.task_json import decode_task, encode_progress, encode_result
-from barnabas.system.child_process import be_humble, read_messages, write_line
+from barnabas.system.child_process import lower_priority, read_messages, write_line
 from barnabas.system.disk import OsDisk
 
 NICENESS = 10
@@ -20,7 +20,7 @@ NICENESS = 10
 PROGRESS_INTERVAL_MS = 250
 
 
-def tell(line: bytes) -> None:
+def send(line: bytes) -> None:
     """Send a line to the broker, or exit if it is gone."""
     try:
         write_line(line)
@@ -38,12 +38,12 @@ def main() -> None:
         now_ms = clock.monotonic_ms()
         if now_ms - reported_ms >= PROGRESS_INTERVAL_MS:
             reported_ms = now_ms
-            tell(encode_progress(progress))
+            send(encode_progress(progress))
 
     for task in map(decode_task, read_messages()):
         if not task.is_small:
-            be_humble(NICENESS)  # cannot be undone, so the broker ends the process afterwards
-        tell(encode_result(InProcessCleaning(task, OsDisk(), clock, sleep_ms, on_progress).run()))
+            lower_priority(NICENESS)  # cannot be undone, so the broker ends the process afterwards
+        send(encode_result(InProcessCleaning(task, OsDisk(), clock, sleep_ms, on_progress).run()))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from barnabas.storage.compaction.task import (
     CleaningTask,
     FailureKind,
 )
-from barnabas.storage.compaction.task_json import decode_answer, encode_task
+from barnabas.storage.compaction.task_json import decode_reply, encode_task
 from barnabas.system.child_process import ChildProcess
 from barnabas.system.disk import Disk
 
@@ -72,7 +72,7 @@ class ProcessCleaning:
     def _ask(self) -> CleaningResult | None:
         try:
             for line in self._child.ask(encode_task(self._task)):
-                report = decode_answer(line)
+                report = decode_reply(line)
                 if isinstance(report, CleaningResult):
                     if self._task.is_small and report.failure is None:
                         self._keep_child()

@@ -45,7 +45,7 @@ def encode_result(result: CleaningResult) -> bytes:
     return _line({"result": values})
 
 
-def decode_answer(line: bytes) -> CleaningProgress | CleaningResult:
+def decode_reply(line: bytes) -> CleaningProgress | CleaningResult:
     """Decode a line from the compaction process."""
     message = json.loads(line)
     if "progress" in message:

@@ -413,7 +413,7 @@ class LogCleaner:
         run.log.cleaning = None
         self._cleaned += 1
         self._last_runs.append(result)
-        self.trouble.went_well(run.key)
+        self.trouble.run_succeeded(run.key)
         self._note_cleaned_to(run.key, run.log, result.cleaned_to_offset)
         log.info("%s", describe(run, result, self._clock.monotonic_ms()))
         self._expire(run.key)  # retention was deferred during the run
@@ -428,7 +428,7 @@ class LogCleaner:
         if run.log.cleaning is run:
             run.log.cleaning = None
         if not run.is_ended and kind is not FailureKind.ABORTED:
-            self.trouble.met(run.key, run.log, kind, message, errno)
+            self.trouble.run_failed(run.key, run.log, kind, message, errno)
         self._finish(run)
 
     def _abort(self, run: CleaningRun) -> None:

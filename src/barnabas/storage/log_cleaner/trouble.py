@@ -18,8 +18,8 @@ log = logging.getLogger(__name__)
 RETRY_DELAYS_MS: Final = (1_000, 5_000, 15_000, 60_000)
 """The backoff after consecutive failures. The last value repeats."""
 
-NO_ROOM: Final = frozenset({errnos.ENOSPC, errnos.EDQUOT})
-NOT_THE_DISK: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOMEM, errnos.EAGAIN})
+DISK_FULL: Final = frozenset({errnos.ENOSPC, errnos.EDQUOT})
+RESOURCE_SHORTAGES: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOMEM, errnos.EAGAIN})
 
 
 class CleanerTrouble:
@@ -65,11 +65,13 @@ class CleanerTrouble:
             log.error("%s will not be cleaned until the broker restarts: %s", key, why)
             self.uncleanable[key] = known
 
-    def met(self, key: TopicPartition, known: Log, kind: FailureKind, message: str, errno: int) -> None:
+    def run_failed(
+        self, key: TopicPartition, known: Log, kind: FailureKind, message: str, errno: int
+    ) -> None:
         """Handle a failed run."""
         if kind is FailureKind.CORRUPT:
             self.mark_uncleanable(key, known, message)
-        elif kind is FailureKind.CRASHED or errno in NO_ROOM or errno in NOT_THE_DISK:
+        elif kind is FailureKind.CRASHED or errno in DISK_FULL or errno in RESOURCE_SHORTAGES:
             self._try_later(key, message)
         else:
             known.directory.failed(OSError(errno or errnos.EIO, message), f"cleaning {key}")
@@ -81,7 +83,7 @@ class CleanerTrouble:
         self._failures[key] = failures + 1
         self._try_at_ms[key] = self._now_ms() + RETRY_DELAYS_MS[min(failures, len(RETRY_DELAYS_MS) - 1)]
 
-    def went_well(self, key: TopicPartition) -> None:
+    def run_succeeded(self, key: TopicPartition) -> None:
         """Reset a log's backoff after a successful run."""
         self._failures.pop(key, None)
         self._try_at_ms.pop(key, None)

@@ -28,7 +28,7 @@ CLEANER_ROWS: Final = (
 )
 _METRICS: Final = Catalogue.of(CLEANER_ROWS)
 
-_FIGURES: Final = (
+_STATISTIC_KEYS: Final = (
     ("kafka_log_logcleaner_cleaner_recopy_percent", "recopy_percent"),
     ("kafka_log_logcleaner_max_buffer_utilization_percent", "max_buffer_utilization_percent"),
     ("kafka_log_logcleaner_max_clean_time_secs", "max_clean_time_secs"),
@@ -48,18 +48,18 @@ def cleaner_families(
     Args:
         directories: each log directory's path, and whether it is online.
     """
-    told: Mapping[str, Any] = cleaner or {"uncleanable": [[path, 0, 0] for path, _ in directories]}
-    for name, figure in _FIGURES:
-        yield _METRICS.single(name, told.get(figure, 0))
+    statistics: Mapping[str, Any] = cleaner or {"uncleanable": [[path, 0, 0] for path, _ in directories]}
+    for name, key in _STATISTIC_KEYS:
+        yield _METRICS.single(name, statistics.get(key, 0))
     counts = _METRICS.family("kafka_log_logcleanermanager_uncleanable_partitions_count")
     sizes = _METRICS.family("kafka_log_logcleanermanager_uncleanable_bytes")
-    for path, count, size in told["uncleanable"]:
+    for path, count, size in statistics["uncleanable"]:
         counts.add_sample(counts.name, {"logDirectory": path}, count)
         sizes.add_sample(sizes.name, {"logDirectory": path}, size)
     yield counts
     yield sizes
     progress = _METRICS.family("barnabas_log_cleaning_progress_ratio")
-    for one in told.get("running", ()):
+    for one in statistics.get("running", ()):
         share = one["bytes_done"] / one["bytes_expected"] if one["bytes_expected"] else 1.0
         topic, _, partition = one["log"].rpartition("-")
         progress.add_sample(progress.name, {"topic": topic, "partition": partition}, min(1.0, share))

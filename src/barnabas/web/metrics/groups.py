@@ -59,7 +59,7 @@ def group_families(groups: Mapping[str, Any] | None) -> Iterator[Metric]:
     if groups is None:
         return
     yield from _counts(groups)
-    yield from _figures(groups)
+    yield from _coordinator_families(groups)
     yield from _lags(groups)
 
 
@@ -86,7 +86,7 @@ def _tag(state: str) -> str:
     return "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in state).removeprefix("-")
 
 
-def _figures(groups: Mapping[str, Any]) -> Iterator[Metric]:
+def _coordinator_families(groups: Mapping[str, Any]) -> Iterator[Metric]:
     shards = groups["shards"]
     yield _METRICS.labelled(
         f"{COORDINATOR_PREFIX}num_partitions",

@@ -56,7 +56,7 @@ _TRAFFIC: Final = {
     "produces": "totalproducerequests",
     "failed_produces": "failedproducerequests",
 }
-_OF_A_PARTITION: Final = {
+_PARTITION_COLUMNS: Final = {
     "kafka_log_log_size": "size_bytes",
     "kafka_log_log_logstartoffset": "log_start_offset",
     "kafka_log_log_logendoffset": "log_end_offset",
@@ -73,7 +73,7 @@ def partition_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     rows = statistics["partitions"]
     yield from _traffic(columns, rows, statistics["retired_traffic"])
     labels = [{"topic": row[columns["topic"]], "partition": str(row[columns["partition"]])} for row in rows]
-    for name, column in _OF_A_PARTITION.items():
+    for name, column in _PARTITION_COLUMNS.items():
         yield _by_partition(name, labels, map(itemgetter(columns[column]), rows))
     yield from _replication(columns, rows, labels, statistics.get("unopened_partitions", 0))
 

@@ -17,7 +17,7 @@ _SWITCH_INTERVAL_S = 0.0001
 """While a thread computes, the loop waits this long for the GIL after each system call (by default 5 ms)."""
 
 
-class HelperThreads:
+class WorkerThreads:
     """The worker thread pools of one broker.
 
     Args:
@@ -27,7 +27,7 @@ class HelperThreads:
     """
 
     __slots__ = (
-        "_computers",
+        "_computation_pool",
         "_computing",
         "_flushers",
         "_housekeeper",
@@ -44,7 +44,7 @@ class HelperThreads:
         self._flushers = WorkerPool(deliver, threads_max=flush_threads, name="barnabas-flusher")
         self._housekeeper = WorkerPool(deliver, threads_max=1, name="barnabas-housekeeper")
         # A request uses one thread at a time, which leaves the other for all other requests.
-        self._computers = WorkerPool(deliver, threads_max=2, name="barnabas-request")
+        self._computation_pool = WorkerPool(deliver, threads_max=2, name="barnabas-request")
         self._computing = 0
         self._switch_interval_s = sys.getswitchinterval()
 
@@ -59,7 +59,7 @@ class HelperThreads:
 
         self._computing += 1
         sys.setswitchinterval(_SWITCH_INTERVAL_S)
-        self._computers.run(work, finished)
+        self._computation_pool.run(work, finished)
 
     @property
     def run(self) -> Callable[[Work, Done], None]:
@@ -83,7 +83,7 @@ class HelperThreads:
 
     def close(self) -> None:
         """Stop all threads. Queued reads and syncs are dropped, and no more callbacks are delivered."""
-        self._computers.close(wait=False)  # they touch no files
+        self._computation_pool.close(wait=False)  # they touch no files
         if self._computing:
             sys.setswitchinterval(self._switch_interval_s)
         self._worker.close(drain=True)
