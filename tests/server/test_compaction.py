@@ -8,7 +8,7 @@ import os
 import signal
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -131,8 +131,11 @@ def files(broker: BarnabasBroker, partition: str, suffix: str = ".log") -> list[
 
 
 def log_bytes(broker: BarnabasBroker, partition: str) -> int:
+    """Return the size of a partition's segments, from a listing of which the cleaner has replaced none."""
     directory = broker.data_dir / partition
-    return sum((directory / name).stat().st_size for name in files(broker, partition))
+    while True:
+        with suppress(FileNotFoundError):
+            return sum((directory / name).stat().st_size for name in files(broker, partition))
 
 
 def cleaned_to(directory: Path, topic: str) -> int:
