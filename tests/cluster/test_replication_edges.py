@@ -1,5 +1,6 @@
 """Single conditions of the replication rules, each arranged so that no other condition hides its absence."""
 
+import json
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -12,6 +13,8 @@ from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.config.settings import load_settings
 from barnabas.coordinator.transactions import markers
+from barnabas.diagnostics import local_fetches
+from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.replica.partition import Partition
@@ -248,6 +251,15 @@ def test_r16_an_exhausted_throttle_holds_back_only_listed_replicas_outside_the_i
     throttle.count(TOPIC, 0, 1000)
     source.image.config.return_value = {f"{prefix}.replicas": listed}
     assert [throttle.holds_back(outsider.replica(1), node_id) for node_id in (2, 3)] == held
+
+
+def test_the_parked_fetches_of_followers_are_listed_while_a_throttle_is_set(stage):
+    stage.ask(
+        1, requests.set_config(ConfigResourceType.BROKER, "1", "leader.replication.throttled.rate", "1000")
+    )
+    stage.run_for(2000)
+    *_, listing = local_fetches.fetches(Mock(services=stage.services(1)), {})
+    assert sorted(one["origin"] for one in json.loads(listing)["parked"]) == ["follower 2", "follower 3"]
 
 
 @pytest.fixture

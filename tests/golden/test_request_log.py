@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from barnabas.handlers.client_information import ClientInformation
 from barnabas.handlers.request_log import LOGGER_NAME, RequestLog, RequestLogEntry
+from barnabas.net.client_information import ClientInformation
 from barnabas.protocol import messages
 from barnabas.protocol.frames import decode_request_header, decode_response_header
 from barnabas.protocol.message_json import message_json

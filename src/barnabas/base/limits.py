@@ -127,6 +127,9 @@ COLD_STREAM_FILES_MAX = 256
 This is more than one disk can serve at once to consumers that are catching up.
 """
 
+IDEMPOTENT_REQUESTS_MAX = 5
+"""Unacknowledged Produce requests of an idempotent producer on one connection, as in Apache Kafka."""
+
 COLD_READ_TRIES_MAX = 4
 """Retries of a lookup that hit an uncached page, after which it may block the event loop on the disk.
 

@@ -5,7 +5,7 @@ so a throttle never shrinks an ISR.
 """
 
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, wraps
 
 from barnabas.base.clock import Clock
 from barnabas.config.settings import Settings
@@ -79,6 +79,7 @@ class ReplicationThrottle:
         if self._bucket is None:
             return respond
 
+        @wraps(respond)  # the list of parked fetches finds the request through it
         def counted(outcome: FetchOutcome) -> None:
             for partition, result in zip(outcome.partitions, outcome.results, strict=True):
                 if result.records is not None:

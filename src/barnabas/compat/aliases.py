@@ -42,6 +42,7 @@ MODULES: dict[str, str] = {
     "base.worker": ".system.worker",
     "base.worker_pool": ".system.worker",
     "system.worker_pool": ".system.worker",
+    "handlers.client_information": ".net.client_information",
     "quotas.bucket": ".timing.token_bucket",
     "cli.client.address": ".client.address",
     "cli.client.admin": ".client.admin",
@@ -148,6 +149,7 @@ NAMES: dict[str, dict[str, str]] = {
     "controller.config_changes": {".compat.config_tables": "LOCAL_RETENTION_UNSET"},
     "config.topic_table": {".compat.config_tables": "CLIENT_METRICS_ROWS GROUP_ROWS TOPIC_ROWS"},
     "metadata.config_docs_more": {".compat.config_tables": "MORE_BROKER_DOCS=BROKER_DOCS"},
+    "handlers.pipeline": {".net.pipeline": "BYTES_MAX Pipeline REQUESTS_MAX"},
     "net.bare_socket": {".compat.tls": "socket"},
     "net.bare_ssl": {".compat.tls": "TlsSession socket ssl wrap_socket", "ssl": "TlsSocket=SSLSocket"},
     "net.creation_rate": {".compat.pacing": "CreationRate NEVER_MS=UNLIMITED UNLIMITED"},
@@ -165,6 +167,7 @@ NAMES: dict[str, dict[str, str]] = {
     "base.durations": {".compat.net": "BUCKET_OF TABLE_SIZE"},
     "handlers.request_times": {".compat.net": "count_at_once"},
     "net.connection": {
+        "typing": "Any",
         ".compat.net": "CORKED_PARTS_MAX",
         ".net.connection": "STAGE_ANSWERS_MAX=GATHERED_RESPONSES_MAX",
         ".net.connection_output": "SMALL_ANSWERS_MS=SMALL_RESPONSES_MS WARM_MS_MAX",
@@ -261,6 +264,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "registry.formats.json_keywords": {"Node": {".compat.registry": "children"}},
     "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
     "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
+    "fetch.request": {"PendingFetch": {"": "respond_within_quota=finish"}},
+    "handlers.request_log": {"RequestLogEntry": {".compat.fetch": "telling"}},
     "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},
     "timing.purgatory": {"Purgatory": {".compat.fetch": "has_more_to_try"}},
     "net.connection": {

@@ -144,6 +144,15 @@ class DelayedFetch:
     shared_read = None
 
 
+class RequestLogEntry:
+    def telling(self: Any, respond: Callable[[FetchOutcome], None]) -> Callable[[FetchOutcome], None]:
+        def logged(outcome: FetchOutcome) -> None:
+            self.fetched(outcome)
+            respond(outcome)
+
+        return logged
+
+
 class Purgatory:
     @property
     def has_more_to_try(self: Any) -> bool:

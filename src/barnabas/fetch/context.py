@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
-    from barnabas.fetch.service import FetchService, Respond
+    from barnabas.fetch.service import FetchService
     from barnabas.fetch.session_cache import FetchSessionCache
     from barnabas.metadata.image import MetadataImage
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol import messages
+    from barnabas.replica.fetch import FetchOutcome
     from barnabas.security.authorizer import Authorizer
     from barnabas.security.resources import Operation, Resource
     from barnabas.timing.steps import Steps
@@ -31,7 +32,7 @@ class _Version(Protocol):
 
 
 class _LogEntry(Protocol):
-    def telling(self, respond: Respond) -> Respond: ...
+    def fetched(self, outcome: FetchOutcome) -> None: ...
 
 
 class FetchQuota(Protocol):

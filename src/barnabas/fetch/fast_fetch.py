@@ -105,9 +105,7 @@ class FastFetches:
             self._replicas.fetch_reasons[FetchReason.ENOUGH_BYTES if may_wait else FetchReason.NO_WAIT] += 1
             self.respond(context, params, session, read)
             return None
-        context.connection.outlives_peer = False
         parked = ParkedFastFetch(self, context, params, read.requests, session, permitted)
-        respond = parked.respond if context.fetch_quota is None else parked.respond_within_quota
         reading = None if session is None else session.reading
         self._fetches.park(
             params,
@@ -115,7 +113,7 @@ class FastFetches:
             read.requests,
             read.partitions,
             read.positions,
-            respond,
+            parked.finish,
             context.connection,
             parked,
         )

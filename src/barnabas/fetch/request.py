@@ -88,15 +88,8 @@ def serve_fetch(
     if request.isolation_level not in _ISOLATION_LEVELS and len(fetch.readable):
         # Checked this late, as in Apache Kafka: the session epoch advances, and so does the client's.
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
-    respond: Respond = fetch.respond if quota is None else fetch.respond_within_quota
-    if counting is not None and params.is_from_follower:
-        respond = counting(respond)
-    if context.log_entry is not None:
-        respond = context.log_entry.telling(respond)
-    connection = context.connection
-    fetches.fetch(params, fetch.readable, respond, connection)
-    if params.cold_tries:  # not parked yet, and a half-closed client still reads
-        connection.outlives_peer, params.when_parked = True, connection.end_with_peer
+    respond = counting(fetch.finish) if counting is not None and params.is_from_follower else fetch.finish
+    fetches.fetch(params, fetch.readable, respond, context.connection)
 
 
 def fetch_params(
@@ -216,10 +209,13 @@ class PendingFetch:
     def _is_privileged(self) -> bool:
         return self._from_follower and self._permitted is not NOTHING
 
-    def respond_within_quota(self, outcome: FetchOutcome) -> None:
-        """Send the records if the client's quota covers them, and otherwise a throttle time."""
-        assert self._context.fetch_quota is not None
-        self.respond(outcome, self._context.fetch_quota.charge_fetch(outcome.records_bytes))
+    def finish(self, outcome: FetchOutcome) -> None:
+        """Note the outcome for the request log, charge it to the client's quota, and respond."""
+        context = self._context
+        if context.log_entry is not None:
+            context.log_entry.fetched(outcome)
+        quota = context.fetch_quota
+        self.respond(outcome, 0 if quota is None else quota.charge_fetch(outcome.records_bytes))
 
     def respond(self, outcome: FetchOutcome, throttle_time_ms: int = 0) -> None:
         """Send the response.

@@ -33,7 +33,7 @@ from barnabas.replica.partition_traffic import count_out
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.cold_reads import ColdReadError
-from barnabas.timing.owners import closing_on_error, is_gone
+from barnabas.timing.owners import closing_on_error, is_gone, outlive_peer
 from barnabas.timing.steps import Steps, next_iteration
 
 if TYPE_CHECKING:
@@ -156,6 +156,8 @@ class FetchService:
                 fetch.params, fetch.requests, is_first=fetch.reason is None
             )
         except ColdReadError as cold:
+            if fetch.reason is None:  # only a long poll ends when its client stops sending (F31)
+                fetch.params.when_parked = outlive_peer(fetch.owner)
             self._replicas.steps.run(
                 self._serve_in_steps(fetch, self._wait_for_disk(fetch, cold, fetch.owner))
             )

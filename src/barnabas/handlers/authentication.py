@@ -92,15 +92,18 @@ class SaslGate:
         connection.memory.set_logging_in(True)
 
     def request_received(self, connection: Connection, frame: memoryview) -> None:
-        session: SaslSession = connection.sasl
+        session = connection.sasl
+        assert session is not None
         if session.is_permanent or session.admit(frame):
             self.inner.request_received(connection, frame)
 
     def request_waiting(self, connection: Connection, frame: memoryview) -> None:
+        assert connection.sasl is not None
         if connection.sasl.is_authenticated:
             self.inner.request_waiting(connection, frame)
 
     def connection_closed(self, connection: Connection) -> None:
+        assert connection.sasl is not None
         connection.sasl.close()
         connection.sasl = None
         self.inner.connection_closed(connection)

@@ -14,8 +14,8 @@ from typing import Any
 
 from barnabas.base import limits
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.handlers.pipeline import REQUESTS_MAX
 from barnabas.handlers.request import RequestContext
+from barnabas.net.pipeline import REQUESTS_MAX
 from barnabas.protocol.frames import RequestHeader
 from barnabas.protocol.structures import Message
 from barnabas.protocol.varint import encode_uvarint

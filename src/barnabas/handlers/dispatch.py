@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _PRODUCE = int(ApiKey.PRODUCE)
+_METADATA = int(ApiKey.METADATA)
 
 # The entries of a large request can each be large (batches, names to hash), so its chunks are small.
 _BULKY_BYTES_MIN = 1280 * 1024
@@ -178,8 +179,11 @@ def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: in
         request, _ = served.decode(frame, body_offset, served.inline_entries_max)
     except TooManyEntriesError:
         request = None
-    # A producer with acks=0 may disconnect at once, with more requests after this one.
-    connection.outlives_peer = served.route.spec.key == _PRODUCE and (request is None or request.acks == 0)
+    # A producer with acks=0 may disconnect at once, with more requests after this one. Metadata is no long
+    # poll, so a half-closed client gets its response even if a busy loop pauses it.
+    key = served.route.spec.key
+    if key == _METADATA or (key == _PRODUCE and (request is None or request.acks == 0)):
+        connection.outlive_peer()
     if request is None:
         context.run(None, _serve_large(context, frame, body_offset))
     elif served.chunking is None and not services.request_log.on:

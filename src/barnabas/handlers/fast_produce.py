@@ -87,7 +87,8 @@ def _complete(context: RequestContext, frame_bytes: int, appended: Appended) -> 
     else:
         context.respond_nothing()
     if context.connection.requests_in_flight:
-        context.connection.outlives_peer = not appended.acks
+        if not appended.acks:
+            context.connection.outlive_peer()
         context.parked_us = context.services.clock.monotonic_us()
         if frame_bytes > UNCOUNTED_BYTES_MAX:
             context.hold(frame_bytes)

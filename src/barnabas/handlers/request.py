@@ -14,7 +14,7 @@ from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers import request_times
 from barnabas.handlers.abortable import Abortable, EvictedError
 from barnabas.handlers.brokers import broker_endpoint
-from barnabas.handlers.pipeline import Pipeline
+from barnabas.net.pipeline import Pipeline
 from barnabas.protocol import frames, messages
 from barnabas.protocol.structures import Struct
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.base.limits import INLINE_RESPONSE_BYTES_MAX
-from barnabas.handlers.client_information import ClientInformation
+from barnabas.net.client_information import ClientInformation
 from barnabas.protocol.api_keys import ApiKey
 
 if TYPE_CHECKING:
@@ -262,23 +262,11 @@ class RequestLogEntry:
             "partitions": shown,
         }
 
-    def telling(self, respond: Callable[[FetchOutcome], None]) -> Callable[[FetchOutcome], None]:
-        """Return a function that calls `fetched` and then `respond`."""
-
-        def told(outcome: FetchOutcome) -> None:
-            self.fetched(outcome)
-            respond(outcome)
-
-        told.__wrapped__ = respond  # type: ignore[attr-defined]
-        return told
-
     def write(self, context: RequestContext, responded_us: int, sent_us: int) -> None:
         """Write the line of a completed request. The times are those of `request_times.count_request`."""
         connection = context.connection
         parked_us = responded_us if context.parked_us < 0 else context.parked_us
-        client = connection.context
-        if not isinstance(client, ClientInformation):
-            client = ClientInformation()
+        client = connection.context or ClientInformation()
         listener = connection.listener_name
         endpoint = context.services.advertised.get(listener)
         entry = {

@@ -1,14 +1,21 @@
 """One client connection: it delivers whole requests to a handler, and sends the responses in order.
 
 The event loop calls `receive`, `deliver`, `flush`, `handle_events` and `advance`. The handler sees a
-`ClientConnection`. All I/O goes through a `Transport`, so tests need no socket.
+`ClientConnection`, and only calls its methods: every change of state is in this file. All I/O goes through a
+`Transport`, so tests need no socket.
 
     OPEN -- close_after_flush, shutdown --> DRAINING
     OPEN, DRAINING -- close, peer gone, all output sent --> CLOSED
 
+A request is in flight from `_start_request` until `respond`, `complete_without_response` or the close:
+
+    waiting in `_frames` -- _deliver_next --> in flight -- deliver --> with the handler
+    received whole and alone --> in flight, staged in `loop.received` -- deliver --> with the handler
+    with the handler -- pause --> waiting
+
 `InputState` and `OutputState` together decide what the socket is polled for (`_interest_now`). Nothing is
 read while a whole request waits or output is queued. EPOLLRDHUP then still reports a peer that has left, and
-its parked request is dropped at once (F31, F33).
+its requests are dropped at once (F31, F33), unless the handler has called `outlive_peer`.
 """
 
 import logging
@@ -18,16 +25,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from struct import Struct
-from typing import Any
 
 from barnabas.base.errors import ProtocolError
 from barnabas.base.limits import READ_CHUNK_BYTES, STEP_US
+from barnabas.net.client_information import ClientInformation
 from barnabas.net.connection_memory import ConnectionMemory
 from barnabas.net.connection_output import ConnectionOutput, OutputState, release_slices
-from barnabas.net.contracts import ConnectionHandler, ConnectionLoop, Part, Transport
+from barnabas.net.contracts import ConnectionHandler, ConnectionLoop, Part, SaslState, Transport
 from barnabas.net.frame_reader import LENGTH_BYTES, FrameReader
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.output import SliceCutError, SliceError
+from barnabas.net.pipeline import Pipeline
 from barnabas.net.request_budget import RequestBudget
 from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP
 
@@ -133,9 +141,9 @@ class Connection:
         self.number = number
         self.id = f"{local[0]}:{local[1]}-{peer[0]}:{peer[1]}-{number}"
         self.principal = "User:ANONYMOUS"
-        self.context: Any = None
-        self.sasl: Any = None
-        self.pipeline: Any = None
+        self.context: ClientInformation | None = None
+        self.sasl: SaslState | None = None
+        self.pipeline: Pipeline | None = None
         self.frame_bytes_max = traffic.config.socket_request_max_bytes
         self.requests_in_flight = 0
         self.outlives_peer = False
@@ -254,6 +262,8 @@ class Connection:
                 raise RuntimeError(f"{self.id}: no request is in flight")
             return
         self.requests_in_flight -= 1
+        if not self.requests_in_flight:
+            self.outlives_peer = False
         if self._frames is not None:
             self.show_waiting()
         if self._loop.is_stopping or not self._peer_events:
@@ -268,6 +278,9 @@ class Connection:
             loop.deferred[callback] = None
             return True
         return False
+
+    def outlive_peer(self) -> None:
+        self.outlives_peer = self.requests_in_flight > 0
 
     def end_with_peer(self) -> None:
         if self.outlives_peer:
@@ -353,8 +366,7 @@ class Connection:
                     # The rest of a batch has usually arrived, and a FrameReader costs more than this read.
                     count += self._read(memoryview(buffer)[count:end])
                 if count == end:
-                    self.requests_received += 1
-                    self.requests_in_flight = 1
+                    self._start_request()
                     loop.received.append((self, memoryview(buffer[LENGTH_BYTES:end])))
                     return
         if count and self.is_open:
@@ -522,11 +534,14 @@ class Connection:
         frame = frames.popleft()
         self._frames = frames or None
         self._is_announced = False
-        self.requests_received += 1
-        self.requests_in_flight += 1
+        self._start_request()
         if self._budget is not None:
             self._budget.release(self)
         self.deliver(frame)
+
+    def _start_request(self) -> None:
+        self.requests_received += 1
+        self.requests_in_flight += 1
 
     def _announce(self, frame: memoryview) -> None:
         self._is_announced = True

@@ -1,21 +1,46 @@
 """The interfaces between `net` and its callers. They are protocols, so that doubles need no socket."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from barnabas.system.region import FileSlice
 
 if TYPE_CHECKING:
+    from barnabas.net.client_information import ClientInformation
     from barnabas.net.connection import Connection
     from barnabas.net.connection_memory import ConnectionMemory
     from barnabas.net.frame_memory import FrameMemory
     from barnabas.net.listener_traffic import ListenerTraffic
     from barnabas.net.log_throttle import LogThrottle
     from barnabas.net.memory_limit import MemoryLimit
+    from barnabas.net.pipeline import Pipeline
+    from barnabas.protocol import messages
     from barnabas.system.cold_reads import ColdReads
 
 Part = bytes | bytearray | memoryview | FileSlice
 """A piece of a response."""
+
+
+class SaslState(Protocol):
+    """A connection's login, which `handlers/authentication.py:SaslSession` implements and describes."""
+
+    is_authenticated: bool
+    is_permanent: bool
+    is_redelivering: bool
+
+    def admit(self, frame: memoryview) -> bool: ...
+
+    def handshake(
+        self, mechanism: str, version: int, reply: Callable[["messages.Message"], None]
+    ) -> None: ...
+
+    def authenticate(
+        self, message: bytes, reply: Callable[["messages.SaslAuthenticateResponse"], None]
+    ) -> None: ...
+
+    def remaining_ms(self) -> int: ...
+
+    def close(self) -> None: ...
 
 
 class ClientConnection(Protocol):
@@ -24,9 +49,10 @@ class ClientConnection(Protocol):
     Attributes:
         principal: who the peer has authenticated as.
         requests_in_flight: delivered and not yet completed; more than one only after `deliver_ahead`.
-        outlives_peer: set by the handler if the request in flight, and those after it, are to be served even
-            after the peer's FIN.
-        context, sasl, pipeline: the handler's own: client information, SASL session and waiting requests.
+        outlives_peer: between `outlive_peer` and the completion of all requests in flight. Read-only.
+        context: the client's software, once ApiVersions has named it.
+        sasl: None unless the listener requires a login.
+        pipeline: None unless Produce requests wait together.
         memory, traffic: None if the connection is not counted.
     """
 
@@ -34,9 +60,9 @@ class ClientConnection(Protocol):
     principal: str = "User:ANONYMOUS"
     requests_in_flight: int = 0
     outlives_peer: bool = False
-    context: Any = None
-    sasl: Any = None
-    pipeline: Any = None
+    context: "ClientInformation | None" = None
+    sasl: SaslState | None = None
+    pipeline: "Pipeline | None" = None
 
     def __hash__(self) -> int:
         return id(self)
@@ -92,9 +118,13 @@ class ClientConnection(Protocol):
         """Send waiting responses now, instead of with those of other connections."""
         return
 
+    def outlive_peer(self) -> None:
+        """Keep serving after the peer's FIN, until the requests in flight are complete."""
+        return
+
     def end_with_peer(self) -> None:
-        """Reset `outlives_peer`, and close soon if the peer's FIN has arrived meanwhile."""
-        self.outlives_peer = False
+        """Undo `outlive_peer`, and close soon if the peer's FIN has arrived meanwhile."""
+        return
 
     def deliver_ahead(self) -> None:
         """From `request_waiting`: deliver that request now. The handler must respond in request order."""

@@ -4,7 +4,7 @@ Any hashable object can be an owner. In the broker it is the client's connection
 protocols.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol, runtime_checkable
 
@@ -26,9 +26,26 @@ class AwaitingResponses(Protocol):
     def close(self, reason: str, /) -> None: ...
 
 
+@runtime_checkable
+class HalfClosing(Protocol):
+    """An owner whose peer may stop sending and still wait for its response."""
+
+    def outlive_peer(self) -> None: ...
+
+    def end_with_peer(self) -> None: ...
+
+
 def is_gone(owner: object) -> bool:
     """Return whether the owner can no longer receive a response."""
     return isinstance(owner, Disconnecting) and not owner.is_open
+
+
+def outlive_peer(owner: object) -> Callable[[], None] | None:
+    """Let the owner's request survive a half-close, and return the function that undoes this."""
+    if not isinstance(owner, HalfClosing):
+        return None
+    owner.outlive_peer()
+    return owner.end_with_peer
 
 
 def close_if_waiting(owner: object) -> None:

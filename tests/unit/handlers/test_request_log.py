@@ -10,8 +10,8 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers import request_log
-from barnabas.handlers.client_information import ClientInformation
 from barnabas.handlers.request_log import LOGGER_NAME, RequestLog, RequestLogEntry
+from barnabas.net.client_information import ClientInformation
 from barnabas.protocol import messages
 from barnabas.protocol.message_json import message_json
 from barnabas.replica.fetch import FetchOutcome, FetchPartition, FetchPartitionResult, FetchReason
@@ -90,10 +90,7 @@ def test_f46_a_line_of_a_fetch(log, turn, tmp_path):
     entry = fetch_entry(log)
     result = FetchPartitionResult(ErrorCode.NONE, 11, 11, 0, records=SimpleNamespace(length=74))
     partition = FetchPartition("orders", bytes(16), 2, 10, 100)
-    answered = []
-    respond = entry.telling(answered.append)
-    respond(FetchOutcome([partition], [result], FetchReason.CASE_G_ENOUGH_BYTES, 74, 1_200, 301_000))
-    assert len(answered) == 1
+    entry.fetched(FetchOutcome([partition], [result], FetchReason.CASE_G_ENOUGH_BYTES, 74, 1_200, 301_000))
     entry.answered(messages.FetchResponse(session_id=3))
     context = context_of(1, 7)
     context.parked_us = 1_200

@@ -17,6 +17,7 @@ from barnabas.net.connection import (
 from barnabas.net.connection_output import SMALL_RESPONSES_MS
 from barnabas.net.listener_config import FetchMode, ListenerConfig
 from barnabas.net.output import BULK_TURN_BYTES, SHARED_TURN_BYTES
+from barnabas.net.pipeline import Pipeline
 from barnabas.net.reactor import RECEIVE_BUFFER_BYTES
 from barnabas.system.poller import EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP
 from barnabas.system.region import FileSlice
@@ -523,10 +524,41 @@ def test_a_disconnect_during_a_large_request_frees_its_memory(end: bytes | OSErr
     assert (bench.handler.received, bench.handler.closed, bench.loop.memory.held_bytes) == ([], 1, 0)
 
 
+def outlive_peer(connection, _request):
+    connection.outlive_peer()
+
+
+def test_f31_a_request_does_not_outlive_its_peer_because_the_previous_one_did() -> None:
+    bench = Bench(outlive_peer)
+    bench.arrive(framed(b"1"))
+    bench.connection.respond([b"1"])
+    bench.handler.answer = None
+    bench.arrive(framed(b"2"), b"")
+    assert bench.handler.closed == 1
+
+
+def test_f33_the_next_request_starts_when_a_slow_one_completes_behind_a_waiting_one() -> None:
+    bench = Bench()
+    pipeline = Pipeline(bench.connection)
+
+    def start_if_admitted(connection, frame):
+        if pipeline.admits(len(frame)):
+            connection.deliver_ahead()
+
+    bench.handler.on_waiting = start_if_admitted
+    bench.arrive(framed(b"waiting"))
+    pipeline.add("waiting")
+    bench.arrive(framed(b"slow", b"next"))
+    bench.run()
+    assert bench.handler.received == [b"waiting", b"slow"]
+    pipeline.complete("slow", bench.connection.complete_without_response)
+    bench.run()
+    assert bench.handler.received == [b"waiting", b"slow", b"next"]
+
+
 @pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
 def test_a_request_that_outlives_the_peers_fin_gets_its_response(requests: list[bytes]) -> None:
-    bench = Bench()
-    bench.connection.outlives_peer = True
+    bench = Bench(outlive_peer)
     bench.arrive(framed(*requests), b"")
     assert (bench.connection.is_open, bench.loop.interest) == (True, 0)
     bench.handler.answer = echo
@@ -539,8 +571,7 @@ def test_a_request_that_outlives_the_peers_fin_gets_its_response(requests: list[
 
 
 def test_a_hangup_after_the_peers_fin_closes() -> None:
-    bench = Bench()
-    bench.connection.outlives_peer = True
+    bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"), b"")
     bench.transport.incoming.append(b"")
     bench.poll(EPOLLHUP)
@@ -549,8 +580,7 @@ def test_a_hangup_after_the_peers_fin_closes() -> None:
 
 @pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
 def test_f31_an_earlier_fin_is_noticed_when_the_request_parks(requests: list[bytes]) -> None:
-    bench = Bench()
-    bench.connection.outlives_peer = True
+    bench = Bench(outlive_peer)
     bench.arrive(framed(*requests), b"")
     bench.connection.end_with_peer()
     bench.run()
@@ -573,8 +603,7 @@ def test_the_socket_is_polled_again_after_a_pause_that_ends_with_buffered_input(
 
 
 def test_a_fin_is_not_read_before_the_response_that_outlives_it() -> None:
-    bench = Bench()
-    bench.connection.outlives_peer = True
+    bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"))
     bench.transport.incoming.append(b"")
     bench.poll(EPOLLIN | EPOLLRDHUP)

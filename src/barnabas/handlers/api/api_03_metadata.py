@@ -52,7 +52,6 @@ _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
     """Describe the brokers and the requested topics."""
-    context.connection.outlives_peer = True  # no long poll, though a busy loop may pause it
     context.run(request, _respond(context, request))
 
 

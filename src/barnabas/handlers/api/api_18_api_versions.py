@@ -15,9 +15,9 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
-from barnabas.handlers.client_information import ClientInformation
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.features import KRAFT_VERSION
+from barnabas.net.client_information import ClientInformation
 from barnabas.protocol import messages
 
 _FIRST_WITH_SOFTWARE = 3

@@ -1,0 +1,52 @@
+"""Lets a connection's Produce requests wait for replication or a sync together (F33).
+
+The next request starts only after all earlier ones have appended, and responses keep the request order. A
+producer with several requests in flight then needs one round of follower fetches, or one sync, for them all.
+"""
+
+from collections.abc import Callable, Hashable
+from typing import TYPE_CHECKING, Final
+
+from barnabas.base.limits import IDEMPOTENT_REQUESTS_MAX
+
+if TYPE_CHECKING:
+    from barnabas.net.contracts import ClientConnection
+
+REQUESTS_MAX: Final = 16
+BYTES_MAX: Final = 1024 * 1024
+"""With n requests waiting, the next may be at most an nth of this, since their frames stay in memory."""
+
+
+class Pipeline:
+    """One connection's appended but unacknowledged requests, oldest first. Exists only while non-empty."""
+
+    __slots__ = ("_connection", "_requests_max", "_responses")
+
+    def __init__(self, connection: "ClientConnection") -> None:
+        self._connection = connection
+        self._requests_max = REQUESTS_MAX
+        self._responses: dict[Hashable, Callable[[], None] | None] = {}
+
+    def add(self, request: Hashable, *, is_idempotent: bool = False) -> None:
+        """Note that the newest request has appended and now waits."""
+        self._responses[request] = None
+        if is_idempotent:
+            self._requests_max = IDEMPOTENT_REQUESTS_MAX
+
+    def admits(self, size_bytes: int) -> bool:
+        """Return whether another Produce request may start."""
+        count = len(self._responses)
+        all_wait = self._connection.requests_in_flight <= count
+        return all_wait and count < self._requests_max and count * size_bytes <= BYTES_MAX
+
+    def complete(self, request: Hashable, respond: Callable[[], None]) -> None:
+        """Call `respond` once all earlier requests are complete. One that was not added is the newest."""
+        responses = self._responses
+        responses[request] = respond
+        for oldest, ready in list(responses.items()):
+            if ready is None:
+                self._connection.show_waiting()  # the newest may have kept the next from starting
+                return
+            del responses[oldest]
+            ready()
+        self._connection.pipeline = None
