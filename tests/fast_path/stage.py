@@ -2,9 +2,11 @@
 
 import random
 from contextlib import contextmanager
+from unittest import mock
 
-from barnabas.base.errors import ProtocolError
+from barnabas.base.errors import ErrorCode, ProtocolError
 from barnabas.config.settings import load_settings
+from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.protocol import frames
@@ -77,6 +79,32 @@ class Client(SocketlessConnection):
         frame, self._muted = self._muted, None
         if frame is not None:
             self.deliver(frame)
+
+
+class Coordinator:
+    """Stands in for the transaction coordinator's `admit`, so that a test decides when and how it responds.
+
+    Attributes:
+        waiting: for each call, its arguments and its callback.
+        choose_code: returns the code for a partition.
+    """
+
+    def __init__(self):
+        self.waiting = []
+        self.choose_code = lambda: ErrorCode.NONE
+        self.is_prompt = lambda: False
+
+    def admit(self, transactional_id, producer, partitions, done, *, adds):
+        self.waiting.append(((transactional_id, producer, partitions, adds), done))
+        if self.is_prompt():
+            self.respond(-1)
+
+    def respond(self, index=0):
+        (_, _, partitions, _), done = self.waiting.pop(index)
+        done({one: self.choose_code() for one in partitions})
+
+    def installed(self):
+        return mock.patch.object(TransactionCoordinator, "admit", self.admit)
 
 
 class StagedBroker(SimulatedBroker):

@@ -2,7 +2,9 @@
 
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
+from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.storage.producer_state.states import AppendOrigin
 from harness.wire import decode_response
 from tests.fast_path.stage import Client
 
@@ -38,6 +40,15 @@ class Steady:
         """Return the error code and base offset of each partition."""
         response = self._ask(self.produce_request(acks, **batch), PRODUCE)
         return [(one.error_code, one.base_offset) for one in response.responses[0].partition_responses]
+
+    def end_transaction(self, number=0, **producer):
+        """Append an abort marker."""
+        now_ms = self.broker.services.clock.wall_ms()
+        marker = build_end_txn_batch(
+            control_type=ControlType.ABORT, coordinator_epoch=0, timestamp=now_ms, **producer
+        )
+        partition = self.broker.partition("t", number)
+        partition.append_as_leader(marker, acks=1, now_ms=now_ms, origin=AppendOrigin.COORDINATOR)
 
     def fetch_request(self, offset=0, *, epoch=-1, follower=-1, **fields):
         partitions = [

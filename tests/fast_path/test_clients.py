@@ -2,12 +2,16 @@
 
 import subprocess
 import threading
+import time
+from collections import Counter
 from contextlib import contextmanager
+from itertools import cycle, islice
 
 import pytest
 from confluent_kafka import Consumer, Producer
 
 from harness import toolchain
+from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.cluster import Cluster
 from harness.jvm import java
@@ -16,6 +20,7 @@ from harness.security import AUTHORIZER, PASSWORD, add_acls, client_properties, 
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.fast_path.paths import counts_of_brokers, statistics
+from tests.interop.streams.word_count import Processor, lines_of, word_count
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
@@ -94,7 +99,9 @@ def standalone(directory, is_secured):
 
 @contextmanager
 def three_brokers(directory, is_secured):
-    cluster = Cluster(directory, overrides=SECURED if is_secured else {})
+    cluster = Cluster(
+        directory, overrides={"default.replication.factor": "3"} | (SECURED if is_secured else {})
+    )
     for node in cluster.brokers.values():
         port = cluster.reserve_port() if is_secured else node.port
         node.properties["listeners"] += f",USERS://127.0.0.1:{port}" * is_secured
@@ -135,6 +142,63 @@ def test_steady_requests_take_the_fast_path(tmp_path, brokers, is_secured):
             print(client.__name__, dict(counted))
             for api in ("Produce", "Fetch"):
                 assert counted[api, ""] >= 0.95 * of(api, counted), (client.__name__, counted)
+
+
+@pytest.mark.slow
+@pytest.mark.java
+@pytest.mark.parametrize("brokers", [standalone, three_brokers])
+def test_kafka_streams_with_exactly_once_takes_the_fast_path(tmp_path, brokers):
+    with brokers(tmp_path, False) as (_, port, directories, make_topic):
+        for topic in ("lines", "counts"):
+            make_topic(topic)
+        bootstrap = f"127.0.0.1:{port}"
+        producer, lines = Producer({"bootstrap.servers": bootstrap}), cycle(lines_of(1))
+        streams = Processor(
+            word_count(bootstrap, tmp_path / "state", "-Ddefaults=true"), tmp_path / "streams.log"
+        )
+
+        def requests_until(transactional_produces):
+            """Feed the application, one request at a time, so that those can be left out of the counts."""
+            before, fed = counts_of_brokers(directories), 0
+            while (
+                of("Produce", counted := counts_of_brokers(directories) - before) - fed
+                < transactional_produces
+            ):
+                assert streams.process.poll() is None
+                for partition, line in islice(lines, 12):
+                    producer.produce("lines", line, partition=partition)
+                    assert producer.flush(60) == 0
+                    fed += 1
+                    time.sleep(0.01)
+            return counted - Counter({("Produce", ""): fed})
+
+        try:
+            requests_until(100)
+            counted = requests_until(500)
+        finally:
+            streams.kill()
+    print(dict(counted))
+    for api in ("Produce", "Fetch"):
+        assert counted[api, ""] >= 0.9 * of(api, counted), counted
+
+
+@pytest.mark.slow
+def test_a_follower_that_is_catching_up_takes_the_fast_path(tmp_path):
+    """It fetches one batch at a time, and is outside the ISR."""
+    with Cluster(tmp_path, overrides={"replica.fetch.max.bytes": "10000"}) as cluster:
+        cluster.create_topic("t", [[1, 2]])
+        leader, follower = cluster.brokers[1], cluster.brokers[2]
+        cluster.wait_in_sync()
+        follower.stop()
+        with Wire(leader.port) as wire:
+            for _ in range(1000):
+                wire.append("t", build_batch([bytes(9000)]))
+        before = counts_of_brokers([leader.data_dir])
+        follower.start()
+        cluster.wait_in_sync()
+        counted = counts_of_brokers([leader.data_dir]) - before
+    print(dict(counted))
+    assert counted["Fetch", ""] >= max(950, 0.95 * of("Fetch", counted)), counted
 
 
 def steady_requests(directories, topic):

@@ -14,7 +14,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
 from harness import toolchain
-from tests.fast_path.stage import Client, running, sizes, surviving_a_failure
+from tests.fast_path.stage import Client, Coordinator, running, sizes, surviving_a_failure
 from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady
 
 
@@ -42,6 +42,33 @@ def test_a_failed_write_rolls_back_the_whole_request(tmp_path, failing):
         assert broker.paths("Produce")["storage"] == 1
         assert not broker.logs.directories[0].online
         assert sizes(broker) == before
+
+
+def first_batch_request(steady, epoch):
+    request = steady.produce_request(
+        producer_id=5, producer_epoch=epoch, base_sequence=0, is_transactional=True
+    )
+    request.transactional_id = "id"
+    return request
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+def test_a_failed_write_of_a_first_batch_opens_no_transaction(tmp_path):
+    coordinator = Coordinator()
+    coordinator.is_prompt = lambda: True
+    with (
+        surviving_a_failure(tmp_path / "data") as broker,
+        open("/dev/full", "wb") as full,
+        coordinator.installed(),
+    ):
+        steady = Steady(broker, partitions=2)
+        steady.produce(producer_id=5, producer_epoch=0, base_sequence=0)
+        before, log = sizes(broker), steady.partition.log
+        os.dup2(full.fileno(), broker.partition("t", 1).log.segments.active.leased.file.fileno())
+        response = steady.client.ask(first_batch_request(steady, 1), PRODUCE)
+        assert [one.error_code for one in response.responses[0].partition_responses] == [FAILED[0]] * 2
+        assert broker.paths("Produce")["storage"] == 1
+        assert (sizes(broker), log.first_unstable_offset) == (before, None)
 
 
 def short_write(directory):
@@ -132,6 +159,34 @@ def failing_allocations():
     assert outcomes == {(False, True), (False, False), (True, True)}
 
 
+def failing_allocations_of_a_first_batch():
+    outcomes = set()
+    for number in range(1000):
+        with surviving_a_failure() as broker:
+            steady = Steady(broker)
+            steady.produce(producer_id=5, producer_epoch=0, base_sequence=0)
+            log, now_ms = steady.partition.log, broker.services.clock.wall_ms()
+            context = object.__new__(RequestContext)
+            context.api_version, context.correlation_id = PRODUCE, 1
+            frame = bytes(first_batch_request(steady, 1).encode(PRODUCE))
+            produce, arguments = (
+                native.extension.produce,
+                (broker.replicas.grants, ((context, frame, 0, None),), now_ms),
+            )
+            with_failing_allocation(number, produce, *arguments)
+            (first,) = produce(*arguments)
+            served = with_failing_allocation(number, produce, *arguments, first.heads)
+            outcomes.add((served is not None, log.directory.online))
+            if log.directory.online:
+                expected = (2, None) if served is None else (3, 2)
+                assert (log.log_end_offset, log.producers.open_transaction_start(5)) == expected
+                assert (log.first_unstable_offset is None) == (served is None)
+                assert sizes(broker) == [log.segments.active.size]
+        if served is not None:
+            break
+    assert outcomes == {(False, True), (False, False), (True, True)}
+
+
 def failing_fetch(number, steady):
     fast, context = steady.broker.services.fast_path._fetches, steady.client
     frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
@@ -144,14 +199,16 @@ def failing_fetch(number, steady):
     assert not steady.partition.log.segments.active.may_be_leased
 
 
-def test_a_failed_allocation_corrupts_nothing():
+@pytest.mark.parametrize("run", [failing_allocations, failing_allocations_of_a_first_batch])
+def test_a_failed_allocation_corrupts_nothing(run):
     pytest.importorskip("_testcapi")
-    in_process_of_its_own(failing_allocations)
+    in_process_of_its_own(run)
 
 
 def leaks(directory, rounds):
-    """Eight requests in a round: accepted, declined, parked and woken, with and without a session."""
-    with running(directory, segment_bytes=100_000) as broker:
+    """Nine requests a round: accepted, declined, admitted, parked and woken, with and without a session."""
+    coordinator = Coordinator()
+    with running(directory, segment_bytes=100_000) as broker, coordinator.installed():
         steady, waiting, reader = Steady(broker), Client(broker, "waiting"), Client(broker, "reader")
         log, clients = steady.partition.log, (steady.client, waiting, reader)
         session_id = reader.ask(steady.fetch_request(session_epoch=0), FETCH).session_id
@@ -179,6 +236,12 @@ def leaks(directory, rounds):
             steady.client.send(steady.fetch_request(end + 1), FETCH)
             steady.client.send(steady.fetch_request(end + 100), FETCH)
             broker.settle()
+            steady.client.send(first_batch_request(steady, epoch := number % 30_000), PRODUCE)
+            coordinator.respond()
+            broker.settle()
+            steady.end_transaction(producer_id=5, producer_epoch=epoch)
+            if epoch == 29_999:
+                del log.producers.producers[5]  # before the epochs run out
             for client in clients:
                 client.responses.clear()
             if number % 500 == 499:
@@ -190,12 +253,13 @@ def leaks(directory, rounds):
                 gc.collect()
                 sys._clear_type_cache()  # it slowly fills with up to 4,096 method names
                 counts.append([sys.getallocatedblocks(), *map(sys.getrefcount, watched)])
-        assert broker.paths("Produce")[""] > 5 * rounds < broker.paths("Fetch")[""]
+        assert broker.paths("Produce")[""] > 7 * rounds
+        assert broker.paths("Fetch")[""] > 5 * rounds
         assert max(after - before for before, after in zip(*counts, strict=True)) < 300, counts
 
 
 @pytest.mark.parametrize(
-    "requests", [16_000, pytest.param(1_000_000, marks=[pytest.mark.slow, pytest.mark.timeout(1800)])]
+    "requests", [18_000, pytest.param(1_000_000, marks=[pytest.mark.slow, pytest.mark.timeout(1800)])]
 )
 def test_requests_leak_no_memory_or_references(tmp_path, requests):
-    in_process_of_its_own(leaks, str(tmp_path), requests // 16)
+    in_process_of_its_own(leaks, str(tmp_path), requests // 18)

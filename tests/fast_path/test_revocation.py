@@ -85,6 +85,16 @@ def test_an_append_by_python(steady):
     assert steady.broker.paths("Fetch") == {"": 1}
 
 
+def test_a_follower_appends_only_batches_of_its_latest_epoch(steady):
+    """That may be older than the leader's, while it catches up. Python records each new epoch."""
+    follow(steady)
+    partition = steady.partition
+    steady.broker.assign(partition, 3, THREE, THREE)
+    offered = [steady.batch(base_offset=4, partition_leader_epoch=epoch) for epoch in (0, 2, 1)]
+    taken = [steady.broker.replicas.grants.append_fetched(partition, one) > 0 for one in offered]
+    assert taken == [False, False, True]
+
+
 def test_a_truncation(steady):
     follow(steady)
     assert steady.partition.truncate_step(3)

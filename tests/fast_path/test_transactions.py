@@ -1,12 +1,12 @@
-"""Only a batch that continues an open transaction takes the fast path. Each test plays on both paths."""
+"""A batch needs an open transaction or the coordinator's admission. Each test plays on both paths."""
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
-from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.storage.producer_state.states import AppendOrigin
-from tests.fast_path.stage import running
+from harness.wire import decode_response
+from tests.fast_path.stage import Client, Coordinator, running
 from tests.fast_path.steady import Steady
 from tests.fast_path.traffic import AUTHORIZER
 
@@ -29,13 +29,26 @@ def append(steady, number, batch):
     partition.append_as_leader(batch, acks=1, now_ms=now_ms, origin=AppendOrigin.COORDINATOR)
 
 
-def produce(steady, transactional_id="id", second=None, **changes):
-    """Return the error codes of the two partitions."""
+def produce_request(steady, transactional_id="id", second=None, **changes):
     options = PRODUCER | {"base_sequence": 1, "is_transactional": True} | changes
     request = steady.produce_request(**options)
     request.transactional_id = transactional_id
     request.topic_data[0].partition_data[1].records = steady.batch(**options | (second or {}))
-    return [one.error_code for one in steady._ask(request, 13).responses[0].partition_responses]
+    return request
+
+
+def produce(steady, *arguments, **options):
+    """Return the error codes of the two partitions."""
+    response = steady._ask(produce_request(steady, *arguments, **options), 13)
+    return [one.error_code for one in response.responses[0].partition_responses]
+
+
+def deny_the_transactional_id(steady):
+    denial = m.CreateAclsRequestAclCreation(
+        resource_type=5, resource_name="id", resource_pattern_type=3, principal="User:app", host="*",
+        operation=4, permission_type=2,
+    )  # fmt: skip
+    steady.broker.admin.ask(m.CreateAclsRequest(creations=[denial]), 3)
 
 
 def test_an_open_transaction_continues_and_stays_hidden(steady):
@@ -52,11 +65,7 @@ def test_a_transactional_id_is_needed(steady):
 
 
 def test_the_transactional_id_must_be_allowed(steady):
-    denial = m.CreateAclsRequestAclCreation(
-        resource_type=5, resource_name="id", resource_pattern_type=3, principal="User:app", host="*",
-        operation=4, permission_type=2,
-    )  # fmt: skip
-    steady.broker.admin.ask(m.CreateAclsRequest(creations=[denial]), 3)
+    deny_the_transactional_id(steady)
     assert produce(steady) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2
 
 
@@ -70,13 +79,7 @@ def test_a_request_with_two_transactional_producers_is_refused(steady):
 
 
 def test_a_late_batch_does_not_open_another_transaction(steady):
-    marker = build_end_txn_batch(
-        control_type=ControlType.ABORT,
-        coordinator_epoch=0,
-        timestamp=steady.broker.services.clock.wall_ms(),
-        **PRODUCER,
-    )
-    append(steady, 0, marker)
+    steady.end_transaction(0, **PRODUCER)
     assert produce(steady)[0] != 0
     assert steady.partition.log.log_end_offset == 3
 
@@ -86,3 +89,115 @@ def test_a_batch_ends_a_pending_verification(steady):
     pending = producers.start_verification(5, 1, 1)
     assert produce(steady) == [0, 0]
     assert not producers.end_verification(5, pending)
+
+
+@pytest.fixture
+def coordinator(steady):
+    """The transaction has ended in partition 0, at offset 2."""
+    steady.end_transaction(0, **PRODUCER)
+    with (coordinator := Coordinator()).installed():
+        yield coordinator
+
+
+def start(steady, **options):
+    """Send a request that must wait. Return a function that gives the error codes and base offsets."""
+    client = Client(steady.broker, "waiting")
+    client.send(produce_request(steady, **options), 13)
+    steady.broker.settle()
+    assert not client.responses
+
+    def results():
+        steady.broker.settle()
+        (response,) = client.responses
+        partitions = decode_response(response, 0, 13).responses[0].partition_responses
+        return [(one.error_code, one.base_offset) for one in partitions]
+
+    return results
+
+
+def end_offsets(steady):
+    return [steady.broker.partition("t", number).log.log_end_offset for number in steady.numbers]
+
+
+def test_a_first_batch_is_appended_once_the_coordinator_admits_it(steady, coordinator):
+    results = start(steady)
+    assert [(name, partitions) for (name, _, partitions, _), _ in coordinator.waiting] == [("id", [("t", 0)])]
+    assert end_offsets(steady) == [3, 2]
+    coordinator.respond()
+    assert results() == [(0, 3), (0, 2)]
+    fetched = steady.fetch(isolation_level=1)
+    assert (fetched.last_stable_offset, fetched.high_watermark) == (3, 4)
+    if steady.broker.services.fast_path:
+        assert steady.broker.paths("Produce") == {"segment": 1, "": 1}
+
+
+def test_a_refusal_is_final(steady, coordinator):
+    results = start(steady)
+    coordinator.choose_code = lambda: ErrorCode.PRODUCER_FENCED
+    coordinator.respond()
+    assert results() == [(ErrorCode.INVALID_PRODUCER_EPOCH, -1), (0, 2)]
+    assert not coordinator.waiting
+
+
+@pytest.mark.parametrize("ended", [0, 1], ids=["first batch", "open transaction"])
+def test_a_marker_during_the_wait_refuses_the_batch(steady, coordinator, ended):
+    results = start(steady)
+    steady.end_transaction(ended, **PRODUCER)
+    coordinator.respond()
+    assert [code for code, _ in results()] == [ErrorCode.INVALID_TXN_STATE * (n == ended) for n in (0, 1)]
+    assert steady.broker.partition("t", ended).log.producers.open_transaction_start(5) is None
+    assert not coordinator.waiting
+
+
+def test_a_retry_during_the_wait_is_appended_once(steady, coordinator):
+    first, retry = start(steady), start(steady)
+    coordinator.respond()
+    coordinator.respond()
+    assert first() == retry() == [(0, 3), (0, 2)]
+    assert end_offsets(steady) == [4, 3]
+
+
+@pytest.mark.parametrize(
+    ("changes", "code"),
+    [
+        ({"base_sequence": 2}, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER),
+        ({"producer_epoch": 1}, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER),
+        ({"producer_epoch": -1, "base_sequence": 0}, ErrorCode.INVALID_PRODUCER_EPOCH),
+    ],
+)
+def test_an_admitted_batch_needs_the_right_epoch_and_sequence(steady, coordinator, changes, code):
+    coordinator.is_prompt = lambda: True
+    steady.end_transaction(1, **PRODUCER)
+    assert produce(steady, **changes) == [code] * 2
+    assert end_offsets(steady) == [3, 3]
+
+
+def test_an_admitted_batch_needs_valid_records(steady, coordinator):
+    steady.broker.configure("t", "cleanup.policy", "compact")
+    steady.end_transaction(1, **PRODUCER)
+    results = start(steady)
+    coordinator.respond()
+    assert results() == [(ErrorCode.INVALID_RECORD, -1)] * 2
+
+
+def test_a_new_leader_during_the_wait_refuses_the_batch(steady, coordinator):
+    results = start(steady)
+    steady.broker.assign(steady.partition, 2, (1, 2), (1, 2))
+    coordinator.respond()
+    assert results() == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1), (0, 2)]
+
+
+def test_a_topic_that_is_recreated_during_the_wait_gets_no_batch(steady, coordinator):
+    results = start(steady)
+    steady.broker.delete_topic("t")
+    steady.broker.make_topic("t", 2)
+    coordinator.respond()
+    assert all(code for code, _ in results())
+    assert end_offsets(steady) == [0, 0]
+
+
+def test_a_request_is_authorized_when_it_arrives(steady, coordinator):
+    results = start(steady)
+    deny_the_transactional_id(steady)
+    coordinator.respond()
+    assert results() == [(0, 3), (0, 2)]

@@ -7,10 +7,9 @@ runs send the same requests for as long as the two brokers are in the same state
 import random
 from collections import Counter
 from dataclasses import dataclass, field
-from functools import partial
 from unittest import mock
 
-from barnabas.base.errors import ApiError
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.protocol import messages as m
 from barnabas.protocol.checksum import crc32c
@@ -21,12 +20,13 @@ from barnabas.replica.produce import AppendPartition
 from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
 from harness.wire import decode_response
-from tests.fast_path.stage import Client, running
+from tests.fast_path.stage import Client, Coordinator, running
 from tests.fuzz.native_cases import corrupted, unpadded
 
 TOPICS = {"a": 3, "b": 1}
 TRANSACTIONAL = (9, 10)
 """Producer ids."""
+REFUSALS = (ErrorCode.PRODUCER_FENCED, ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.TRANSACTION_ABORTABLE)
 AUTHORIZER = (
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
@@ -77,6 +77,11 @@ class Script:
             )
         self.undo = []
         self.replicated = Counter()
+        self.epochs = Counter()
+        self.coordinator = Coordinator()
+        self.coordinator.is_prompt = lambda: self.prompt
+        self.coordinator.choose_code = lambda: self.refusal
+        self.prompt, self.refusal = True, ErrorCode.NONE
 
     def rarely(self, usual, *unusual, rate=0.01):
         return self.rng.choice(unusual) if self.rng.random() < rate else usual
@@ -102,6 +107,8 @@ class Script:
             first = rng.choice((0, 2**31 - 20))
             epoch, sequence = (max(known.epoch, 0), known.last_sequence + 1) if known else (0, first)
             options["producer_id"] = producer_id
+            if producer_id in TRANSACTIONAL and self.epochs[producer_id] > epoch:
+                epoch, sequence = self.epochs[producer_id], 0
             options["producer_epoch"] = epoch + self.rarely(0, 1, -1)
             options["base_sequence"] = self.rarely(sequence, 0, sequence - 1, sequence + 1, rate=0.03) % 2**31
         codec = partition.validation_rules().codec or Codec.NONE
@@ -133,12 +140,13 @@ class Script:
         led = [
             one for one in self.partitions() if self.rarely(one.is_leader, True, rate=0.1)
         ] or self.partitions()
-        in_transaction = [one for one in led if open_transactions(one)] if rng.random() < 0.5 else []
-        led = in_transaction or led
+        in_transaction = rng.random() < 0.4 and rng.choice(TRANSACTIONAL)
         chosen = rng.sample(led, min(len(led), rng.choice((1, 1, 2, 3))))
         for partition in self.rarely(chosen, chosen * 2):
-            producer_ids = self.rarely(open_transactions(partition), TRANSACTIONAL) if in_transaction else ()
-            records = self.batch(partition, producer_ids or (-1, 7, 8))
+            producer_ids = (
+                self.rarely([in_transaction], TRANSACTIONAL, [-1]) if in_transaction else (-1, 7, 8)
+            )
+            records = self.batch(partition, producer_ids)
             data = m.ProduceRequestPartitionProduceData(
                 index=self.rarely(partition.partition, -1, 9),
                 records=self.rarely(records, None, records * 2, records + b"x"),
@@ -161,9 +169,10 @@ class Script:
             return
         records, offset = b"", partition.log.log_end_offset
         for _ in range(self.rng.randint(1, 3)):
-            epoch = partition.leader_epoch + self.rarely(0, 1)
+            epoch = self.rarely(partition.log.leader_epochs.latest_epoch, partition.leader_epoch, rate=0.1)
+            epoch += self.rarely(0, 1, -1)
             offset = max(0, offset + self.rarely(0, -1, 5, 2**31, rate=0.03))
-            producer_ids = (-1, 7, 8, *open_transactions(partition))
+            producer_ids = (-1, 7, 8, *TRANSACTIONAL)
             batch = self.batch(partition, producer_ids, base_offset=offset, partition_leader_epoch=epoch)
             records += batch
             offset += batch[26] + 1
@@ -178,21 +187,34 @@ class Script:
         partition.follow_watermarks(partition.log.log_end_offset - self.rng.choice((0, 0, 2)), 0)
         self.broker.replicas.bounds_moved(partition)
 
-    def transact(self):
-        """Open a transaction as if its coordinator had admitted it."""
+    def admit(self):
+        """Let the coordinator respond to a waiting request, and decide how it treats the next ones."""
+        self.prompt = self.rng.random() < 0.5
+        self.refusal = self.rarely(ErrorCode.NONE, *REFUSALS, rate=0.1)
+        if self.coordinator.waiting:
+            self.coordinator.respond(self.rng.randrange(len(self.coordinator.waiting)))
+
+    def _admit_all(self):
+        """Precedes changes of ACLs, topics, configs and time: a path may read them before or after a wait."""
+        self.broker.settle()
+        while self.coordinator.waiting:
+            self.coordinator.respond()
+            self.broker.settle()
+
+    def end_transaction(self):
+        """Write markers, which have a new epoch for newer clients. A partition may miss its marker."""
         producer_id = self.rng.choice(TRANSACTIONAL)
-        producer = {"producer_id": producer_id, "producer_epoch": 0}
-        for partition in self.rng.sample(self.partitions(), 2):
-            self._append(partition, self.batch(partition, base_sequence=0, is_transactional=True, **producer))
-            if self.rng.random() < 0.1:
-                partition.log.producers.start_verification(producer_id, 0, 1)
-            marker = build_end_txn_batch(
-                control_type=self.rng.choice((ControlType.ABORT, ControlType.COMMIT)),
-                coordinator_epoch=0,
-                timestamp=self.broker.services.clock.wall_ms(),
-                **producer,
-            )
-            self.undo.append(partial(self._append, partition, marker))
+        self.epochs[producer_id] += self.rng.randrange(2)
+        marker = build_end_txn_batch(
+            control_type=self.rng.choice((ControlType.ABORT, ControlType.COMMIT)),
+            coordinator_epoch=0,
+            timestamp=self.broker.services.clock.wall_ms(),
+            producer_id=producer_id,
+            producer_epoch=self.epochs[producer_id],
+        )
+        for partition in self.partitions():
+            if self.rng.random() < 0.9:
+                self._append(partition, marker)
 
     def _append(self, partition, batch):
         one = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
@@ -297,6 +319,7 @@ class Script:
     # Changes. Those that keep requests off the fast path are undone a little later.
 
     def reconfigure(self):
+        self._admit_all()
         topic, (name, value) = self.rng.choice(list(TOPICS)), self.rng.choice(list(CONFIGS.items()))
         assert self.broker.configure(topic, name, value) == 0
         self.undo.append(lambda: self.broker.configure(topic, name, None))
@@ -319,6 +342,7 @@ class Script:
             self.undo.append(lambda: self.broker.assign(partition, 1, three, three))
 
     def deny(self):
+        self._admit_all()
         acl = {
             "resource_type": self.rng.choice((2, 2, 5)),  # a topic or a transactional id
             "principal": "User:app",
@@ -368,23 +392,26 @@ class Script:
     def recreate(self):
         name = self.rng.choice(list(TOPICS))
         self.restore(len(self.undo))
+        self._admit_all()
         self.broker.delete_topic(name)
         self.ids[name] = self.broker.make_topic(name, TOPICS[name])
 
     def restore(self, count=1):
         for undo in self.undo[:count]:
+            self._admit_all()
             undo()
         del self.undo[:count]
 
     def wait(self):
+        self._admit_all()
         self.broker.machine.clock.advance_ms(self.rng.choice((1, 10, 120)))
 
     def step(self):
         """Do one thing, and return its name, the responses since the last step and the broker's state."""
         weights = {
             self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3.5,
-            self.transact: 0.6, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2, self.limit: 0.2,
-            self.cut: 0.8, self.roll: 0.2, self.evict: 0.3, self.recreate: 0.1,
+            self.admit: 8, self.end_transaction: 5, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2,
+            self.limit: 0.2, self.cut: 0.8, self.roll: 0.2, self.evict: 0.3, self.recreate: 0.1,
         }  # fmt: skip
         (action,) = self.rng.choices(list(weights), list(weights.values()))
         action()
@@ -397,11 +424,8 @@ class Script:
             responses,
             [state_of(one) for one in self.partitions()],
             dict(self.broker.replicas.fetch_reasons),
+            [arguments for arguments, _ in self.coordinator.waiting],
         )
-
-
-def open_transactions(partition):
-    return [one for one in TRANSACTIONAL if partition.log.producers.open_transaction_start(one) is not None]
 
 
 def state_of(partition):
@@ -410,7 +434,8 @@ def state_of(partition):
         log.log_end_offset_metadata,
         log.producers.map_end_offset,
         log.first_unstable_offset,
-        list(log.producers._verifications),
+        {key: (one.epoch, one.lowest_sequence) for key, one in log.producers._verifications.items()},
+        {key: (one.producer_id, one.first_offset) for key, one in log.producers._open.items()},
         partition.high_watermark,
         partition.fetches,
         [getattr(traffic, name) for name in traffic.__slots__],
@@ -425,12 +450,14 @@ def state_of(partition):
 def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
     """Return every step's result with the files at the end, and how many requests took which path."""
     settings = AUTHORIZER if seed % 2 else ()
+    settings += (f"transaction.partition.verification.enable={seed % 5 != 4}",)
     segment_bytes = (4000, 20_000, 1 << 20)[seed % 3]
     with running(
         directory, seed=seed, is_fast=is_fast, segment_bytes=segment_bytes, settings=settings
     ) as broker:
         script = Script(broker, seed, is_fast, corruption_rate)
-        trace = [script.step() for _ in range(steps)]
+        with script.coordinator.installed():
+            trace = [script.step() for _ in range(steps)]
         paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
         logs = [partition.log for partition in script.partitions()]
         assert not any(segment.may_be_leased for log in logs for segment in log.segments), (

@@ -10,13 +10,10 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from barnabas.protocol import messages
-from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.cluster import KAFKA, Cluster
-from harness.jvm import SIMPLE_LOGGER
 from harness.kafka import KafkaBroker
-from tests.interop.groups.member import INTEROP
-from tests.interop.streams.word_count import PARTITIONS, Processor, lines_of, produce, words_in
+from tests.interop.streams.word_count import PARTITIONS, Processor, lines_of, produce, word_count, words_in
 from tests.interop.transactions.topic import Topic
 from tests.support.under_test import make_broker
 
@@ -63,16 +60,6 @@ class Counts:
 
     def close(self) -> None:
         self._topic.close()
-
-
-def word_count(bootstrap: str, state: Path) -> list[str]:
-    classes = toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath)
-    java = toolchain.java_command()
-    return [
-        java, "-Xmx256m", *toolchain.JVM_FLAGS, f"{SIMPLE_LOGGER}.defaultLogLevel=warn",
-        "-cp", f"{toolchain.streams_classpath()}:{classes}",
-        "WordCount", bootstrap, "counting", str(state), "lines", "counts", "exactly_once_v2",
-    ]  # fmt: skip
 
 
 def test_words_are_counted_exactly_once_despite_kills(broker: Broker, tmp_path: Path) -> None:

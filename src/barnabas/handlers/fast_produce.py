@@ -2,21 +2,29 @@
 
 Requests that arrive together on different connections are served together, with one write per partition. The
 write is most of what a small batch costs.
+
+A request that begins a transaction in a partition visits the extension twice. The first time it only yields
+the headers of those batches. The Python path's `Admission` asks the coordinator and checks them, and then the
+extension appends. After a decline, the Python path continues with that admission and does not ask again.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping
+from itertools import starmap
 from typing import TYPE_CHECKING
 
 from barnabas.handlers.pipeline import survive_failover
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import Services
-from barnabas.replica.fast_results import Appended
+from barnabas.protocol import messages
+from barnabas.replica.fast_results import Appended, FirstBatches
+from barnabas.replica.grants import Decline
 from barnabas.replica.produce import AppendOutcome, AppendPartitionResult
 
 if TYPE_CHECKING:
+    from barnabas.handlers.api.transactional_produce import Admission
     from barnabas.native._speedups import Extension
 
 _UNCOUNTED_PARTITIONS_MAX = 4
@@ -64,20 +72,60 @@ class FastProduces:
                 for request in requests:
                     request[0].connection.request_failed(error)
                 return
-            for (context, frame, offset, _), result in zip(requests, results, strict=False):
+            for request, result in zip(requests, results, strict=False):
+                context, frame, offset, _ = request
                 try:
                     if isinstance(result, str):
                         self.paths[result] += 1
                         self._python_path(context, frame, offset)
-                    else:
+                    elif isinstance(result, Appended):
                         self.paths[None] += 1
-                        _complete(context, len(frame), result)
+                        _complete(context, result)
+                        _note_waiting(context, len(frame), result.acks)
+                    else:
+                        self._admit(request, result)
                 except Exception as error:
                     context.connection.request_failed(error)
             requests = requests[len(results) :]
 
+    def _admit(self, request: DeferredProduce, first: FirstBatches) -> None:
+        # Imported on first use, because most brokers never see a transaction.
+        from barnabas.handlers.api.transactional_produce import Admission  # noqa: PLC0415
 
-def _complete(context: RequestContext, frame_bytes: int, appended: Appended) -> None:
+        context, frame, _, _ = request
+        producer = next(iter(first.heads.values()))
+        admission = Admission(context, producer.producer_id, producer.producer_epoch)
+        for partition, head in first.heads.items():
+            admission.add((partition.topic, partition.partition), head.base_sequence)
+
+        def verified() -> None:
+            try:
+                self._append_admitted(request, first, admission)
+            except Exception as error:
+                context.connection.request_failed(error)
+
+        admission.verify(first.transactional_id, verified)
+        _note_waiting(context, len(frame) + ENTRY_BYTES * len(first.heads), first.acks)
+
+    def _append_admitted(self, request: DeferredProduce, first: FirstBatches, admission: Admission) -> None:
+        services, (context, frame, offset, _) = self._services, request
+        result: Appended | FirstBatches | str = Decline.TRANSACTION
+        if all(starmap(admission.allows, first.heads.items())):
+            now_ms = services.clock.wall_ms()
+            (result,) = self._native.produce(services.replicas.grants, (request,), now_ms, first.heads)
+        if isinstance(result, Appended):
+            self.paths[None] += 1
+            _complete(context, result)
+            context.drop_if_disconnected()
+            return
+        from barnabas.handlers.api.api_00_produce import resume  # noqa: PLC0415
+
+        assert isinstance(result, str)
+        self.paths[result] += 1
+        resume(context, messages.ProduceRequest.decode_from(frame, context.api_version, offset)[0], admission)
+
+
+def _complete(context: RequestContext, appended: Appended) -> None:
     for partition in appended.watched:
         context.services.replicas.appended(partition)
     if appended.waiting:
@@ -86,12 +134,15 @@ def _complete(context: RequestContext, frame_bytes: int, appended: Appended) -> 
         context.respond_parts((appended.response,))
     else:
         context.respond_nothing()
+
+
+def _note_waiting(context: RequestContext, kept_bytes: int, acks: int) -> None:
     if context.connection.requests_in_flight:
-        if not appended.acks:
+        if not acks:
             context.connection.outlive_peer()
         context.parked_us = context.services.clock.monotonic_us()
-        if frame_bytes > UNCOUNTED_BYTES_MAX:
-            context.hold(frame_bytes)
+        if kept_bytes > UNCOUNTED_BYTES_MAX:
+            context.hold(kept_bytes)
 
 
 def _respond_when_replicated(context: RequestContext, appended: Appended) -> None:

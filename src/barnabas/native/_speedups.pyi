@@ -10,11 +10,12 @@ from barnabas.net.bulk_send import Span
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.protocol import messages
 from barnabas.protocol.frames import RequestHeader
-from barnabas.replica.fast_results import Appended, DecodedFetch, Read
+from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Read
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchPartitionResult
 from barnabas.replica.grants import Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendPartitionResult
+from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.system.disk import Buffer
@@ -26,8 +27,13 @@ class Extension(Protocol):
 
     # The fast path
     def produce(
-        self, grants: Grants, requests: tuple[DeferredProduce, ...], now_ms: int, /
-    ) -> list[Appended | str]: ...
+        self,
+        grants: Grants,
+        requests: tuple[DeferredProduce, ...],
+        now_ms: int,
+        admitted: dict[Partition, BatchHead] = ...,
+        /,
+    ) -> list[Appended | FirstBatches | str]: ...
     def append_fetched(self, grants: Grants, partition: Partition, records: Buffer, /) -> int: ...
     def decode_fetch(
         self, grants: Grants, frame: Buffer, offset: int, version: int, fetch_max_bytes: int, /

@@ -33,9 +33,19 @@ bool has_valid_crc(PyObject *grants, const Batch *batch) {
     return is_valid;
 }
 
+PyObject *head_of(PyObject *grant, const Batch *batch, int64_t position) {
+    int64_t fields[] = {position, batch->size, batch->base_offset, batch->base_offset + batch->last_delta,
+                        batch->leader_epoch, batch->attributes, batch->base_timestamp, batch->max_timestamp,
+                        batch->producer_id, batch->producer_epoch, batch->base_sequence, batch->count};
+    return tuple_like(SLOT(SLOT(grant, grants), batch_head), sizeof fields / sizeof *fields, fields);
+}
+
+PyObject *known_producer(PyObject *grant, const Batch *batch) {
+    return look_up(SLOT(SLOT(SLOT(grant, log), producers), _producers), PyLong_FromLongLong(batch->producer_id));
+}
+
 PyObject *producer_of(PyObject *grant, const Batch *batch) {
-    PyObject *producers = SLOT(SLOT(grant, log), producers);
-    PyObject *producer = look_up(SLOT(producers, _producers), PyLong_FromLongLong(batch->producer_id));
+    PyObject *producers = SLOT(SLOT(grant, log), producers), *producer = known_producer(grant, batch);
     bool is_transactional = batch->attributes & TRANSACTIONAL;
     /* A pending verification belongs to a later transaction, and the batch would end it. */
     if (is_transactional && look_up(SLOT(producers, _verifications), PyLong_FromLongLong(batch->producer_id)))
@@ -104,6 +114,12 @@ static int64_t last_sequence_of(PyObject *producer) {
 
 static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_offset) {
     PyObject *producer = producer_of(grant, batch);
+    if (!producer) {
+        PyObject *head = head_of(grant, batch, INT(SLOT(grant, segment), size) - batch->size);
+        Py_XDECREF(CALL(grant, "apply_batch", "(O)", head));
+        Py_XDECREF(head);
+        return;
+    }
     int64_t last_sequence = (batch->base_sequence + batch->last_delta) & INT32_MAX;
     int64_t fields[] = {last_sequence, last_offset, batch->last_delta, batch->max_timestamp};
     PyObject *metadata = tuple_like(SLOT(SLOT(grant, grants), batch_metadata), 4, fields);

@@ -56,7 +56,13 @@ typedef struct {
 bool read_batch(Cursor *in, Batch *batch);
 bool has_valid_crc(PyObject *grants, const Batch *batch);
 
-/* The ProducerState that a batch continues in the same epoch and transaction, if any. Borrowed, or NULL. */
+/* A new BatchHead, for a batch at `position` of the grant's segment. */
+PyObject *head_of(PyObject *grant, const Batch *batch, int64_t position);
+
+/* The ProducerState of a batch's producer id. Borrowed, or NULL. */
+PyObject *known_producer(PyObject *grant, const Batch *batch);
+
+/* The same, if the batch continues its epoch and transaction. */
 PyObject *producer_of(PyObject *grant, const Batch *batch);
 
 /* Whether a batch may be written at `position` of the grant's segment without a roll. */

@@ -8,12 +8,14 @@ typedef struct {
     /* Of all requests */
     PyObject *grants;
     PyObject *last_writes; /* by partition, an index of `writes` and `batches` */
+    PyObject *admitted;    /* the partitions in which the only request may begin its transaction, or NULL */
     int64_t now_ms;
     Batch *batches;
     Write *writes;
     Py_ssize_t count, capacity;
     /* Of the current request */
     PyObject *context, *writable, *appended;
+    PyObject *transactional_id, *first_batches; /* owned, or NULL */
     bool may_transact;
     int64_t transactional_producer, transactional_epoch; /* -1 before the first transactional batch */
     int version;
@@ -70,12 +72,26 @@ static bool is_next_of_producer(PyObject *grant, const Batch *batch) {
     return last_sequence >= 0 && batch->base_sequence == ((last_sequence + 1) & INT32_MAX);
 }
 
-/* Whether the request may continue a transaction with this batch. All must be of one producer and epoch. */
+/* Whether the request may begin or continue a transaction with this batch. All must be of one producer and epoch. */
 static bool joins_transaction(Produce *p, const Batch *batch) {
     if (p->transactional_producer < 0)
         p->transactional_producer = batch->producer_id, p->transactional_epoch = batch->producer_epoch;
     return p->may_transact && batch->producer_id >= 0 && batch->producer_id == p->transactional_producer &&
-           batch->producer_epoch == p->transactional_epoch;
+           batch->producer_epoch == p->transactional_epoch && batch->base_sequence >= 0;
+}
+
+/* Lists a batch that begins a transaction, for Python to admit. Its records are checked on the second visit. */
+static void list_first_batch(Produce *p, const Batch *batch, const Write *write) {
+    if (!p->first_batches) {
+        p->first_batches = new_instance(SLOT(p->grants, first_batches));
+        SET(p->first_batches, transactional_id, Py_XNewRef(p->transactional_id));
+        SET_INT(p->first_batches, acks, p->acks);
+        SET(p->first_batches, heads, PyDict_New());
+    }
+    PyObject *heads = SLOT(p->first_batches, heads), *partition = SLOT(write->grant, partition);
+    PyObject *head = head_of(write->grant, batch, write->position);
+    if (head) PyDict_SetItem(heads, partition, head);
+    Py_XDECREF(head);
 }
 
 /* Puts a batch after the end of the log, and after those of earlier requests that are not written yet. */
@@ -131,10 +147,13 @@ static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *writ
     if (codec < 0 || codec > ZSTD || (codec == ZSTD && p->version < FIRST_WITH_ZSTD)) return TEXT("records");
     if (topic_codec >= 0 && codec != topic_codec) return TEXT("config");
     if (IS_TRUE(grant, stamps_time)) batch->attributes |= LOG_APPEND_TIME, batch->max_timestamp = p->now_ms;
-    if (batch->attributes & TRANSACTIONAL && !(joins_transaction(p, batch) && producer_of(grant, batch)))
-        return TEXT("transaction");
-    if (batch->producer_id >= 0 && !is_next_of_producer(grant, batch)) return TEXT("producer");
+    if (batch->attributes & TRANSACTIONAL && !joins_transaction(p, batch)) return TEXT("transaction");
+    bool is_first = batch->attributes & TRANSACTIONAL && !producer_of(grant, batch);
+    if (is_first ? !known_producer(grant, batch) : batch->producer_id >= 0 && !is_next_of_producer(grant, batch))
+        return TEXT("producer");
     if ((decline = place_batch(p, batch, write))) return decline;
+    if (is_first && !p->admitted) return list_first_batch(p, batch, write), NULL;
+    if (is_first && !look_up(p->admitted, Py_XNewRef(SLOT(grant, partition)))) return TEXT("transaction");
     if (!has_valid_crc(p->grants, batch)) return TEXT("records");
     stamp(p, batch, write);
     return check_records(p, grant, batch);
@@ -221,9 +240,8 @@ static void get_transactional_id(Produce *p) {
     Reader start = p->in;
     if (get_nullable_length(&p->in, 2) == -1) return;
     p->in = start;
-    PyObject *id = get_text(&p->in);
+    PyObject *id = p->transactional_id = get_text(&p->in);
     p->may_transact = id && (p->writable == Py_None || drop_is(CALL(p->context, "may_transact", "O", id), Py_True));
-    Py_XDECREF(id);
 }
 
 static Decline check_request(Produce *p) {
@@ -243,7 +261,7 @@ static Decline check_request(Produce *p) {
     return decline || is_finished(&p->in) ? decline : TEXT("request");
 }
 
-/* A new reference to the decline of a request, or to its `Appended`. */
+/* A new reference to the decline of a request, to its `FirstBatches`, or to its `Appended`. */
 static PyObject *prepare(Produce *p, PyObject *request) {
     Py_buffer frame;
     Py_ssize_t offset;
@@ -261,10 +279,13 @@ static PyObject *prepare(Produce *p, PyObject *request) {
     SET(p->appended, idempotent, PyList_New(0));
     SET(p->appended, watched, PyList_New(0));
     Decline decline = PyErr_Occurred() ? NULL : check_request(p);
-    if (!decline) SET(p->appended, response, take_bytes(&p->out));
-    PyObject *result = PyErr_Occurred() ? NULL : Py_NewRef(decline ? decline : p->appended);
-    if (decline) drop_writes(p, p->first);
+    PyObject *instead = decline ? decline : p->first_batches;
+    if (!instead) SET(p->appended, response, take_bytes(&p->out));
+    PyObject *result = PyErr_Occurred() ? NULL : Py_NewRef(instead ? instead : p->appended);
+    if (instead) drop_writes(p, p->first);
     Py_XDECREF(p->appended);
+    Py_CLEAR(p->first_batches);
+    Py_CLEAR(p->transactional_id);
     PyBuffer_Release(&frame); /* `request` keeps the memoryview, and so the bytes */
     return result;
 }
@@ -285,19 +306,21 @@ static void note_appended(const Write *write, const Batch *batch) {
 static PyObject *serve(Produce *p, PyObject *requests, PyObject *results) {
     for (Py_ssize_t i = 0; i < Py_MIN(PyTuple_Size(requests), JOINED_WRITES_MAX); i++) {
         if (!append_new(results, prepare(p, PyTuple_GetItem(requests, i)))) return NULL;
-        if (p->count == p->first) break; /* declined, and Python serves it before the next one */
+        if (p->count == p->first) break; /* Python takes it up before the next one */
     }
     if (!write_all(p->writes, p->count)) return PyErr_Occurred() ? NULL : Py_BuildValue("[O]", TEXT("storage"));
     for (Py_ssize_t i = 0; i < p->count; i++) note_appended(&p->writes[i], &p->batches[i]);
     return PyErr_Occurred() ? NULL : Py_NewRef(results);
 }
 
-/* produce(grants, requests, now_ms): the results of one or more requests from the start; only the last may decline. */
+/* produce(grants, requests, now_ms, admitted): the results of one or more requests from the start. All but the last
+ * are appended. */
 PyObject *produce(PyObject *Py_UNUSED(module), PyObject *args) {
     Produce p = {0};
     PyObject *requests;
     long long now_ms;
-    if (!PyArg_ParseTuple(args, "OO!L", &p.grants, &PyTuple_Type, &requests, &now_ms)) return NULL;
+    if (!PyArg_ParseTuple(args, "OO!L|O!", &p.grants, &PyTuple_Type, &requests, &now_ms, &PyDict_Type, &p.admitted))
+        return NULL;
     p.now_ms = now_ms;
     PyObject *results = PyList_New(0);
     PyObject *served = results && (p.last_writes = PyDict_New()) ? serve(&p, requests, results) : NULL;

@@ -12,13 +12,13 @@ static bool is_partial(Cursor rest, const Batch *batch) {
 static bool check_batches(PyObject *grants, Write *write) {
     PyObject *grant = write->grant;
     int64_t next_offset = field_of(SLOT(SLOT(grant, log), log_end_offset_metadata), 0), position = write->position;
+    int64_t epoch = INT(SLOT(SLOT(grant, log), leader_epochs), latest_epoch);
     Cursor in = write->body;
     Batch batch;
     for (; read_batch(&in, &batch); position += batch.size) {
-        if (batch.leader_epoch != INT(grant, leader_epoch) || batch.attributes & CONTROL ||
+        if (batch.leader_epoch != epoch || batch.attributes & CONTROL ||
             batch.base_offset < next_offset || !fits_segment(grant, &batch, position) ||
-            (batch.producer_id >= 0 ? !producer_of(grant, &batch) : batch.attributes & TRANSACTIONAL) ||
-            !has_valid_crc(grants, &batch))
+            (batch.producer_id < 0 && batch.attributes & TRANSACTIONAL) || !has_valid_crc(grants, &batch))
             return false;
         next_offset = batch.base_offset + batch.last_delta + 1;
     }

@@ -4,6 +4,7 @@ from typing import Any
 
 from barnabas.replica.fetch import FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
+from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.system.disk import Buffer
 from barnabas.system.region import FileSlice
@@ -27,6 +28,20 @@ class Appended:
     waiting: list[tuple[int, Partition, int]]
     idempotent: list[Partition]
     watched: list[Partition]
+
+
+class FirstBatches:
+    """A Produce request that begins a transaction in some partitions. Nothing was appended.
+
+    Attributes:
+        heads: of the first batches, whose records are not checked yet. All have one producer and epoch.
+    """
+
+    __slots__ = ("acks", "heads", "transactional_id")
+
+    transactional_id: str
+    acks: int
+    heads: dict[Partition, BatchHead]
 
 
 class DecodedFetch:

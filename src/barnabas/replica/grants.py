@@ -23,17 +23,19 @@ from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decode_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.replica.fast_results import Appended, DecodedFetch, Read
+from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Read
 from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import INTERNAL_TOPICS
 from barnabas.storage import log_read
 from barnabas.storage.append_info import FetchDataInfo
+from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.log_config import INT64_MAX, TimestampType
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import BatchMetadata
+from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.segment import RECENT_BATCHES_MAX, RELATIVE_OFFSET_MAX, LogSegment
 from barnabas.storage.segment_factory import index_entries_left
 from barnabas.system.disk import Buffer
@@ -75,7 +77,7 @@ class Grant:
         followers: by node id.
         may_have_aborts: False if the active segment is known to hold no abort marker.
         produce_decline: why producers' batches are left to Python; None if they are not.
-        may_replicate: whether this follower may append batches of its leader's epoch.
+        may_replicate: whether this follower may append batches of its log's latest leader epoch.
         size_max, offset_max, timestamp_max: what the segment takes without a roll.
         codec: the one that batches must have; -1 for any.
         stamps_time: batches get LogAppendTime.
@@ -110,13 +112,13 @@ class Grant:
         log, config, segment = self.log, self.config, self.segment
         if config.flush_messages != INT64_MAX:
             return Decline.CONFIG
-        first_timestamp = segment.first_timestamp
+        first_timestamp, epoch = segment.first_timestamp, log.leader_epochs.latest_epoch
         if (
             log.is_idle
             or not log.topic_id_durable
             or log.durability.is_cut_unsynced
             or log.durability.held is not None
-            or log.leader_epochs.latest_epoch != self.leader_epoch
+            or not (epoch == self.leader_epoch if self.is_leader else 0 <= epoch <= self.leader_epoch)
             or not (segment.size and segment.is_loaded)
             or first_timestamp is None
             or first_timestamp < 0
@@ -162,6 +164,12 @@ class Grant:
             return error
         return None
 
+    def apply_batch(self, head: BatchHead) -> None:
+        """Update the producer state for a written batch that begins a producer, an epoch or a transaction."""
+        apply_head(self.segment, self.log.producers, head)
+        if head.is_transactional:
+            self.log.update_first_unstable_offset()
+
     def take_back(self) -> None:
         """Truncate the bytes written after the segment's end. If that fails, recovery handles them."""
         with suppress(OSError):
@@ -199,10 +207,11 @@ class Grants:
     """
 
     __slots__ = (
-        "_clock", "_decompressing", "appended", "appends_max", "batch_metadata", "client_without_rack",
-        "cold_reads", "copy_bytes_max", "crc32c", "decoded_fetch", "fetch_params", "fetch_partition", "image",
-        "interrupted", "null_uuid", "partitions", "produce_bytes_max", "read", "read_committed",
-        "read_to_end", "read_uncommitted", "reads_max", "recent_batches_max", "visit", "watchers",
+        "_clock", "_decompressing", "appended", "appends_max", "batch_head", "batch_metadata",
+        "client_without_rack", "cold_reads", "copy_bytes_max", "crc32c", "decoded_fetch", "fetch_params",
+        "fetch_partition", "first_batches", "image", "interrupted", "null_uuid", "partitions",
+        "produce_bytes_max", "read", "read_committed", "read_to_end", "read_uncommitted", "reads_max",
+        "recent_batches_max", "visit", "watchers",
     )  # fmt: skip
 
     def __init__(
@@ -231,10 +240,12 @@ class Grants:
         self.read_to_end = FetchIsolation.LOG_END
         self.client_without_rack = UNKNOWN_CLIENT
         self.appended = Appended
+        self.first_batches = FirstBatches
         self.decoded_fetch = DecodedFetch
         self.read = Read
         self.fetch_params = FetchParams
         self.fetch_partition = FetchPartition
+        self.batch_head = BatchHead._make([0] * len(BatchHead._fields))
         self.batch_metadata = BatchMetadata(0, 0, 0, 0)
         self.interrupted = OSError(
             errno.ENOTRECOVERABLE, "an append was interrupted, probably by a lack of memory"

@@ -22,7 +22,7 @@ import org.apache.kafka.streams.state.KeyValueStore;
  * Arguments: bootstrap server, application id, state directory, topic of lines, topic of counts, and a
  * processing guarantee when it is not to be at_least_once. It says
  * "running", and "restored NUMBER" for each store that was read back from its changelog; it ends cleanly with
- * its standard input.
+ * its standard input. With -Ddefaults=true it leaves all other settings at their defaults.
  */
 public final class WordCount implements StateRestoreListener {
     private WordCount() {}
@@ -40,6 +40,11 @@ public final class WordCount implements StateRestoreListener {
         properties.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
         properties.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), 500);
 
+        if (Boolean.getBoolean("defaults")) {
+            properties.keySet().retainAll(Arrays.asList(
+                    StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, StreamsConfig.APPLICATION_ID_CONFIG,
+                    StreamsConfig.STATE_DIR_CONFIG));
+        }
         if (arguments.length > 5) {
             properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[5]);
         }

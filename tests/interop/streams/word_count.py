@@ -9,6 +9,8 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
+from harness import toolchain
+from harness.jvm import SIMPLE_LOGGER
 from harness.waiting import poll
 from tests.interop.groups.member import INTEROP
 
@@ -58,6 +60,17 @@ class Processor:
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
+
+
+def word_count(bootstrap: str, state: Path, *jvm_flags: str) -> list[str]:
+    """The command of Kafka Streams with exactly_once_v2, from the topic `lines` to `counts`."""
+    classes = toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath)
+    java = toolchain.java_command()
+    return [
+        java, "-Xmx256m", *toolchain.JVM_FLAGS, *jvm_flags, f"{SIMPLE_LOGGER}.defaultLogLevel=warn",
+        "-cp", f"{toolchain.streams_classpath()}:{classes}",
+        "WordCount", bootstrap, "counting", str(state), "lines", "counts", "exactly_once_v2",
+    ]  # fmt: skip
 
 
 def lines_of(seed: int) -> list[tuple[int, str]]:

@@ -16,8 +16,9 @@ Versions
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
+from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
@@ -32,6 +33,9 @@ from barnabas.security.resources import Operation, Resource
 from barnabas.storage.batch_validation import QUICK_BYTES_MAX, SlowValidationError, validate_produced_records
 from barnabas.system.disk import Buffer
 from barnabas.timing.steps import Steps, in_thread
+
+if TYPE_CHECKING:
+    from barnabas.handlers.api.transactional_produce import Admission
 
 NATIVE_VERSIONS = frozenset(range(9, 14))
 """The versions whose response the C extension can encode."""
@@ -53,8 +57,17 @@ def handle(context: RequestContext, request: messages.ProduceRequest) -> message
     if _is_quick(pending):
         _admit(pending)
     else:
-        context.run(request, _validate_first(pending))
+        context.run(request, _validate_first(pending, _admit))
     return None
+
+
+def resume(context: RequestContext, request: messages.ProduceRequest, admission: Admission) -> None:
+    """Serve a request that the fast path declined after it had authorized it and asked the coordinator."""
+
+    def append(pending: _PendingProduce) -> None:
+        pending.append(admission.apply(pending.known, pending.transactional))
+
+    context.run(request, _validate_first(_PendingProduce(context, request), append))
 
 
 def _is_quick(pending: _PendingProduce) -> bool:
@@ -76,7 +89,7 @@ def _is_quick(pending: _PendingProduce) -> bool:
     return size_bytes <= QUICK_BYTES_MAX
 
 
-def _validate_first(pending: _PendingProduce) -> Steps[None]:
+def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], None]) -> Steps[None]:
     """Validate ahead, so that no other request runs between the transaction check and the append."""
     context = pending.context
     services = context.services
@@ -101,7 +114,7 @@ def _validate_first(pending: _PendingProduce) -> Steps[None]:
             error.__context__ = None
             one.validated = error.with_traceback(None)
         yield None
-    _admit(pending)
+    then(pending)
 
 
 def _admit(pending: _PendingProduce) -> None:

@@ -10,7 +10,7 @@ invalidates, and transactions that were found open are checked again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
@@ -23,9 +23,11 @@ from barnabas.replica.produce import (
     AppendPartitionResult,
     VerifiedAppendPartition,
 )
+from barnabas.storage.producer_state.states import AppendOrigin, VerificationState, check_producer
 
 if TYPE_CHECKING:
-    from barnabas.storage.producer_state.states import ProducerStates
+    from barnabas.replica.partition import Partition
+    from barnabas.storage.batch_scan import BatchHead
 
 _FIRST_WITH_TRANSACTION_ABORTABLE: Final = 11
 _FIRST_WITH_IMPLICIT_ADD: Final = 12
@@ -63,14 +65,13 @@ def admit(
     producers = {(header.producer_id, header.producer_epoch) for header in headers.values()}
     if len(producers) > 1:
         raise ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING, "records of transactions of several producers")
-    adds = context.api_version >= _FIRST_WITH_IMPLICIT_ADD
-    if not producers or not (adds or context.services.settings.transaction_partition_verification_enable):
+    if not producers:
         append({})
         return
-    admission = _Admission(context, partitions, append, adds=adds)
+    admission = Admission(context, *producers.pop())
     for position, header in headers.items():
-        admission.check(position, header)
-    admission.verify(transactional_id, *producers.pop())
+        admission.add((partitions[position].topic, partitions[position].partition), header.base_sequence)
+    admission.verify(transactional_id, lambda: append(admission.apply(partitions, headers)))
 
 
 def _header(partition: AppendPartition) -> BatchHeader | None:
@@ -83,70 +84,100 @@ def _header(partition: AppendPartition) -> BatchHeader | None:
     return header if header.has_producer_id else None
 
 
-class _Admission:
-    """The transaction check of one produce."""
+class Admission:
+    """The transaction check of one produce, on either path.
 
-    __slots__ = ("_adds", "_append", "_context", "_open", "_partitions", "_pending", "_refused")
+    `add` the partitions and `verify` them. The results of `apply` and `allows` hold only until another
+    request runs, so the append must follow at once.
+    """
 
-    def __init__(
-        self,
-        context: RequestContext,
-        partitions: list[AppendPartition],
-        append: Callable[[Refused], None],
-        *,
-        adds: bool,
-    ) -> None:
+    __slots__ = ("_adds", "_context", "_guards", "_is_needed", "_producer", "_refused")
+
+    def __init__(self, context: RequestContext, producer_id: int, producer_epoch: int) -> None:
         self._context = context
-        self._partitions = partitions
-        self._append = append
-        self._adds = adds
-        self._refused: dict[int, AppendPartitionResult] = {}
-        self._pending: list[tuple[TopicPartition, int]] = []
-        self._open: list[tuple[int, ProducerStates, BatchHeader]] = []
+        self._producer = ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=producer_epoch)
+        self._adds = context.api_version >= _FIRST_WITH_IMPLICIT_ADD
+        self._is_needed = self._adds or context.services.settings.transaction_partition_verification_enable
+        self._guards: dict[TopicPartition, VerificationState] = {}
+        self._refused: dict[TopicPartition, AppendPartitionResult] = {}
 
-    def check(self, position: int, header: BatchHeader) -> None:
+    def add(self, key: TopicPartition, base_sequence: int) -> None:
         """Queue a partition for the coordinator, unless the transaction is already open in it."""
-        asked = self._partitions[position]
+        if not self._is_needed:
+            return
         try:
-            if self._adds and asked.topic in INTERNAL_TOPICS:
-                raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"{asked.topic} is internal")
-            partition = self._context.services.replicas.partitions.get(asked.topic, asked.partition)
+            if self._adds and key[0] in INTERNAL_TOPICS:
+                raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"{key[0]} is internal")
+            partition = self._context.services.replicas.partitions.get(*key)
             if not partition.is_leader:
                 raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         except ApiError as error:
-            self._refused[position] = AppendPartitionResult(error.code, error_message=error.message)
+            self._refused[key] = AppendPartitionResult(error.code, error_message=error.message)
             return
-        producers = partition.log.producers
-        if producers.has_open_transaction(header.producer_id, header.producer_epoch):
-            self._open.append((position, producers, header))
-            return
-        verified = VerifiedAppendPartition(asked.topic, asked.topic_id, asked.partition, asked.records)
-        verified.validated = asked.validated
-        verified.verification = producers.start_verification(
-            header.producer_id, header.base_sequence, header.producer_epoch, starts_at_zero=self._adds
-        )
-        self._partitions[position] = verified
-        self._pending.append(((asked.topic, asked.partition), position))
+        if not self._is_open(partition):
+            self._guards[key] = partition.log.producers.start_verification(
+                self._producer.producer_id,
+                base_sequence,
+                self._producer.producer_epoch,
+                starts_at_zero=self._adds,
+            )
 
-    def verify(self, transactional_id: str, producer_id: int, producer_epoch: int) -> None:
-        """Have the coordinator add or verify the queued partitions."""
-        if not self._pending:
-            self._append(self._refused)
-            return
-        transactions = self._context.services.transactions
-        producer = ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=producer_epoch)
-        asked = [partition for partition, _ in self._pending]
-        transactions.admit(transactional_id, producer, asked, self._verified, adds=self._adds)
+    def verify(self, transactional_id: str, done: Callable[[], None]) -> None:
+        """Have the coordinator add or verify the queued partitions. `done` may run before this returns."""
 
-    def _verified(self, codes: Mapping[TopicPartition, ErrorCode]) -> None:
-        for partition, position in self._pending:
-            code = codes[partition]
-            if code is not ErrorCode.NONE:
-                self._refused[position] = _refusal(code, self._context.api_version)
-        for position, producers, header in self._open:
-            if not producers.has_open_transaction(header.producer_id, header.producer_epoch):
-                self._refused[position] = _refusal(ErrorCode.INVALID_TXN_STATE, self._context.api_version)
-        self._append(self._refused)
+        def verified(codes: Mapping[TopicPartition, ErrorCode]) -> None:
+            for key in self._guards:
+                if codes[key] is not ErrorCode.NONE:
+                    self._refused[key] = _refusal(codes[key], self._context.api_version)
+            done()
+
+        if self._guards:
+            transactions = self._context.services.transactions
+            transactions.admit(
+                transactional_id, self._producer, list(self._guards), verified, adds=self._adds
+            )
+        else:
+            done()
+
+    def apply(self, partitions: list[AppendPartition], transactional: Iterable[int]) -> Refused:
+        """Give the first batches their guards, and return the results of the rejected ones; see `admit`."""
+        refused = {}
+        for position in transactional:
+            asked = partitions[position]
+            key = asked.topic, asked.partition
+            if (refusal := self._refusal_of(key)) is not None:
+                refused[position] = refusal
+            elif key in self._guards:
+                verified = VerifiedAppendPartition(
+                    asked.topic, asked.topic_id, asked.partition, asked.records
+                )
+                verified.validated, verified.verification = asked.validated, self._guards[key]
+                partitions[position] = verified
+        return refused
+
+    def allows(self, partition: Partition, head: BatchHead) -> bool:
+        """Return whether a batch is admitted, is no retry, and passes the producer check of `Log.append`."""
+        key = partition.topic, partition.partition
+        if self._refusal_of(key) is not None:
+            return False
+        try:
+            guard = self._guards.get(key)
+            return check_producer(partition.log.producers, head, None, AppendOrigin.CLIENT, guard) is None
+        except ApiError:
+            return False
+
+    def _is_open(self, partition: Partition) -> bool:
+        producer = self._producer
+        return partition.log.producers.has_open_transaction(producer.producer_id, producer.producer_epoch)
+
+    def _refusal_of(self, key: TopicPartition) -> AppendPartitionResult | None:
+        """A partition without a guard needs an open transaction. The append rejects one that is gone."""
+        if key in self._refused or key in self._guards or not self._is_needed:
+            return self._refused.get(key)
+        partition = self._context.services.replicas.partitions.by_name.get(key)
+        if partition is None or self._is_open(partition):
+            return None
+        return _refusal(ErrorCode.INVALID_TXN_STATE, self._context.api_version)
 
 
 def _refusal(code: ErrorCode, version: int) -> AppendPartitionResult:
