@@ -34,7 +34,7 @@ def free_ports(count: int) -> list[int]:
         return [sock.getsockname()[1] for sock in sockets]
 
 
-class KafkaBroker:
+class ApacheKafka:
     """An Apache Kafka process with one directory.
 
     Args:
@@ -150,7 +150,7 @@ class KafkaBroker:
         process = self._process
         try:
             wait_until(
-                lambda: answers(self.port) or process.poll() is not None, "Apache Kafka starts", timeout_s
+                lambda: is_serving(self.port) or process.poll() is not None, "Apache Kafka starts", timeout_s
             )
         except AssertionError as error:
             self.kill()
@@ -190,7 +190,7 @@ class KafkaBroker:
         """The end of the broker's own log."""
         return self.log_path.read_text(errors="replace")[-LOG_TAIL_CHARS:]
 
-    def __enter__(self) -> "KafkaBroker":
+    def __enter__(self) -> "ApacheKafka":
         self.start()
         return self
 
@@ -202,7 +202,7 @@ class KafkaBroker:
         self.stop()
 
 
-def answers(port: int) -> bool:
+def is_serving(port: int) -> bool:
     """Whether a broker on 127.0.0.1 returns a Metadata response that lists a broker."""
     # Metadata v1, no topics: api key 3, version 1, correlation id 7, no client id, empty array.
     request = struct.pack(">hhih i", 3, 1, 7, -1, 0)
@@ -229,10 +229,10 @@ def _receive(sock: socket.socket, length: int) -> bytes:
 
 
 @contextlib.contextmanager
-def running(directory: Path, **options: object) -> Iterator[KafkaBroker]:
-    """A KafkaBroker as a context; raises ToolchainMissingError without Java or the jars."""
+def running(directory: Path, **options: object) -> Iterator[ApacheKafka]:
+    """A ApacheKafka as a context; raises ToolchainMissingError without Java or the jars."""
     toolchain.kafka_classpath()
-    with KafkaBroker(directory, **options) as broker:  # type: ignore[arg-type]
+    with ApacheKafka(directory, **options) as broker:  # type: ignore[arg-type]
         yield broker
 
 

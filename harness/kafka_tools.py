@@ -42,7 +42,7 @@ _FALSE_GAP = re.compile(r"^Non-consecutive offsets in .*\n  -1 is followed by \d
 """A false warning for any valid uncompressed segment that does not start at offset 0."""
 
 
-class Said(NamedTuple):
+class ToolResult(NamedTuple):
     """A tool's exit status and output."""
 
     status: int
@@ -63,7 +63,9 @@ class KafkaTools:
         self._process: subprocess.Popen[str] | None = None
         self._turn = threading.Lock()
 
-    def run(self, name: str, *arguments: str, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S) -> Said:
+    def run(
+        self, name: str, *arguments: str, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S
+    ) -> ToolResult:
         """Run a main class. A name without dots is ours; a leading dot stands for org.apache.kafka.tools."""
         main_class = f"org.apache.kafka.tools{name}" if name.startswith(".") else name
         words = [base64.b64encode(word.encode()).decode() for word in (stdin, main_class, *arguments)]
@@ -71,7 +73,7 @@ class KafkaTools:
             answer = self._ask("\t".join(words) + "\n", timeout_s)
         assert answer, f"{main_class} {arguments} did not answer in {timeout_s} s, or ended its JVM"
         status, out, err = answer.rstrip("\n").split("\t")
-        return Said(int(status), base64.b64decode(out).decode(), base64.b64decode(err).decode())
+        return ToolResult(int(status), base64.b64decode(out).decode(), base64.b64decode(err).decode())
 
     def _ask(self, line: str, timeout_s: float) -> str:
         process = self._running()

@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, settings
 
 from harness import confinement, toolchain
 from harness.broker import LONG_RUNNING, BarnabasBroker
-from harness.kafka import KafkaBroker, running
+from harness.kafka import ApacheKafka, running
 from tests.interop import matrix
 
 # No deadlines: timing on a busy machine says nothing about the code.
@@ -162,7 +162,7 @@ def slow(request: pytest.FixtureRequest) -> bool:
 
 
 @pytest.fixture(scope="session")
-def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheKafka]:
     """A real Apache Kafka, one for all tests of this process."""
     with running(tmp_path_factory.mktemp("kafka")) as broker:
         yield broker

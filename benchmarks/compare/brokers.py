@@ -9,7 +9,7 @@ from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.certificates import Certificates
 from harness.jvm import SIMPLE_LOGGER
-from harness.kafka import KafkaBroker, free_ports
+from harness.kafka import ApacheKafka, free_ports
 
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
@@ -83,7 +83,7 @@ class Barnabas(BarnabasBroker):
         return [word for word in super().command() if word not in ("--listen", self.bootstrap)]
 
 
-class Kafka(KafkaBroker):
+class Kafka(ApacheKafka):
     name = "Apache Kafka"
 
     def __init__(self, directory: Path, settings: dict[str, str], *, tls: bool) -> None:

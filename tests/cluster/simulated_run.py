@@ -20,7 +20,7 @@ from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.history import ASSIGNMENT, PARTITIONS, TOPIC, History, Transaction
 from tests.cluster.simulated_producers import RETRIABLE, JavaProducer, LibrdkafkaProducer, RefusedError
-from tests.cluster.simulator import CLIENT, CONTROLLER, SESSION_MS, World
+from tests.cluster.simulator import CLIENT, CONTROLLER, SESSION_MS, ClusterSimulator
 
 FAULTS_PER_SEED = 6
 BUFFERED_MAX = 20
@@ -255,7 +255,7 @@ class Run:
 
 def simulate(seed, *, mistakes=False):
     """Return the history of a run that kept every guarantee."""
-    with World(
+    with ClusterSimulator(
         seed, metadata_log_max_record_bytes_between_snapshots=2000, metadata_max_retention_bytes=1
     ) as world:
         run = Run(world)

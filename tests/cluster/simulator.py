@@ -268,7 +268,7 @@ class _NoInternalErrors(logging.Handler):
             raise SystemExit(record.getMessage()) from record.exc_info[1]  # past every `except Exception`
 
 
-class World(ExitStack):
+class ClusterSimulator(ExitStack):
     """A controller and three brokers; a context manager.
 
     Attributes:

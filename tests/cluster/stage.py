@@ -6,7 +6,7 @@ from barnabas.protocol.record_batch import iter_batches, parse_records
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
-from tests.cluster.simulator import CONTROLLER, World
+from tests.cluster.simulator import CONTROLLER, ClusterSimulator
 
 TOPIC = "orders"
 
@@ -21,7 +21,7 @@ def values_of(records):
     ]
 
 
-class Stage(World):
+class Stage(ClusterSimulator):
     def create(self, replicas=((1, 2, 3),), **configs):
         self.topic_id = self.ask(1, topic_request(TOPIC, replicas, **configs)).topics[0].topic_id
         self.run_for(200)

@@ -37,7 +37,7 @@ class FailingMachine:
         if self.left < 0:
             raise PowerLossError(5, f"power lost before {what}", path)
 
-    def live_once(self, life: Callable[[], None], operations_max: int) -> None:
+    def run_until_crash(self, life: Callable[[], None], operations_max: int) -> None:
         """Run `life` until it ends or the power fails, then drop what was not synced."""
         self.left = self.random.randrange(operations_max)
         try:

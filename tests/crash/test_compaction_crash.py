@@ -88,7 +88,7 @@ class Model:
         return self.records[min(later)].commit if later else None
 
 
-class Machine(FailingMachine):
+class CompactionWorkload(FailingMachine):
     """Logs and their cleaner on a disk that fails after a number of operations."""
 
     def __init__(self, seed: int) -> None:
@@ -152,7 +152,7 @@ class Machine(FailingMachine):
             log.flush()
             self.model.flushed_end = log.log_end_offset
         elif action < 28:
-            self.let_cleaner_go_on()
+            self.step_cleaner()
         elif action == 28 and self.random.randrange(4) == 0 and log.log_end_offset > self.lowest_cut(log):
             target = self.random.randrange(self.lowest_cut(log), log.log_end_offset)
             # A crash in the middle may leave either, and a batch across the target goes whole.
@@ -181,7 +181,7 @@ class Machine(FailingMachine):
         self.model.decided_to = max(self.model.decided_to, task.high_watermark)
         return InProcessCleaning(task, self.disk, self.clock, lambda _: None)
 
-    def let_cleaner_go_on(self) -> None:
+    def step_cleaner(self) -> None:
         for _ in range(self.random.randrange(1, 4)):
             if self.soon:
                 self.soon.pop(0)()
@@ -294,9 +294,9 @@ class Machine(FailingMachine):
 
 def run(seed: int) -> int:
     """Play a seed; return how many cleanings were completed."""
-    machine = Machine(seed)
+    machine = CompactionWorkload(seed)
     for _ in range(ROUNDS):
-        machine.live_once(lambda: machine.work(*machine.start()), 1_000)
+        machine.run_until_crash(lambda: machine.work(*machine.start()), 1_000)
     manager, cleaner = machine.start()
     log = manager.registry.logs.get(KEY)
     if log is not None:
@@ -304,7 +304,7 @@ def run(seed: int) -> int:
         machine.append(log)
         log.flush()
         for _ in range(50):
-            machine.let_cleaner_go_on()
+            machine.step_cleaner()
             machine.clock.advance_ms(1_000)
         machine.check(log)
         cleaner.stop()

@@ -29,7 +29,7 @@ CONFIG = LogConfig(
 )
 
 
-class Machine:
+class DeletionWorkload:
     """A log manager on a disk that fails after a number of operations.
 
     Attributes:
@@ -97,7 +97,7 @@ class Machine:
                     self.next_offset = log.log_end_offset
 
 
-def check(machine: Machine, log: Log) -> None:
+def check(machine: DeletionWorkload, log: Log) -> None:
     assert log.log_start_offset >= machine.deleted_to
     assert log.log_end_offset >= machine.next_offset
     with pytest.raises(ApiError):
@@ -121,7 +121,7 @@ def check(machine: Machine, log: Log) -> None:
     ],
 )
 def test_deleted_records_stay_deleted_and_nothing_else_is_lost(seed: int) -> None:
-    machine = Machine(seed)
+    machine = DeletionWorkload(seed)
     for _ in range(ROUNDS):
         try:
             manager = machine.start()

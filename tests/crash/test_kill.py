@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import dump_log
 from tests.crash.stream import Stream, check, read_partition
 from tests.support import under_test
@@ -23,7 +23,7 @@ CODECS = ("none", "zstd")
 TOPIC = "crash"
 SEGMENT_BYTES = 1024 * 1024  # the least Apache Kafka allows; a run rolls several
 
-Broker = BarnabasBroker | KafkaBroker
+Broker = BarnabasBroker | ApacheKafka
 
 
 def test_every_acknowledged_record_survives_kills(tmp_path: Path, slow: bool, rng: random.Random) -> None:

@@ -56,7 +56,7 @@ class Model:
         self.flushed_end = min(self.flushed_end, end)
 
 
-class Machine(FailingMachine):
+class LogWorkload(FailingMachine):
     """A log manager on a disk that fails after a number of operations."""
 
     def __init__(self, seed: int) -> None:
@@ -171,11 +171,11 @@ class Machine(FailingMachine):
 
 
 def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    machine = Machine(seed)
+    machine = LogWorkload(seed)
     # Half of the machines sync the whole volume at shutdown, as brokers with many logs do.
     monkeypatch.setattr(durable_logs, "TOGETHER_FROM", 1 + seed % 2)
     for _ in range(ROUNDS):
-        machine.live_once(lambda: machine.work(machine.start()), 300)
+        machine.run_until_crash(lambda: machine.work(machine.start()), 300)
     manager = machine.start()
     log = manager.registry.get(TOPIC, 0)
     if log is not None:
@@ -202,7 +202,7 @@ def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int)
 
     outcomes = set()
     for seed in range(200):
-        machine = Machine(seed)
+        machine = LogWorkload(seed)
         manager = machine.start()
         log = manager.registry.get_or_create(TOPIC, 0, TOPIC_ID, machine.config)
         log.truncation.truncate_fully(100)
@@ -210,7 +210,7 @@ def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int)
             log.append([batch()], leader_epoch=7)
         log.flush()
         manager.registry.checkpoints.write_recovery_points()
-        machine.live_once(partial(restart_and_append, log), 40)
+        machine.run_until_crash(partial(restart_and_append, log), 40)
         log = machine.start().logs[TopicPartition(TOPIC, 0)]
         stored = b"".join(one.leased.file.read_at(0, one.size) for one in log.segments)
         found = [(head.base_offset, head.partition_leader_epoch) for _, head in iter_batches(stored)]

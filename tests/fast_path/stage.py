@@ -14,7 +14,7 @@ from barnabas.protocol import messages as m
 from barnabas.system.disk import OsDisk
 from barnabas.system.region import FileSlice
 from harness.wire import decode_response
-from tests.power_loss.machine import ROOT, Machine, SimulatedBroker, simulated_parts
+from tests.power_loss.machine import ROOT, SimulatedBroker, SimulatedMachine, simulated_parts
 from tests.support.connections import SocketlessConnection
 
 
@@ -180,7 +180,7 @@ class StagedBroker(SimulatedBroker):
 @contextmanager
 def running(directory=None, *, seed=0, is_fast=True, segment_bytes=1 << 20, settings=()):
     """Yield a started broker, on a simulated disk unless there is a directory."""
-    machine = Machine(random.Random(seed))
+    machine = SimulatedMachine(random.Random(seed))
     machine.segment_bytes = segment_bytes
     if directory is not None:
         machine.disk = OsDisk()

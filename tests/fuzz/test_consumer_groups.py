@@ -45,7 +45,7 @@ def test_assignments_are_read_as_they_were_written(partitions: dict[str, list[in
     assert {topic.topic: topic.partitions for topic in read.assigned_partitions} == partitions
 
 
-class Nonsense:
+class RandomRequests:
     """Generates random requests."""
 
     def __init__(self, seed: int) -> None:
@@ -163,7 +163,7 @@ class Nonsense:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_requests_get_responses_and_keep_the_invariants(seed: int) -> None:
-    nonsense = Nonsense(seed)
+    nonsense = RandomRequests(seed)
     for _ in range(TURNS):
         nonsense.turn()
         nonsense.check()

@@ -37,7 +37,7 @@ class ModelSession(SimpleNamespace):
     """id, epoch, with_ids, privileged, parts, created, used, size and is_old as of its last use."""
 
 
-class Conversations:
+class SessionComparison:
     """Both sides of the comparison, and the clients that talk to them."""
 
     def __init__(self, chance: random.Random) -> None:
@@ -122,7 +122,7 @@ class Conversations:
         results = self.read(readable)
         told = [self.line(p, r) for p, r in zip(readable, results, strict=True)]
         told += [(*self.key(p), int(code), -1, 0) for p, code in failed]
-        assert self.told(response) == told
+        assert self.summary(response) == told
         assert response.error_code == 0
         if epoch == -1:
             assert response.session_id == 0
@@ -272,7 +272,7 @@ class Conversations:
         for part, code in failed:
             told.append((*self.key(part), int(code), -1, 0))
             part.hw = part.start = -1
-        assert self.told(response) == told
+        assert self.summary(response) == told
         assert (response.error_code, response.session_id) == (0, 0 if session is None else session.id)
         if session is not None and session.parts:
             session.parts = [p for p in session.parts if p not in moved] + moved
@@ -286,7 +286,7 @@ class Conversations:
             0 if result.records is None else len(result.records),
         )  # fmt: skip
 
-    def told(self, response: Any) -> list[tuple[Any, int, int, int, int]]:
+    def summary(self, response: Any) -> list[tuple[Any, int, int, int, int]]:
         return [
             (
                 bytes(topic.topic_id) if self.reader.with_ids else topic.topic, part.partition_index,
@@ -329,7 +329,7 @@ class Conversations:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_f34_f35_f36_f37_f38_the_naive_model_agrees(seed: int) -> None:
     chance = random.Random(seed)
-    both = Conversations(chance)
+    both = SessionComparison(chance)
     actions = (
         both.incremental, both.full, both.change_a_log, both.answer_parked, both.make_or_delete, both.wait,
         both.continue_an_ended_one,

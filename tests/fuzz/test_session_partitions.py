@@ -35,7 +35,7 @@ CONNECTIONS = 2
 FOLLOWER = 2
 
 
-class World:
+class BrokerWithClients:
     """One of the two brokers, its clients, and what the clients were sent."""
 
     def __init__(self, version: int, *, reads_all: bool) -> None:
@@ -167,14 +167,17 @@ class World:
         assert entered == {part for session in self.sessions() for part in session.reading._quiet}
 
 
-class Lives:
+class BrokerPair:
     """Draws random events and applies them to both brokers."""
 
     def __init__(self, chance: random.Random) -> None:
         self.chance = chance
         version = chance.choice((9, 10, 11, 12, 12, 13, 17, 17, 17))
         self.with_ids = version >= 13
-        self.ours, self.plain = World(version, reads_all=False), World(version, reads_all=True)
+        self.ours, self.plain = (
+            BrokerWithClients(version, reads_all=False),
+            BrokerWithClients(version, reads_all=True),
+        )
         self.made = 0
         self.producers = 0
         self.open: dict[tuple[str, int], list[int]] = {}
@@ -334,7 +337,7 @@ def test_f37_skipping_unchanged_partitions_gives_the_same_responses_as_reading_a
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     chance = random.Random(seed)
-    lives = Lives(chance)
+    lives = BrokerPair(chance)
     read_by = FetchSession.read_by
 
     def reading_all(session: FetchSession, params: Any, *, all_of_them: bool) -> None:

@@ -2,14 +2,14 @@
 
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.waiting import poll, wait_until
 from harness.wire import Wire
 
 DEADLINE_S = 60
 RETRIABLE = (14, 15, 16, 51)
 """Coordinator loading, unavailable or moved, or a transaction still completing."""
-Broker = BarnabasBroker | KafkaBroker
+Broker = BarnabasBroker | ApacheKafka
 
 
 def ask(broker: Broker, version: int, request: m.Message) -> m.Message:

@@ -11,9 +11,9 @@ import pytest
 
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker, running
+from harness.kafka import ApacheKafka, running
 from harness.waiting import wait_until
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -35,7 +35,7 @@ class Member:
         self._topics = list(topics)
         self._regex = regex
 
-    def beat(self, asker: Asker) -> m.ConsumerGroupHeartbeatResponse:
+    def beat(self, asker: RecordingClient) -> m.ConsumerGroupHeartbeatResponse:
         """Heartbeat and adopt the assignment, retrying while the coordinator loads."""
         request = m.ConsumerGroupHeartbeatRequest(
             group_id=GROUP,
@@ -68,7 +68,7 @@ class Member:
         return answer  # type: ignore[no-any-return]
 
 
-def settle(asker: Asker, members: list[Member], partitions: int) -> None:
+def settle(asker: RecordingClient, members: list[Member], partitions: int) -> None:
     """Heartbeat in rounds until all members share one epoch and every partition is assigned."""
 
     def is_settled() -> bool:
@@ -80,9 +80,9 @@ def settle(asker: Asker, members: list[Member], partitions: int) -> None:
     wait_until(is_settled, lambda: [(member.epoch, member.owned) for member in members], DEADLINE_S)
 
 
-def go_on(broker: BarnabasBroker | KafkaBroker, members: list[Member]) -> Asker:
+def go_on(broker: BarnabasBroker | ApacheKafka, members: list[Member]) -> RecordingClient:
     """Heartbeat on the new broker and check that epochs and assignments are unchanged."""
-    asker = Asker(broker.port)
+    asker = RecordingClient(broker.port)
     epochs = {member.epoch for member in members}
     for _ in range(2):
         for member in members:
@@ -97,7 +97,7 @@ def test_a_live_consumer_group_moves_to_apache_kafka_and_back(tmp_path: Path) ->
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides=overrides | {"node.id": "1"})
     ours.start()
     try:
-        asker = Asker(ours.port)
+        asker = RecordingClient(ours.port)
         for name, partitions in TOPICS.items():
             asker.make_topic(name, partitions)
         find = m.FindCoordinatorRequest(key_type=0, coordinator_keys=[GROUP])

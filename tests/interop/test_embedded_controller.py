@@ -8,7 +8,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.waiting import wait_until
 from harness.wire import Wire
 
@@ -29,7 +29,7 @@ class EmbeddedController(BarnabasBroker):
 
 
 def kafka_broker(path, node_id, controller):
-    broker = KafkaBroker(path / str(node_id), node_id=node_id)
+    broker = ApacheKafka(path / str(node_id), node_id=node_id)
     broker._overrides = {
         "process.roles": "broker",
         "listeners": f"PLAINTEXT://{broker.bootstrap}",

@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from barnabas.protocol import messages
 from harness.broker import BarnabasBroker
 from harness.cluster import KAFKA, Cluster
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from tests.interop.streams.word_count import PARTITIONS, Processor, lines_of, produce, word_count, words_in
 from tests.interop.transactions.topic import Topic
 from tests.support.under_test import make_broker
@@ -24,7 +24,7 @@ pytestmark = [
     pytest.mark.timeout(400),
 ]
 
-Broker = BarnabasBroker | KafkaBroker
+Broker = BarnabasBroker | ApacheKafka
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.wire import Wire
 from tests.support.explained import check, end_of, fetch, from_directory, produce_orders, random_question
 
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.java]
 SITUATIONS = 60
 
 
-def test_explanations_from_apache_kafkas_files_match_its_responses(kafka: KafkaBroker) -> None:
+def test_explanations_from_apache_kafkas_files_match_its_responses(kafka: ApacheKafka) -> None:
     with Wire(kafka.port, client_id="explain") as client:
         topic_id = produce_orders(client, 90)
         end = end_of(client, topic_id)

@@ -7,7 +7,7 @@ import pytest
 from barnabas.protocol import messages as m
 from tests.scenarios.groups.at_random import Conversation
 from tests.scenarios.groups.suite import GROUPS, TOPICS
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(400)]
 
@@ -18,7 +18,7 @@ CONVERTED = (57, 95)
 """Seeds that meet a documented difference: conversion to a classic group stores current assignments."""
 
 
-def learn_topics(asker: Asker) -> None:
+def learn_topics(asker: RecordingClient) -> None:
     """Fetch the ids of the existing topics."""
     wanted = [m.MetadataRequestMetadataRequestTopic(name=name) for name in TOPICS]
     answer = asker.exchange(12, m.MetadataRequest(topics=wanted))
@@ -32,7 +32,7 @@ def test_both_brokers_respond_alike_to_random_consumer_group_requests(tmp_path: 
         GROUPS.running(tmp_path / "kafka", on_kafka=True) as theirs,
         GROUPS.running(tmp_path / "barnabas") as ours,
     ):
-        askers = [Asker(theirs.port), Asker(ours.port)]
+        askers = [RecordingClient(theirs.port), RecordingClient(ours.port)]
         for asker in askers:
             learn_topics(asker)
         for seed in SEEDS:

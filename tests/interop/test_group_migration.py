@@ -12,7 +12,7 @@ from confluent_kafka import ConsumerGroupType
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from tests.interop.groups.group import HEARTBEAT_MS, PARTITIONS, Group, Stream
 from tests.interop.groups.member import KINDS
 from tests.support import under_test
@@ -39,13 +39,13 @@ class MixedGroup(Group):
 
 
 @pytest.fixture(scope="module")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker | KafkaBroker]:
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker | ApacheKafka]:
     made = under_test.make_broker(tmp_path_factory.mktemp("migration"), overrides=OVERRIDES)
     with made as running:
         yield running
 
 
-def group_type(broker: BarnabasBroker | KafkaBroker, name: str) -> ConsumerGroupType:
+def group_type(broker: BarnabasBroker | ApacheKafka, name: str) -> ConsumerGroupType:
     """Ask the broker which protocol a group has."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
     listed = admin.list_consumer_groups().result(30).valid
@@ -60,7 +60,7 @@ def group_type(broker: BarnabasBroker | KafkaBroker, name: str) -> ConsumerGroup
     ],
 )
 def test_a_group_changes_its_protocol_and_back_under_load(
-    classic: str, consumer: str, broker: BarnabasBroker | KafkaBroker, tmp_path: Path
+    classic: str, consumer: str, broker: BarnabasBroker | ApacheKafka, tmp_path: Path
 ) -> None:
     KINDS[classic].command()
     topic = f"moved-{classic}"

@@ -16,7 +16,7 @@ import pytest
 from barnabas.coordinator.runtime.partition_for import partition_for
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import dump_log
 from harness.waiting import poll, wait_until
 from harness.wire import Wire
@@ -111,7 +111,7 @@ def written(data_dir: Path, group: str) -> list[Any]:
 
 
 def test_the_records_of_a_group_are_those_of_apache_kafka(
-    kafka: KafkaBroker, barnabas: BarnabasBroker
+    kafka: ApacheKafka, barnabas: BarnabasBroker
 ) -> None:
     told = []
     for broker in (kafka, barnabas):

@@ -16,8 +16,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
 from harness.jvm import java
-from harness.kafka import KafkaBroker
-from harness.kafka_tools import KafkaTools, Said
+from harness.kafka import ApacheKafka
+from harness.kafka_tools import KafkaTools, ToolResult
 from harness.waiting import poll
 from tests.support import under_test
 
@@ -31,8 +31,8 @@ RECORDS = 10
 HOUR_MS = 3_600_000
 DEADLINE_S = 60
 
-Broker = BarnabasBroker | KafkaBroker
-Tool = Callable[..., Said]
+Broker = BarnabasBroker | ApacheKafka
+Tool = Callable[..., ToolResult]
 Row = dict[str, str]
 
 
@@ -46,7 +46,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 def tool(broker: Broker, tools: KafkaTools) -> Tool:
     """Run a tool that is expected to end with `status`."""
 
-    def run(name: str, *arguments: str, status: int = 0) -> Said:
+    def run(name: str, *arguments: str, status: int = 0) -> ToolResult:
         said = tools.run(name, "--bootstrap-server", broker.bootstrap, *arguments)
         assert said.status == status, said
         return said
@@ -132,7 +132,7 @@ def commit(broker: Broker, group: str, offsets: list[int]) -> None:
     simple.close()
 
 
-def rows(said: Said) -> list[Row]:
+def rows(said: ToolResult) -> list[Row]:
     """Read a table by where its headings stand, since what is in a column may be blank."""
     lines = [line for line in said.out.splitlines() if line.strip()]
     head = next(number for number, line in enumerate(lines) if line.startswith("GROUP"))
@@ -142,7 +142,7 @@ def rows(said: Said) -> list[Row]:
     return [{name[0]: line[start:end].strip() for name, start, end in spans} for line in lines[head + 1 :]]
 
 
-def offsets_of(said: Said, column: str) -> dict[int, str]:
+def offsets_of(said: ToolResult, column: str) -> dict[int, str]:
     """Partition -> its value in a column."""
     return {int(row["PARTITION"]): row[column] for row in rows(said)}
 
@@ -307,7 +307,7 @@ def test_all_kinds_of_groups_are_listed(broker: Broker, tool: Tool, members: Mem
     commit(broker, "simple", [1, 1, 1])
     members.share(members.add("old", "one"))
     members.share(members.add("new", "one", group_protocol="consumer"))
-    found = {row["GROUP"]: row for row in rows(Said(0, tool(".GroupsCommand", "--list").out, ""))}
+    found = {row["GROUP"]: row for row in rows(ToolResult(0, tool(".GroupsCommand", "--list").out, ""))}
     assert (found["old"]["TYPE"], found["old"]["PROTOCOL"]) == ("Classic", "consumer")
     assert (found["new"]["TYPE"], found["new"]["PROTOCOL"]) == ("Consumer", "consumer")
     consumers = tool(".GroupsCommand", "--list", "--consumer").out

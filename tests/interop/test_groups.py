@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.waiting import retry
 from tests.interop.client import Client
 from tests.interop.client_java import JavaClient
@@ -25,7 +25,7 @@ from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(400)]
 
-Broker = BarnabasBroker | KafkaBroker
+Broker = BarnabasBroker | ApacheKafka
 
 OVERRIDES = {
     "group.consumer.min.session.timeout.ms": "6000",

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
-from harness.kafka_tools import KafkaTools, Said, run_tool
+from harness.kafka import ApacheKafka
+from harness.kafka_tools import KafkaTools, ToolResult, run_tool
 from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(120)]
@@ -20,20 +20,20 @@ pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(120)]
 TOPIC = "orders"
 RECORDS = ["a:one", "b:two", "c:three", "d:four"]
 
-Tool = Callable[..., Said]
+Tool = Callable[..., ToolResult]
 
 
 @pytest.fixture(scope="module")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker | KafkaBroker]:
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker | ApacheKafka]:
     with under_test.make_broker(tmp_path_factory.mktemp("tools"), overrides={"node.id": "1"}) as running:
         yield running
 
 
 @pytest.fixture(scope="module")
-def tool(broker: BarnabasBroker | KafkaBroker, tools: KafkaTools) -> Tool:
+def tool(broker: BarnabasBroker | ApacheKafka, tools: KafkaTools) -> Tool:
     """Run a tool that is expected to end with `status`."""
 
-    def run(name: str, *arguments: str, stdin: str = "", status: int = 0) -> Said:
+    def run(name: str, *arguments: str, stdin: str = "", status: int = 0) -> ToolResult:
         said = tools.run(name, "--bootstrap-server", broker.bootstrap, *arguments, stdin=stdin)
         assert said.status == status, said
         return said
@@ -174,7 +174,7 @@ def test_the_metadata_quorum(tool: Tool) -> None:
     assert replication[1].split()[-1] == "Leader"
 
 
-def test_the_cluster(broker: BarnabasBroker | KafkaBroker, tools: KafkaTools) -> None:
+def test_the_cluster(broker: BarnabasBroker | ApacheKafka, tools: KafkaTools) -> None:
     # This tool wants its command before the server.
     server = ("--bootstrap-server", broker.bootstrap)
     assert re.match(r"Cluster ID: \S{22}\n", tools.run(".ClusterTool", "cluster-id", *server).out)
@@ -200,7 +200,7 @@ def test_records_are_deleted(tool: Tool, topic: str, tmp_path: Path) -> None:
     assert tool(".GetOffsetShell", "--topic", topic, "--time", "earliest").out.split() == ends
 
 
-def test_the_verifiable_producer(broker: BarnabasBroker | KafkaBroker, topic: str) -> None:
+def test_the_verifiable_producer(broker: BarnabasBroker | ApacheKafka, topic: str) -> None:
     # Its records are acknowledged after its main method has returned, so it needs a JVM of its own.
     done = run_tool(
         "org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", broker.bootstrap,

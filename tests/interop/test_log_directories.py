@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartit
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import KafkaTools
 from harness.waiting import wait_until
 from tests.support import under_test
@@ -29,13 +29,13 @@ BYTES_PER_SECOND = 2_000_000
 
 
 @pytest.fixture
-def broker(tmp_path: Path) -> Iterator[BarnabasBroker | KafkaBroker]:
+def broker(tmp_path: Path) -> Iterator[BarnabasBroker | ApacheKafka]:
     dirs = {"log.dirs": f"{tmp_path / 'data'},{tmp_path / 'other'}", "node.id": "1"}
     with under_test.make_broker(tmp_path, overrides=dirs) as running:
         yield running
 
 
-def create(broker: BarnabasBroker | KafkaBroker, partitions: int) -> None:
+def create(broker: BarnabasBroker | ApacheKafka, partitions: int) -> None:
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     admin.create_topics([NewTopic(TOPIC, partitions, 1)])[TOPIC].result(DEADLINE_S)
 
@@ -56,7 +56,7 @@ def consumed(bootstrap: str, partition: int, count: int) -> list[bytes]:
 
 @pytest.mark.java
 def test_kafkas_tools_move_a_partition_within_a_quota(
-    broker: BarnabasBroker | KafkaBroker, tools: KafkaTools, tmp_path: Path
+    broker: BarnabasBroker | ApacheKafka, tools: KafkaTools, tmp_path: Path
 ) -> None:
     create(broker, 1)
     producer = Producer({"bootstrap.servers": broker.bootstrap})

@@ -14,7 +14,7 @@ from barnabas.metadata.image import ConfigResourceType, Endpoint
 from barnabas.metadata.metadata_log import MetadataLog, MetadataLogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.system.disk import OsDisk
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import TOPICS, dump_log, shared_tools
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]
@@ -61,7 +61,7 @@ def stop(controller: Controller, directory: Path) -> None:
 
 def test_apache_kafka_starts_on_our_metadata_and_we_start_on_its(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    kafka = KafkaBroker(tmp_path / "kafka", data_dir=data)
+    kafka = ApacheKafka(tmp_path / "kafka", data_dir=data)
     ours = start(data, kafka.controller_port)
     topic_ids = {
         result.name: result.topic_id

@@ -15,7 +15,7 @@ from confluent_kafka.admin import ResourceType
 
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import dump_log
 from harness.waiting import wait_until
 from tests.interop.groups.offsets import commit, consume
@@ -83,7 +83,7 @@ class Trip:
         self.ours = BarnabasBroker(
             directory / "ours", data_dir=self.roots[0], overrides={"node.id": "1", **configs}
         )
-        self.theirs = KafkaBroker(directory / "theirs", data_dir=self.roots[0], overrides=configs)
+        self.theirs = ApacheKafka(directory / "theirs", data_dir=self.roots[0], overrides=configs)
 
     def make(self, broker: Broker) -> None:
         cluster_state.make_topics(broker, TOPICS)

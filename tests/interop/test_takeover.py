@@ -12,7 +12,7 @@ import pytest
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker, running
+from harness.kafka import ApacheKafka, running
 from harness.kafka_tools import dump_log
 from harness.wire import Wire
 from tests.interop.takeover_writer import (
@@ -124,7 +124,7 @@ def test_apache_kafka_recovers_what_a_killed_broker_left(tmp_path: Path) -> None
         wire.make_topic(TOPIC, PARTITIONS, segment_bytes="1048576")
     writer.write(ours.port)
     ours.kill()
-    theirs = KafkaBroker(tmp_path / "kafka", data_dir=data)
+    theirs = ApacheKafka(tmp_path / "kafka", data_dir=data)
     theirs.start()
     try:
         check_all(theirs.port, writer)

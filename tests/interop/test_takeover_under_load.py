@@ -19,7 +19,7 @@ from confluent_kafka.admin import NewTopic, ResourceType
 from barnabas.protocol import messages as m
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import dump_log
 from harness.wire import Wire
 from tests.crash.stream import Stream, check, read_partition
@@ -121,11 +121,11 @@ class Churn:
 
 
 @pytest.fixture
-def brokers(tmp_path: Path) -> Iterator[tuple[BarnabasBroker, KafkaBroker, list[Path]]]:
+def brokers(tmp_path: Path) -> Iterator[tuple[BarnabasBroker, ApacheKafka, list[Path]]]:
     toolchain.kafka_classpath()
     roots = [tmp_path / "one", tmp_path / "two"]
     configs = {**CONFIGS, "log.dirs": ",".join(map(str, roots))}
-    theirs = KafkaBroker(tmp_path / "theirs", data_dir=roots[0], overrides=configs)
+    theirs = ApacheKafka(tmp_path / "theirs", data_dir=roots[0], overrides=configs)
     ours = BarnabasBroker(tmp_path / "ours", data_dir=roots[0], overrides={"node.id": "1", **configs})
     ours.port = theirs.port
     yield ours, theirs, roots
@@ -134,7 +134,7 @@ def brokers(tmp_path: Path) -> Iterator[tuple[BarnabasBroker, KafkaBroker, list[
 
 
 def test_killed_brokers_take_over_from_each_other_under_load(
-    brokers: tuple[BarnabasBroker, KafkaBroker, list[Path]],
+    brokers: tuple[BarnabasBroker, ApacheKafka, list[Path]],
 ) -> None:
     seed = secrets.randbelow(2**32)
     print(f"seed {seed}")

@@ -22,7 +22,7 @@ from confluent_kafka.admin import (
 from barnabas.protocol import messages as m
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import STORAGE, dump_log, shared_tools
 from harness.wire import Wire
 from tests.interop.round_trip import cluster_state
@@ -68,7 +68,7 @@ class Pair:
             "log.dirs": ",".join(map(str, self.roots)),
             "metadata.log.dir": str(self.metadata_dir),
         }
-        self.theirs = KafkaBroker(
+        self.theirs = ApacheKafka(
             directory / "theirs", data_dir=self.metadata_dir, overrides={**shared, **AUTHORIZED}
         )
         if how == "configured-voters":
@@ -95,7 +95,7 @@ class Pair:
         done = shared_tools().run(STORAGE, "format", "-t", CLUSTER_ID, "-c", str(properties), *arguments)
         assert done.status == 0, done.out + done.err
 
-    def check(self, broker: BarnabasBroker | KafkaBroker) -> None:
+    def check(self, broker: BarnabasBroker | ApacheKafka) -> None:
         found = read_all(broker.bootstrap, {"sequenced": 3}, COMMITTED)
         assert found == self.expected.committed
 
@@ -129,7 +129,7 @@ def upgrade(port: int, **levels: int) -> None:
     assert answer.error_code == 0, answer
 
 
-def secure(broker: KafkaBroker) -> None:
+def secure(broker: ApacheKafka) -> None:
     """Make a user, an ACL and a quota."""
     admin = cluster_state.admin_of(broker)
     credential = UserScramCredentialUpsertion(
@@ -159,7 +159,7 @@ def rule() -> AclBinding:
     )
 
 
-def secrets_of(broker: KafkaBroker) -> tuple[list[str], int, int]:
+def secrets_of(broker: ApacheKafka) -> tuple[list[str], int, int]:
     """Users, the number of ACLs, the number of quotas."""
     admin = cluster_state.admin_of(broker)
     every = AclBindingFilter(

@@ -17,7 +17,7 @@ from barnabas.protocol.record_batch import iter_batches
 from harness import toolchain
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.waiting import poll, wait_until
 from tests.interop.retrying import DEADLINE_S, RETRIABLE, Broker, ask, find
 
@@ -178,7 +178,7 @@ def brokers(tmp_path: Path, *, to_kafka: bool) -> tuple[Broker, Broker]:
     data = tmp_path / "data"
     overrides = {"transaction.state.log.num.partitions": "50", "offsets.topic.num.partitions": "50"}
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1", **overrides})
-    theirs = KafkaBroker(tmp_path / "kafka", data_dir=data, overrides=overrides)
+    theirs = ApacheKafka(tmp_path / "kafka", data_dir=data, overrides=overrides)
     return (ours, theirs) if to_kafka else (theirs, ours)
 
 

@@ -20,7 +20,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.jvm import java
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.waiting import poll
 from tests.interop.transactions.topic import PARTITIONS, Topic
 from tests.support.under_test import make_broker
@@ -34,7 +34,7 @@ RECORDS_BETWEEN = 150
 INTERRUPTIONS = 5
 INTERRUPTIONS_SLOW = 200
 
-Broker = BarnabasBroker | KafkaBroker
+Broker = BarnabasBroker | ApacheKafka
 
 
 def _java() -> list[str]:

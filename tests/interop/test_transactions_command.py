@@ -13,7 +13,7 @@ from confluent_kafka import Producer
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
 from harness.jvm import java
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 from tests.support.replica_setup import batch
 
 pytestmark = [pytest.mark.interop, pytest.mark.xdist_group("transactions")]
@@ -50,7 +50,7 @@ def run(broker: BarnabasBroker) -> Run:
 @pytest.fixture
 def topic(broker: BarnabasBroker) -> str:
     name = f"topic-{uuid.uuid4().hex[:8]}"
-    asker = Asker(broker.port)
+    asker = RecordingClient(broker.port)
     asker.make_topic(name, 2)
     asker.close()
     return name
@@ -72,7 +72,7 @@ def ongoing(broker: BarnabasBroker, topic: str) -> Iterator[str]:
 @pytest.fixture
 def hanging(broker: BarnabasBroker, topic: str) -> int:
     """The producer id of a transaction in the second partition that no coordinator knows of."""
-    asker = Asker(broker.port)
+    asker = RecordingClient(broker.port)
     records = batch(2, producer_id=4_711_000, producer_epoch=3, base_sequence=0, is_transactional=True)
     data = m.ProduceRequestPartitionProduceData(index=1, records=records)
     asked = m.ProduceRequestTopicProduceData(name=topic, partition_data=[data])

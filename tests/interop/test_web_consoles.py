@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker, running
+from harness.kafka import ApacheKafka, running
 from harness.kafka_tools import KafkaTools
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(180)]
@@ -28,13 +28,13 @@ ELSEWHERE = (
 
 
 @pytest.fixture(scope="module")
-def kafka_apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+def kafka_apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheKafka]:
     """An Apache Kafka of which this module knows every topic."""
     with running(tmp_path_factory.mktemp("consoles-kafka")) as broker:
         yield broker
 
 
-def static_configs(broker: KafkaBroker) -> dict[str, str]:
+def static_configs(broker: ApacheKafka) -> dict[str, str]:
     """Apache Kafka's settings except its location, so that DescribeConfigs can be compared."""
     lines = [line.split("=", 1) for line in broker.properties_path.read_text().splitlines()]
     elsewhere = (*ELSEWHERE, "process.roles", "controller.listener.names")
@@ -62,7 +62,7 @@ def shown(tools: KafkaTools, bootstrap: str) -> dict[str, list[str]]:
 
 @pytest.fixture(scope="module")
 def both(
-    kafka_apart: KafkaBroker, tools: KafkaTools, tmp_path_factory: pytest.TempPathFactory
+    kafka_apart: ApacheKafka, tools: KafkaTools, tmp_path_factory: pytest.TempPathFactory
 ) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
     directory: Path = tmp_path_factory.mktemp("consoles")
     overrides = {**static_configs(kafka_apart), "node.id": str(kafka_apart.node_id)}

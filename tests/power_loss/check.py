@@ -28,7 +28,7 @@ from tests.power_loss.machine import ROOT, SimulatedConnection
 from tests.support.index_entries import wrong_entries
 
 if TYPE_CHECKING:
-    from tests.power_loss.world import World
+    from tests.power_loss.run import PowerLossRun
 
 _COMPACTED = ("__", "keyed")
 """Name prefixes of compacted topics."""
@@ -41,7 +41,7 @@ _RETENTION_MS = 6000
 """Longer than the retention check interval and the file deletion delay."""
 
 
-class Stock(NamedTuple):
+class Written(NamedTuple):
     """What was written before a crash.
 
     Attributes:
@@ -78,9 +78,9 @@ class Checker:
         stock: of the last crash.
     """
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: PowerLossRun) -> None:
         self._world = world
-        self._stock = Stock({})
+        self._stock = Written({})
         self._kept_since_recovered = True
         self._kept_since_settled = True
         self._deleted_below: dict[LogKey, int] = {}
@@ -92,10 +92,10 @@ class Checker:
 
     # Before a crash ----------------------------------------------------------------------------------
 
-    def take_stock(self, *, all_kept: bool) -> None:
+    def record_written(self, *, all_kept: bool) -> None:
         """Note what is written."""
         world = self._world
-        self._stock = Stock(self._written())
+        self._stock = Written(self._written())
         for key, batches in self._stock.logs.items():
             if key[0].startswith(_COMPACTED):
                 end = batches[-1].next_offset if batches else 0
@@ -185,7 +185,7 @@ class Checker:
                 assert opened is not None
                 expect(opened.topic_id == topic.topic_id, f"{history.name}: the log of another topic")
                 self._check_history(history, opened, found[opened.name, opened.topic_id])
-        self._stock = Stock(found)  # what comes next is compared with what is there now
+        self._stock = Written(found)  # what comes next is compared with what is there now
         self._kept_since_recovered = True
         return digest
 

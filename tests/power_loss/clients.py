@@ -25,7 +25,7 @@ from tests.power_loss.history import (
 from tests.power_loss.machine import SimulatedConnection
 
 if TYPE_CHECKING:
-    from tests.power_loss.world import World
+    from tests.power_loss.run import PowerLossRun
 
 TRANSACTION_TIMEOUT_MS = 20_000
 KEYS = 5
@@ -63,7 +63,7 @@ class Client:
         is_busy: an action is under way.
     """
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: PowerLossRun, name: str) -> None:
         self.world = world
         self.random = world.random
         self.name = name
@@ -83,7 +83,7 @@ class Client:
 class Producing(Client):
     """What all producers share."""
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
         self._made = 0
 
@@ -139,7 +139,7 @@ class Producing(Client):
             13,
         )
 
-    def told(self, history: PartitionHistory, attempt: Attempt, answer: Any) -> ErrorCode:
+    def record_response(self, history: PartitionHistory, attempt: Attempt, answer: Any) -> ErrorCode:
         """Record a produce response; return its error code."""
         result = answer.responses[0].partition_responses[0]
         code = ErrorCode(result.error_code)
@@ -160,14 +160,14 @@ class PlainProducer(Producing):
         acks = self.random.choice((0, 1, -1, -1, -1))
         answer = yield self.produce(history, raw, acks=acks)
         if answer is not None and acks:
-            code = self.told(history, attempt, answer)
+            code = self.record_response(history, attempt, answer)
             expect(code in PASSING or code is ErrorCode.NONE, f"{history.name}: {code.name}")
 
 
 class IdempotentProducer(Producing):
     """An idempotent producer: a batch is retried until it gets a response."""
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
         self._producer_id = -1
         self._sequences: dict[int, int] = {}  # by id of the history
@@ -199,7 +199,7 @@ class IdempotentProducer(Producing):
         answer = yield self.produce(history, raw, acks=self.random.choice((1, -1, -1)))
         if answer is None:
             return
-        code = self.told(history, attempt, answer)
+        code = self.record_response(history, attempt, answer)
         if code in PASSING:
             return
         self._pending = None
@@ -215,7 +215,7 @@ class IdempotentProducer(Producing):
 class TransactionalProducer(Producing):
     """One transaction after the other, over several partitions and the offsets of a group."""
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
         self.group = f"{name}-group"
         self.committed = CommittedOffset(is_durable=world.internal_durable)
@@ -278,7 +278,7 @@ class TransactionalProducer(Producing):
             if answer is None:
                 self._lose(transaction, offset)
                 return
-            code = self.told(history, attempt, answer)
+            code = self.record_response(history, attempt, answer)
             if code is not ErrorCode.NONE:
                 is_well = False
                 break
@@ -437,7 +437,7 @@ def check_fetched(history: PartitionHistory, told: Any, *, isolation: int) -> tu
 class Committer(Client):
     """A group without members that commits offsets."""
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
         self.group = name
         self.committed = CommittedOffset(is_durable=world.internal_durable)

@@ -123,7 +123,7 @@ class SimulatedThreads:
     """
 
     def __init__(
-        self, machine: Machine, deliver: Callable[[Callable[[], None]], None], is_ordered: bool
+        self, machine: SimulatedMachine, deliver: Callable[[Callable[[], None]], None], is_ordered: bool
     ) -> None:
         self._machine = machine
         self._deliver = deliver
@@ -223,7 +223,7 @@ class SimulatedConnection(SocketlessConnection):
 
 
 @contextmanager
-def simulated_parts(machine: Machine) -> Iterator[None]:
+def simulated_parts(machine: SimulatedMachine) -> Iterator[None]:
     """Patch the simulated loop and threads into the broker's modules."""
     threads = partial(SimulatedThreads, machine)
 
@@ -250,7 +250,7 @@ class SimulatedBroker(Broker):
 
     loop: SimulatedLoop
 
-    def __init__(self, settings: Settings, machine: Machine) -> None:
+    def __init__(self, settings: Settings, machine: SimulatedMachine) -> None:
         self._machine = machine
         self._shrunk: dict[int, tuple[LogConfig, LogConfig]] = {}
         machine.threads.clear()
@@ -326,7 +326,7 @@ class SimulatedBroker(Broker):
         return self._shut_down()
 
 
-class Machine:
+class SimulatedMachine:
     """The disk, clock and entropy of one machine, and the operation at which it loses power.
 
     Attributes:

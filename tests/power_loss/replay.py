@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 
-from tests.power_loss.world import CRASHES, STEPS_MAX, World
+from tests.power_loss.run import CRASHES, STEPS_MAX, PowerLossRun
 
 STORY_LINES = 60
 
@@ -45,13 +45,13 @@ def listening() -> Iterator[list[str]]:
         logger.propagate = kept
 
 
-def run_seed(seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES) -> World:
+def run_seed(seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES) -> PowerLossRun:
     """Run one seed.
 
     Raises:
         AssertionError: a rule was broken; the text says how to replay it.
     """
-    world = World(seed, steps_max=steps_max, crashes=crashes)
+    world = PowerLossRun(seed, steps_max=steps_max, crashes=crashes)
     with listening() as faults:
         try:
             world.run()

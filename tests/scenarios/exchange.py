@@ -9,7 +9,7 @@ from barnabas.protocol.frames import decode_request_header
 from harness.wire import decode_response
 from tests.oracle.compare import differences
 from tests.scenarios.suite import STALE, Pair
-from tests.support.asker import CLOSED
+from tests.support.recording_client import CLOSED
 
 
 class Exchange(NamedTuple):
@@ -29,7 +29,7 @@ class Exchange(NamedTuple):
     waited: str = ""
 
 
-class Told(NamedTuple):
+class Recording(NamedTuple):
     """All of one broker's exchanges in one scenario.
 
     Args:
@@ -46,7 +46,7 @@ class Told(NamedTuple):
         return self._replace(exchanges=exchanges)._asdict()
 
     @classmethod
-    def from_json(cls, stored: dict[str, Any]) -> "Told":
+    def from_json(cls, stored: dict[str, Any]) -> "Recording":
         return cls(_recoded(stored["exchanges"], b64decode), stored["known"], stored["group"])
 
 
@@ -64,11 +64,11 @@ def decoded_request(exchange: Exchange) -> m.Message:
     return message
 
 
-def frame_pairs(plain: Callable[[Told, m.Message], Any], name: str, *results: Any) -> Iterator[Pair]:
-    """Pair the responses of two stored `Told`s. `plain` replaces what is specific to one broker."""
-    theirs, ours = map(Told.from_json, results)
+def frame_pairs(plain: Callable[[Recording, m.Message], Any], name: str, *results: Any) -> Iterator[Pair]:
+    """Pair the responses of two stored `Recording`s. `plain` replaces what is specific to one broker."""
+    theirs, ours = map(Recording.from_json, results)
 
-    def response(told: Told, exchange: Exchange) -> Any:
+    def response(told: Recording, exchange: Exchange) -> Any:
         if exchange.response is None:
             return CLOSED
         message = decode_response(exchange.response, exchange.key, exchange.version)

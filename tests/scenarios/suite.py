@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from harness import kafka
 from harness.broker import BarnabasBroker
 from tests.oracle.compare import Allowed, differences
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 STALE = "the requests have changed: run python -m tests.golden.record"
@@ -62,7 +62,7 @@ class Suite:
     kafka_overrides: Mapping[str, str] = field(default_factory=dict)
     overrides: Mapping[str, str] = field(default_factory=dict)
     data_dir: Callable[[Path], Path] = lambda directory: directory / "data"
-    prepare: Callable[[Asker], None] = lambda _: None
+    prepare: Callable[[RecordingClient], None] = lambda _: None
 
     @cached_property
     def strict(self) -> "Suite":
@@ -87,8 +87,8 @@ class Suite:
             overrides = {"node.id": str(self.node_id), **self.overrides}
             run = BarnabasBroker(directory, data_dir=data, overrides=overrides)
         with run as broker:
-            with closing(Asker(broker.port)) as asker:
-                self.prepare(asker)
+            with closing(RecordingClient(broker.port)) as recorder:
+                self.prepare(recorder)
             yield broker
             assert not re.search("(fault|internal error) while", broker.log_path.read_text(errors="replace"))
 

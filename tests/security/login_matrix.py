@@ -20,7 +20,7 @@ from barnabas.handlers.request_log import LOGGER_NAME
 from barnabas.protocol import messages as m
 from barnabas.server.broker import Broker, StartError
 from harness.jvm import SIMPLE_LOGGER
-from harness.kafka import KafkaBroker, free_ports
+from harness.kafka import ApacheKafka, free_ports
 from harness.security import write_properties
 from harness.waiting import wait_until
 from harness.wire import ClosedError, Wire
@@ -135,7 +135,7 @@ def run_barnabas(directory, cases, setup, caplog):
         thread.join()
 
 
-class Kafka(KafkaBroker):
+class Kafka(ApacheKafka):
     """One process with a listener for each setup."""
 
     def __init__(self, directory, cases, setups):

@@ -356,7 +356,7 @@ def administration(admin):
 @contextmanager
 def secured_kafka(directory, settings, **options):
     """Yield Apache Kafka's plaintext and SASL ports."""
-    broker, (port,) = kafka.KafkaBroker(directory, **options), kafka.free_ports(1)
+    broker, (port,) = kafka.ApacheKafka(directory, **options), kafka.free_ports(1)
     advertised = f"PLAINTEXT://{broker.bootstrap},SASL_PLAINTEXT://127.0.0.1:{port}"
     broker._overrides = settings | {
         "listeners": f"{advertised},CONTROLLER://127.0.0.1:{broker.controller_port}",

@@ -23,7 +23,7 @@ from harness.share import RENEW, ShareRequests, reset_request
 from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request, frame_of, produce_request
 from tests.security.secured import Secured
-from tests.support.asker import UNKNOWN_ID
+from tests.support.recording_client import UNKNOWN_ID
 
 FULL = ErrorCode.POLICY_VIOLATION
 NO_SESSION = ErrorCode.FETCH_SESSION_ID_NOT_FOUND

@@ -83,7 +83,7 @@ class FailingDisk(OsDisk):
         return FailingFile(super().open_readonly(path), self)
 
 
-class Scene:
+class TwoDirectoryBroker:
     """A broker over two directories, with a partition in each that holds two records."""
 
     def __init__(self, broker: Broker, disk: FailingDisk, folder: Path) -> None:
@@ -104,10 +104,10 @@ class Scene:
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
+def scene(tmp_path: Path) -> Iterator[TwoDirectoryBroker]:
     disk = FailingDisk()
     with ThreadedBroker(f"{tmp_path / 'a'},{tmp_path / 'b'}", disk=disk) as running:
-        yield Scene(running.broker, disk, tmp_path)
+        yield TwoDirectoryBroker(running.broker, disk, tmp_path)
 
 
 def fetch_of(number: int, offset: int, max_bytes: int = 1 << 20) -> messages.FetchRequest:
@@ -135,7 +135,7 @@ def parked_at_end(port: int, number: int) -> Wire:
     return peer
 
 
-def the_other_goes_on(scene: Scene, waiting: Wire) -> None:
+def the_other_goes_on(scene: TwoDirectoryBroker, waiting: Wire) -> None:
     """Check that the other directory still serves its parked consumer and new fetches."""
     producer = Wire(scene.port)
     assert producer.produce_values(TOPIC, [b"after"], partition=scene.fine) == 0
@@ -148,7 +148,7 @@ def the_other_goes_on(scene: Scene, waiting: Wire) -> None:
 
 @pytest.mark.parametrize("max_bytes", [100, 1 << 20], ids=["copied", "sendfile"])
 def test_f43_a_read_failure_completes_parked_fetches_with_kafka_storage_error(
-    scene: Scene, max_bytes: int
+    scene: TwoDirectoryBroker, max_bytes: int
 ) -> None:
     parked, other = parked_at_end(scene.port, scene.failing), parked_at_end(scene.port, scene.fine)
     scene.refuse("read")
@@ -166,7 +166,9 @@ def test_f43_a_read_failure_completes_parked_fetches_with_kafka_storage_error(
         peer.close()
 
 
-def test_f43_a_write_failure_returns_kafka_storage_error_to_producers_and_consumers(scene: Scene) -> None:
+def test_f43_a_write_failure_returns_kafka_storage_error_to_producers_and_consumers(
+    scene: TwoDirectoryBroker,
+) -> None:
     parked, other = parked_at_end(scene.port, scene.failing), parked_at_end(scene.port, scene.fine)
     scene.refuse("write")
     producer = Wire(scene.port)

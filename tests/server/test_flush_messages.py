@@ -76,7 +76,7 @@ class GatedDisk(OsDisk):
         return GatedFile(super().open_readonly(path), self)
 
 
-class Scene(ThreadedBroker):
+class GatedBroker(ThreadedBroker):
     """A broker on a thread, with a topic of `flush.messages=1` and one without."""
 
     def __init__(self, folder: Path) -> None:
@@ -111,8 +111,8 @@ class Scene(ThreadedBroker):
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
-    made = Scene(tmp_path)
+def scene(tmp_path: Path) -> Iterator[GatedBroker]:
+    made = GatedBroker(tmp_path)
     yield made
     made.close()
 
@@ -139,7 +139,7 @@ def fetched(client: Wire, topic: str) -> tuple[int, int]:
     return found.high_watermark, len(found.records)
 
 
-def test_a_slow_sync_delays_only_requests_that_need_it(scene: Scene) -> None:
+def test_a_slow_sync_delays_only_requests_that_need_it(scene: GatedBroker) -> None:
     waiting, other = scene.client(), scene.client()
     send_produce(waiting)
     scene.wait_for_sync()
@@ -152,7 +152,7 @@ def test_a_slow_sync_delays_only_requests_that_need_it(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("acks", [1, -1])
-def test_connections_share_syncs_and_each_gets_its_responses_in_order(scene: Scene, acks: int) -> None:
+def test_connections_share_syncs_and_each_gets_its_responses_in_order(scene: GatedBroker, acks: int) -> None:
     first = scene.client()
     send_produce(first, acks=acks)
     scene.wait_for_sync()
@@ -251,7 +251,7 @@ def test_f33_any_mix_of_pipelined_requests_takes_effect_in_order(scene, is_throt
         assert [one.responses[0].partition_responses[0].base_offset for one in responses] == expected
 
 
-def test_a_failed_sync_returns_kafka_storage_error_and_acknowledges_nothing(scene: Scene) -> None:
+def test_a_failed_sync_returns_kafka_storage_error_and_acknowledges_nothing(scene: GatedBroker) -> None:
     waiting = [scene.client() for _ in range(3)]
     for client in waiting:
         send_produce(client)
@@ -262,7 +262,7 @@ def test_a_failed_sync_returns_kafka_storage_error_and_acknowledges_nothing(scen
 
 
 def test_shutdown_acknowledges_after_the_sync_and_startup_finds_the_record(
-    scene: Scene, tmp_path: Path
+    scene: GatedBroker, tmp_path: Path
 ) -> None:
     waiting = scene.client()
     send_produce(waiting)

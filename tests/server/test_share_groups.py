@@ -18,7 +18,7 @@ from barnabas.web.metrics.shares import share_families
 from harness import security
 from harness.batches import current_batch
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.share import (
     ACCEPT,
     RELEASE,
@@ -31,7 +31,7 @@ from harness.share import (
 from harness.tiered import EARLIEST, EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
 from tests.scenarios.share.suite import prepare
-from tests.support.asker import UNKNOWN_ID, Asker
+from tests.support.recording_client import UNKNOWN_ID, RecordingClient
 
 STATE = "__share_group_state"
 SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
@@ -52,8 +52,8 @@ def either(request, tmp_path_factory):
     if request.param == "barnabas":
         yield request.getfixturevalue("broker")
         return
-    with KafkaBroker(tmp_path_factory.mktemp("kafka"), overrides=SMALL) as running:
-        with closing(Asker(running.port)) as asker:
+    with ApacheKafka(tmp_path_factory.mktemp("kafka"), overrides=SMALL) as running:
+        with closing(RecordingClient(running.port)) as asker:
             prepare(asker)
         yield running
 
@@ -274,7 +274,7 @@ def test_acls_and_quotas_apply_to_an_open_session(tmp_path):
         assert wire.ask(member.fetch(group_id=None), 2).error_code == ErrorCode.INVALID_REQUEST
 
 
-@pytest.mark.parametrize("make", [BarnabasBroker, pytest.param(KafkaBroker, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("make", [BarnabasBroker, pytest.param(ApacheKafka, marks=pytest.mark.slow)])
 def test_the_session_limit_and_the_feature_level(tmp_path, make):
     limits = {"group.share.max.share.sessions": "1", "group.share.max.size": "1"}
     with make(tmp_path, overrides=limits) as broker, connect(broker) as wire:

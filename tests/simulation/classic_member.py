@@ -8,7 +8,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
 from tests.simulation.client_assignors import Assignment, assign_cooperative, assign_range
 from tests.simulation.reading import RETRY_MS, Reader
-from tests.simulation.world import GROUP, REBALANCE_MS, SESSION_MS, Ask, Life, Sleep, World
+from tests.simulation.simulated_group import GROUP, REBALANCE_MS, SESSION_MS, Ask, Life, SimulatedGroup, Sleep
 
 JOIN_VERSION, SYNC_VERSION, HEARTBEAT_VERSION, LEAVE_VERSION = 9, 5, 4, 5
 SUBSCRIPTION_VERSION = 3
@@ -22,7 +22,7 @@ class ClassicMember(Reader):
         protocol: RANGE, which gives everything up before it joins, or COOPERATIVE, which keeps it.
     """
 
-    def __init__(self, world: World, name: str, instance_id: str | None, protocol: str) -> None:
+    def __init__(self, world: SimulatedGroup, name: str, instance_id: str | None, protocol: str) -> None:
         super().__init__(world, name, instance_id)
         self._protocol = protocol
         self._is_member = False

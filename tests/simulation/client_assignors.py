@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from tests.simulation.world import TopicPartition
+from tests.simulation.simulated_group import TopicPartition
 
 Assignment = dict[str, list[TopicPartition]]
 

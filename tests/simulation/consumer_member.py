@@ -7,7 +7,7 @@ from typing import Any
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
 from tests.simulation.reading import RETRY_MS, Reader
-from tests.simulation.world import GROUP, REBALANCE_MS, Ask, Life, Sleep, World
+from tests.simulation.simulated_group import GROUP, REBALANCE_MS, Ask, Life, SimulatedGroup, Sleep
 
 VERSION = 1
 LEAVES, PAUSES = -1, -2
@@ -17,7 +17,9 @@ NAME_TAKEN_RETRY_MS = 1000
 class ConsumerMember(Reader):
     """One member, optionally with a preferred assignor."""
 
-    def __init__(self, world: World, name: str, instance_id: str | None, assignor: str | None) -> None:
+    def __init__(
+        self, world: SimulatedGroup, name: str, instance_id: str | None, assignor: str | None
+    ) -> None:
         super().__init__(world, name, instance_id)
         self.member_id = f"id-of-{name}"
         self.generation = 0

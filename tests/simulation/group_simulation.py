@@ -9,7 +9,14 @@ from barnabas.protocol import messages as m
 from tests.simulation.classic_member import COOPERATIVE, RANGE, ClassicMember
 from tests.simulation.consumer_member import ConsumerMember
 from tests.simulation.reading import Reader
-from tests.simulation.world import COMMIT_DELAY_MS, GROUP, REBALANCE_MS, SESSION_MS, RuleBrokenError, World
+from tests.simulation.simulated_group import (
+    COMMIT_DELAY_MS,
+    GROUP,
+    REBALANCE_MS,
+    SESSION_MS,
+    RuleBrokenError,
+    SimulatedGroup,
+)
 from tests.support.group_host import HostConnection
 
 TOPICS = {"events": 7, "orders": 3}
@@ -22,14 +29,14 @@ QUIET_MS = 2 * (SESSION_MS + REBALANCE_MS) + 30_000
 STORY_LINES_MAX = 40
 GROWN_MAX = 12
 
-Make = Callable[[World, str, str | None], Reader]
+Make = Callable[[SimulatedGroup, str, str | None], Reader]
 
 
-def _consumer(world: World, name: str, instance_id: str | None) -> Reader:
+def _consumer(world: SimulatedGroup, name: str, instance_id: str | None) -> Reader:
     return ConsumerMember(world, name, instance_id, world.random.choice((None, "uniform", "range")))
 
 
-def _either(world: World, name: str, instance_id: str | None) -> Reader:
+def _either(world: SimulatedGroup, name: str, instance_id: str | None) -> Reader:
     if world.random.randrange(2):
         return _consumer(world, name, instance_id)
     return ClassicMember(world, name, instance_id, RANGE)
@@ -51,7 +58,7 @@ class GroupSimulation:
     """
 
     def __init__(self, kind: str, seed: int) -> None:
-        self.world = World(seed, TOPICS)
+        self.world = SimulatedGroup(seed, TOPICS)
         self._make = KINDS[kind]
         self._names = 0
         self._random = self.world.random
@@ -96,7 +103,7 @@ class GroupSimulation:
 
     def _quiet(self) -> None:
         world = self.world
-        world.tell("quiet from here on")
+        world.trace("quiet from here on")
         world.loss = 0
         world.host.append_error = None
         world.host.commit_delay_ms = lambda: 0
@@ -143,7 +150,7 @@ class GroupSimulation:
         if self.world.members:
             member = self._random.choice(self.world.members)
             member.is_leaving = True
-            self.world.tell(f"{member.name} is about to leave")
+            self.world.trace(f"{member.name} is about to leave")
 
     def _die(self) -> None:
         if self.world.members:
@@ -154,7 +161,7 @@ class GroupSimulation:
             member = self._random.choice(self.world.members)
             pause_ms = self._random.choice((SESSION_MS // 2, SESSION_MS * 2))
             member.paused_until_ms = self.world.now_ms + pause_ms
-            self.world.tell(f"{member.name} pauses for {pause_ms} ms")
+            self.world.trace(f"{member.name} pauses for {pause_ms} ms")
 
     def _restart(self) -> None:
         self.world.restart(compacted=self._random.randrange(2) == 0)
@@ -168,7 +175,7 @@ class GroupSimulation:
         host = self.world.host
         error = self._random.choice((ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE))
         host.append_error = error
-        self.world.tell(f"appends fail with {error.name}")
+        self.world.trace(f"appends fail with {error.name}")
 
         def work_again() -> None:
             host.append_error = None
@@ -178,7 +185,7 @@ class GroupSimulation:
     def _delay_commits(self) -> None:
         host, draw = self.world.host, self._random.randrange
         host.commit_delay_ms = lambda: draw(COMMIT_DELAY_MS)
-        self.world.tell("commits take their time")
+        self.world.trace("commits take their time")
 
         def at_once() -> None:
             host.commit_delay_ms = lambda: 0
@@ -190,4 +197,4 @@ class GroupSimulation:
         if self.world.topics[topic] < GROWN_MAX:
             self.world.topics[topic] += 1
             self.world.host.grow_topic(topic, self.world.topics[topic])
-            self.world.tell(f"{topic} grows to {self.world.topics[topic]}")
+            self.world.trace(f"{topic} grows to {self.world.topics[topic]}")

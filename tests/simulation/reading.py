@@ -6,7 +6,16 @@ from collections.abc import Iterable
 from typing import Any
 
 from barnabas.protocol import messages as m
-from tests.simulation.world import GROUP, HEARTBEAT_MS, Ask, Life, Mind, Sleep, TopicPartition, World
+from tests.simulation.simulated_group import (
+    GROUP,
+    HEARTBEAT_MS,
+    Ask,
+    Life,
+    SimulatedGroup,
+    SimulatedMember,
+    Sleep,
+    TopicPartition,
+)
 
 COMMIT_VERSION = 9
 FETCH_VERSION = 8
@@ -14,7 +23,7 @@ FETCH_VERSION = 8
 RETRY_MS = 200
 
 
-class Reader(Mind):
+class Reader(SimulatedMember):
     """A member that reads.
 
     Attributes:
@@ -22,7 +31,7 @@ class Reader(Mind):
         positions: where it is in what it owns; not there until it has asked where to begin.
     """
 
-    def __init__(self, world: World, name: str, instance_id: str | None) -> None:
+    def __init__(self, world: SimulatedGroup, name: str, instance_id: str | None) -> None:
         super().__init__(world, name, instance_id)
         self.member_id = ""
         self.generation = -1

@@ -28,7 +28,7 @@ REBALANCE_MS = 60_000
 
 
 @dataclass
-class Answer:
+class PendingResponse:
     """The response to one request; empty while the request is pending."""
 
     responses: list[Any] = field(default_factory=list)
@@ -142,7 +142,7 @@ class ClassicDriver:
         version: int = 9,
         client_id: str = "client",
         reason: str | None = None,
-    ) -> Answer:
+    ) -> PendingResponse:
         request = messages.JoinGroupRequest(
             group_id=group_id,
             session_timeout_ms=session_ms,
@@ -157,7 +157,7 @@ class ClassicDriver:
             reason=reason,
         )
         client = GroupClient(client_id=client_id, host="/127.0.0.1")
-        answer = Answer()
+        answer = PendingResponse()
         reply = answer.responses.append
         return self.run(
             lambda now_ms: self.classic.join(client, request, version, now_ms, reply),
@@ -165,7 +165,7 @@ class ClassicDriver:
             messages.JoinGroupResponse,
         )
 
-    def join_new(self, **how: Any) -> tuple[str, Answer]:
+    def join_new(self, **how: Any) -> tuple[str, PendingResponse]:
         """Join as KIP-394 requires: once to get a member id, then again with it."""
         member_id = self.join(**how).response.member_id
         return member_id, self.join(member_id, **how)
@@ -181,7 +181,7 @@ class ClassicDriver:
         protocol: str | None = "range",
         version: int = 5,
         group_id: str = GROUP,
-    ) -> Answer:
+    ) -> PendingResponse:
         request = messages.SyncGroupRequest(
             group_id=group_id,
             generation_id=self.group.generation_id if generation is None else generation,
@@ -194,7 +194,7 @@ class ClassicDriver:
                 for name, given in (assignments or {}).items()
             ],
         )
-        answer = Answer()
+        answer = PendingResponse()
         return self.run(
             lambda now_ms: self.classic.sync(_CLIENT, request, version, now_ms, answer.responses.append),
             answer,
@@ -217,12 +217,12 @@ class ClassicDriver:
         )
         answer = self.run(
             lambda now_ms: self.classic.heartbeat(_CLIENT, request, 4, now_ms),
-            Answer(),
+            PendingResponse(),
             messages.HeartbeatResponse,
         )
         return answer.error
 
-    def leave(self, *members: str | tuple[str, str], group_id: str = GROUP) -> Answer:
+    def leave(self, *members: str | tuple[str, str], group_id: str = GROUP) -> PendingResponse:
         """Leave by member id, or by (member id, instance id)."""
         identities = [name if isinstance(name, tuple) else (name, None) for name in members]
         request = messages.LeaveGroupRequest(
@@ -234,7 +234,7 @@ class ClassicDriver:
         )
         return self.run(
             lambda now_ms: self.classic.leave(_CLIENT, request, 5, now_ms),
-            Answer(),
+            PendingResponse(),
             messages.LeaveGroupResponse,
         )
 
@@ -260,9 +260,9 @@ class ClassicDriver:
     def run(
         self,
         operation: Callable[[int], Outcome[Any]],
-        answer: Answer,
+        answer: PendingResponse,
         error_response: Callable[..., Any],
-    ) -> Answer:
+    ) -> PendingResponse:
         try:
             outcome = operation(self.clock.wall_ms())
         except ApiError as error:

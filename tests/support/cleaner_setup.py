@@ -24,18 +24,11 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
 from harness.batches import build_batch
+from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID
 
 COMPACT = LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=500)
 BACKOFF_MS = 15_000
-
-
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
-
-    def random_below(self, limit: int) -> int:
-        return 0
 
 
 class FailingCleaning:
@@ -59,7 +52,7 @@ class FailingCleaning:
         """Do nothing: the result is already fixed."""
 
 
-class Machine:
+class CleanerHarness:
     """Logs and their cleaner, with a manually driven event loop and worker threads.
 
     Attributes:
@@ -87,7 +80,7 @@ class Machine:
 
     def make_manager(self, directories: tuple[str, ...]) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=Zeros(), directories=directories,
+            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=directories,
             config_for=lambda topic: self.configs.get(topic, COMPACT),
             on_directory_failure=self.offline.append,
         )  # fmt: skip
@@ -102,7 +95,7 @@ class Machine:
             self.manager,
             config=self.config,
             clock=self.clock,
-            entropy=Zeros(),
+            entropy=ZeroEntropy(),
             make_cleaning=self._make_cleaning,
             run_cleaning=lambda work, done: self.works.append((work, done)),
             run_blocking=lambda work, done: self.syncs.append((work, done)),

@@ -10,14 +10,14 @@ from tests.support.replica_setup import BATCH_BYTES, TOPIC, TOPIC_ID, Broker
 
 BATCHES = 200
 PER_SEGMENT = 50
-Helper = tuple[Callable[[], None], Callable[[OSError | None], None]]
+WorkerJob = tuple[Callable[[], None], Callable[[OSError | None], None]]
 
 
 class ColdBroker(Broker):
-    """Logs of four segments, not in the page cache; `help_out` runs the worker threads' jobs."""
+    """Logs of four segments, not in the page cache; `run_workers` runs the worker threads' jobs."""
 
     def __init__(self, partitions: int = 1, *, cold: bool = True) -> None:
-        self.helpers: list[Helper] = []
+        self.helpers: list[WorkerJob] = []
         self.reads = ColdReads(
             lambda work, done: self.helpers.append((work, done)),
             clock=ManualClock(),
@@ -46,7 +46,7 @@ class ColdBroker(Broker):
             for name in self.logs.disk.list_dir(log.path):
                 self.logs.disk.evict(f"{log.path}/{name}")
 
-    def help_out(self) -> int:
+    def run_workers(self) -> int:
         """Run worker jobs until none are queued; return how many ran."""
         count = 0
         while self.helpers:

@@ -15,7 +15,7 @@ from barnabas.metadata.image import MetadataDelta
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 from tests.support.replica_setup import Broker
-from tests.support.runtime_setup import OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS, Answers
+from tests.support.runtime_setup import OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS, Replies
 
 
 class Groups:
@@ -66,13 +66,13 @@ class Groups:
             call_soon=broker.soon.append,
         )
 
-    def write(self, group_id: str, operation: Callable[[GroupShard, int], Outcome[Any]]) -> Answers:
-        answers = Answers()
+    def write(self, group_id: str, operation: Callable[[GroupShard, int], Outcome[Any]]) -> Replies:
+        answers = Replies()
         self.coordinator.write(group_id, operation, answers.replies.append, answers.errors.append)
         return answers
 
-    def read(self, group_id: str, operation: Callable[[GroupShard, int], Any]) -> Answers:
-        answers = Answers()
+    def read(self, group_id: str, operation: Callable[[GroupShard, int], Any]) -> Replies:
+        answers = Replies()
         self.coordinator.read(group_id, operation, answers.replies.append, answers.errors.append)
         return answers
 

@@ -17,7 +17,7 @@ OFFSETS_TOPIC_ID = b"__consumer_offset"[:16]
 PARTITIONS = 4
 
 
-class Answers:
+class Replies:
     """The responses and errors of one operation."""
 
     def __init__(self) -> None:
@@ -109,20 +109,20 @@ class ToyCoordinator:
         self.shards[number] = ToyShard(number, timers)
         return self.shards[number]
 
-    def write(self, key: str, operation: Callable[[ToyShard, int], Outcome[Any]]) -> Answers:
-        answers = Answers()
+    def write(self, key: str, operation: Callable[[ToyShard, int], Outcome[Any]]) -> Replies:
+        answers = Replies()
         self.runtime.write(key, operation, answers.replies.append, answers.errors.append)
         return answers
 
-    def put(self, key: str, value: str | None, **options: Any) -> Answers:
+    def put(self, key: str, value: str | None, **options: Any) -> Replies:
         """Set a value, which is also the response."""
         return self.write(
             key,
             lambda shard, now_ms: Outcome(records=[entry(key, value)], response=value or "gone", **options),
         )
 
-    def read(self, key: str) -> Answers:
-        answers = Answers()
+    def read(self, key: str) -> Replies:
+        answers = Replies()
         self.runtime.read(
             key,
             lambda shard, now_ms: shard.values.get(key, ""),

@@ -18,6 +18,14 @@ class SeededEntropy:
         return self._source.randrange(limit)
 
 
+class ZeroEntropy:
+    def random_bytes(self, length: int) -> bytes:
+        return bytes(length)
+
+    def random_below(self, limit: int) -> int:
+        return 0
+
+
 class AscendingIds:
     """Predictable entropy: `random_below` returns 1, 2, 3 and so on."""
 

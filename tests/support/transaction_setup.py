@@ -22,7 +22,7 @@ from barnabas.protocol.control_records import parse_end_txn_marker
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.replica.produce import TRANSACTION_TOPIC, AppendPartition
 from tests.support.replica_setup import TOPIC, TOPIC_ID, Broker, batch
-from tests.support.runtime_setup import OFFSETS_TOPIC, OFFSETS_TOPIC_ID, Answers
+from tests.support.runtime_setup import OFFSETS_TOPIC, OFFSETS_TOPIC_ID, Replies
 
 TRANSACTION_TOPIC_ID = b"__transaction_st"
 PARTITIONS = 3
@@ -103,8 +103,8 @@ class Transactions:
 
     def init(
         self, transactional_id: str = "t", *, timeout_ms: int = TIMEOUT_MS, expected: Any = None
-    ) -> Answers:
-        answers = Answers()
+    ) -> Replies:
+        answers = Replies()
         believed = None if expected is None else producer(*expected)
         self.coordinator.init_producer_id(
             transactional_id, timeout_ms, believed, answers.replies.append, answers.errors.append
@@ -118,8 +118,8 @@ class Transactions:
         transactional_id: str = "t",
         *,
         version: int = 2,
-    ) -> Answers:
-        answers = Answers()
+    ) -> Replies:
+        answers = Replies()
         self.coordinator.add_partitions(
             transactional_id,
             who,
@@ -130,8 +130,8 @@ class Transactions:
         )
         return answers
 
-    def verify(self, who: ProducerIdAndEpoch, *partitions: TopicPartition) -> Answers:
-        answers = Answers()
+    def verify(self, who: ProducerIdAndEpoch, *partitions: TopicPartition) -> Replies:
+        answers = Replies()
         self.coordinator.verify_partitions(
             "t", who, partitions, answers.replies.append, answers.errors.append
         )
@@ -139,8 +139,8 @@ class Transactions:
 
     def end(
         self, who: ProducerIdAndEpoch, *, commit: bool = True, version: int = 2, transactional_id: str = "t"
-    ) -> Answers:
-        answers = Answers()
+    ) -> Replies:
+        answers = Replies()
         self.coordinator.end(
             transactional_id,
             who,
@@ -178,7 +178,7 @@ class Transactions:
     # Inspection
 
     def metadata(self, transactional_id: str = "t") -> TransactionMetadata:
-        answers = Answers()
+        answers = Replies()
         self.coordinator.describe(transactional_id, answers.replies.append, answers.errors.append)
         found: TransactionMetadata = answers.reply
         return found

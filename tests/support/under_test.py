@@ -10,7 +10,7 @@ from pathlib import Path
 
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 
 
 def chosen() -> str:
@@ -20,9 +20,9 @@ def chosen() -> str:
     return name
 
 
-def make_broker(directory: Path, overrides: Mapping[str, str] | None = None) -> BarnabasBroker | KafkaBroker:
+def make_broker(directory: Path, overrides: Mapping[str, str] | None = None) -> BarnabasBroker | ApacheKafka:
     """Return a broker of the chosen kind that a test may stop, kill and start; not yet started."""
     if chosen() == "barnabas":
         return BarnabasBroker(directory, overrides=overrides)
     toolchain.kafka_classpath()
-    return KafkaBroker(directory, overrides=overrides)
+    return ApacheKafka(directory, overrides=overrides)

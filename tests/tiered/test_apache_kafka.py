@@ -4,7 +4,7 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from harness.batches import build_batch
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.kafka_tools import DUMP_LOG, run_tool, shared_tools
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
@@ -24,7 +24,7 @@ def test_kafka_reads_chunks_and_serves_the_local_tail(tmp_path):
     assert shared_tools().run(DUMP_LOG, "--files", str(chunk)).out.count("isvalid: true") == 3
 
     with (
-        KafkaBroker(tmp_path / "kafka", data_dir=broker.data_dir) as kafka,
+        ApacheKafka(tmp_path / "kafka", data_dir=broker.data_dir) as kafka,
         TieredWire(kafka.port, 60) as wire,
     ):
         assert (

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from harness import toolchain
 from harness.certificates import Certificates
-from harness.kafka import KafkaBroker, free_ports
+from harness.kafka import ApacheKafka, free_ports
 from harness.process_counters import Strace, read_counters
 from tools.demo import experiments
 from tools.demo.experiments import MIB, Pace, Step
@@ -24,7 +24,7 @@ def run(directory: Path, pace: Pace) -> Iterator[Step]:
         "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
         "ssl.keystore.location": str(certificates.client_pkcs8),  # Kafka reads only PKCS #8 keys
     }
-    broker = KafkaBroker(directory, overrides=overrides)
+    broker = ApacheKafka(directory, overrides=overrides)
     broker.port, broker.controller_port = port, controller_port
     with broker, FetchClient(port, "plaintext") as plaintext:
         yield from experiments.long_poll(port, "e1", pace, lambda _: None)
@@ -49,7 +49,7 @@ def _parked(client: FetchClient, pid: int, pace: Pace) -> Step:
     return Step(experiment="E2", what=what, observed=observed, took_ms=client.receive_fetch().took_ms)
 
 
-def _large_read(client: FetchClient, broker: KafkaBroker, topic_id: bytes) -> Step:
+def _large_read(client: FetchClient, broker: ApacheKafka, topic_id: bytes) -> Step:
     request = fetch_request(topic_id, max_wait_ms=0, max_bytes=54 * MIB, partition_max_bytes=54 * MIB)
     response = client.timed_fetch(request)
     with Strace(broker.pid, broker.directory / "strace.txt") as strace:

@@ -12,7 +12,7 @@ from benchmarks.compare.host import resident_mb
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import create_topic, wait_for_success, wait_until
 from benchmarks.traffic import BenchmarkError, Fetch
-from harness.kafka import answers
+from harness.kafka import is_serving
 from harness.wire import Wire
 
 CASE = "Single node"
@@ -28,7 +28,7 @@ def lifecycle(broker: Broker) -> Iterator[Measure]:
         os.sync()
         began = time.monotonic()
         broker.start()
-        wait_until(lambda: answers(broker.port), "a Metadata response")
+        wait_until(lambda: is_serving(broker.port), "a Metadata response")
         figures = {"startup_s": time.monotonic() - began}
         time.sleep(1)
         figures["idle_mb"] = resident_mb(broker.pid)

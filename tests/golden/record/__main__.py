@@ -13,7 +13,7 @@ from pathlib import Path
 
 from harness import toolchain
 from harness.jvm import java
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from tests.golden import exchanges, script
 from tests.golden.client_traffic import play_clients
 from tests.golden.proxy import RecordingProxy
@@ -38,7 +38,7 @@ def batches(_folder: Path) -> None:
 def frames(folder: Path) -> None:
     with closing(RecordingProxy()) as proxy:
         address = f"127.0.0.1:{proxy.port}"
-        with KafkaBroker(folder, overrides={"advertised.listeners": f"PLAINTEXT://{address}"}) as broker:
+        with ApacheKafka(folder, overrides={"advertised.listeners": f"PLAINTEXT://{address}"}) as broker:
             proxy.target_port = broker.port
             scripted = list(script.play(broker.port))
             play_clients(address, proxy)

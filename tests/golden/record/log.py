@@ -16,7 +16,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.kafka import running
 from harness.wire import Wire
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
 TOPIC = "golden"
 CONFIGS = {
@@ -90,7 +90,10 @@ def send_everything(connection: Wire) -> None:
 def record(folder: Path) -> None:
     target = Path(__file__).parents[1] / "log"
     overrides = {"transaction.partition.verification.enable": "false"}
-    with running(folder / "kafka", overrides=overrides) as broker, closing(Asker(broker.port)) as asker:
+    with (
+        running(folder / "kafka", overrides=overrides) as broker,
+        closing(RecordingClient(broker.port)) as asker,
+    ):
         asker.make_topic(TOPIC, **CONFIGS)
         send_everything(asker.wire)
         time.sleep(1)

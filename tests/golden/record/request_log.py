@@ -13,7 +13,7 @@ from pathlib import Path
 
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.frames import decode_request_header
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from tests.golden import script
 from tests.golden.request_log.lines import FILE
 
@@ -24,7 +24,7 @@ MARK = "Completed request:"
 def record(folder: Path) -> None:
     """Record and write everything."""
     os.environ["JAVA_TOOL_OPTIONS"] = f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} {LOGGER}".strip()
-    with KafkaBroker(folder) as broker:
+    with ApacheKafka(folder) as broker:
         exchanges = list(script.play(broker.port))
         time.sleep(1)  # the line is written after the response
         told = broker.log_path.read_text(errors="replace").splitlines()

@@ -1,4 +1,4 @@
-// A member of a consumer group by each library; settings, commands and events are told in ../groups/talk.py.
+// A member of a consumer group by each library; settings, commands and events: ../groups/member_protocol.py.
 package main
 
 import (

@@ -31,7 +31,7 @@ class Judgement:
     committed: dict[int, int] = field(default_factory=dict)
 
 
-class _Seat:
+class _MemberState:
     """One member's state at a point in the history."""
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ def judge(events: Iterable[Event], *, session_s: float, heartbeat_s: float, max_
         session_s, heartbeat_s, max_poll_s: of every member.
     """
     found = Judgement()
-    seats: dict[str, _Seat] = defaultdict(_Seat)
+    seats: dict[str, _MemberState] = defaultdict(_MemberState)
     delivered: dict[int, int] = {}
     for event in sorted(events, key=lambda one: one.at):
         for seat in seats.values():
@@ -91,7 +91,7 @@ def judge(events: Iterable[Event], *, session_s: float, heartbeat_s: float, max_
     return found
 
 
-def _assign(found: Judgement, seats: dict[str, _Seat], event: Event) -> None:
+def _assign(found: Judgement, seats: dict[str, _MemberState], event: Event) -> None:
     for name, other in seats.items():
         both = other.owned & set(event.partitions)
         if name != event.member and both:
@@ -102,7 +102,7 @@ def _assign(found: Judgement, seats: dict[str, _Seat], event: Event) -> None:
     seat.expires_at = None
 
 
-def _deliver(found: Judgement, seat: _Seat, delivered: dict[int, int], event: Event) -> None:
+def _deliver(found: Judgement, seat: _MemberState, delivered: dict[int, int], event: Event) -> None:
     found.values[event.value] += 1
     partition, offset = event.partition, event.offset
     seat.next_offsets[partition] = offset + 1
@@ -125,7 +125,7 @@ def _deliver(found: Judgement, seat: _Seat, delivered: dict[int, int], event: Ev
     delivered[partition] = max(known, offset)
 
 
-def _commit(found: Judgement, seat: _Seat, event: Event) -> None:
+def _commit(found: Judgement, seat: _MemberState, event: Event) -> None:
     for partition, offset in event.offsets.items():
         if seat.doubtful and seat.in_flight.get(partition) == offset:
             continue  # the response to a commit sent before it was suspended

@@ -111,7 +111,7 @@ class Member:
     """A running member.
 
     Args:
-        settings: `name=value` words (talk.py).
+        settings: `name=value` words (member_protocol.py).
         said: called with each event, from a thread of this member.
         log: where its standard error goes.
     """
@@ -124,7 +124,7 @@ class Member:
         self.stopped = False
         self._said = said
         self._log = log
-        self.tell("born")
+        self.record_event("born")
         with log.open("ab") as file:
             self._process = subprocess.Popen(
                 [*kind.command(), *settings],
@@ -137,7 +137,7 @@ class Member:
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
-    def tell(self, event: str, **fields: Any) -> None:
+    def record_event(self, event: str, **fields: Any) -> None:
         """Record something done to the member among its events."""
         self._said(Event(member=self.name, event=event, at=time.time(), **fields))
 
@@ -162,17 +162,17 @@ class Member:
         """Kill it without leaving the group."""
         self._process.kill()
         self._process.wait()
-        self.tell("killed")
+        self.record_event("killed")
 
     def stop(self) -> None:
         """Suspend it with SIGSTOP, as when its machine sleeps."""
         os.kill(self._process.pid, signal.SIGSTOP)
         self.stopped = True
-        self.tell("stopped")
+        self.record_event("stopped")
 
     def resume(self) -> None:
         """Let it run again after stop()."""
-        self.tell("continued")
+        self.record_event("continued")
         self.stopped = False
         os.kill(self._process.pid, signal.SIGCONT)
 

@@ -11,7 +11,14 @@ from typing import Any
 from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.errors import KafkaError
 
-from tests.interop.groups.talk import POLL_MS, Commands, Settings, say, say_committed, settings_of
+from tests.interop.groups.member_protocol import (
+    POLL_MS,
+    Commands,
+    Settings,
+    report,
+    report_committed,
+    settings_of,
+)
 
 
 class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
@@ -22,12 +29,12 @@ class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
     async def on_partitions_revoked(self, revoked: Any) -> None:
         async with self._busy:
             if revoked:
-                say("revoked", partitions=sorted(one.partition for one in revoked))
+                report("revoked", partitions=sorted(one.partition for one in revoked))
             self.owned.clear()
 
     async def on_partitions_assigned(self, assigned: Any) -> None:
         self.owned = {one.partition for one in assigned}
-        say("assigned", partitions=sorted(self.owned))
+        report("assigned", partitions=sorted(self.owned))
 
 
 def consumer_of(settings: Settings) -> AIOKafkaConsumer:
@@ -53,9 +60,9 @@ async def commit(consumer: AIOKafkaConsumer, topic: str, offsets: dict[int, int]
             {TopicPartition(topic, partition): offset for partition, offset in offsets.items()}
         )
     except (KafkaError, ValueError) as failed:
-        say_committed(offsets, failed)
+        report_committed(offsets, failed)
     else:
-        say_committed(offsets)
+        report_committed(offsets)
 
 
 async def main(settings: Settings) -> None:
@@ -65,21 +72,21 @@ async def main(settings: Settings) -> None:
     positions: dict[int, int] = {}
     consumer = consumer_of(settings)
     await consumer.start()
-    say("started")
+    report("started")
     consumer.subscribe([settings.topic], listener=listener)
     while True:
         match commands.next():
             case ["close"]:
-                say("closing")
+                report("closing")
                 await consumer.stop()
-                say("closed")
+                report("closed")
                 return
             case ["commit"]:
                 await commit(consumer, settings.topic, positions)
             case ["pause", seconds]:
-                say("paused")
+                report("paused")
                 await asyncio.sleep(float(seconds))
-                say("resumed")
+                report("resumed")
         found = await consumer.getmany(timeout_ms=POLL_MS, max_records=500)
         async with busy:
             batch: dict[int, int] = {}
@@ -87,7 +94,7 @@ async def main(settings: Settings) -> None:
                 for message in messages:
                     partition, offset = message.partition, message.offset
                     if partition in listener.owned:
-                        say("record", partition=partition, offset=offset, value=message.value.decode())
+                        report("record", partition=partition, offset=offset, value=message.value.decode())
                         batch[partition] = offset + 1
             positions.update(batch)
             await commit(consumer, settings.topic, batch)

@@ -5,7 +5,14 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
-from tests.interop.groups.talk import POLL_MS, Commands, Settings, say, say_committed, settings_of
+from tests.interop.groups.member_protocol import (
+    POLL_MS,
+    Commands,
+    Settings,
+    report,
+    report_committed,
+    settings_of,
+)
 
 
 def consumer_of(settings: Settings) -> Consumer:
@@ -44,7 +51,7 @@ def take(consumer: Consumer, topic: str, positions: dict[int, int]) -> None:
             assert partition is not None
             assert offset is not None
             assert value is not None
-            say("record", partition=partition, offset=offset, value=value.decode())
+            report("record", partition=partition, offset=offset, value=value.decode())
             batch[partition] = offset + 1
     positions.update(batch)
     commit(consumer, topic, batch)
@@ -66,36 +73,36 @@ def commit(consumer: Consumer, topic: str, offsets: dict[int, int]) -> None:
     try:
         answers = consumer.commit(offsets=asked, asynchronous=False)
     except KafkaException as failed:
-        say_committed(offsets, failed)
+        report_committed(offsets, failed)
         return
     errors = [answer.error for answer in answers or () if answer.error is not None]
-    say_committed(offsets, errors[0] if errors else None)
+    report_committed(offsets, errors[0] if errors else None)
 
 
 def main(settings: Settings) -> None:
     commands = Commands()
     positions: dict[int, int] = {}
     consumer = consumer_of(settings)
-    say("started")
+    report("started")
     consumer.subscribe(
         [settings.topic],
-        on_assign=lambda _, partitions: say("assigned", partitions=numbers(partitions)),
-        on_revoke=lambda _, partitions: say("revoked", partitions=numbers(partitions)),
-        on_lost=lambda _, partitions: say("lost", partitions=numbers(partitions)),
+        on_assign=lambda _, partitions: report("assigned", partitions=numbers(partitions)),
+        on_revoke=lambda _, partitions: report("revoked", partitions=numbers(partitions)),
+        on_lost=lambda _, partitions: report("lost", partitions=numbers(partitions)),
     )
     while True:
         match commands.next():
             case ["close"]:
-                say("closing")
+                report("closing")
                 consumer.close()
-                say("closed")
+                report("closed")
                 return
             case ["commit"]:
                 commit(consumer, settings.topic, positions)
             case ["pause", seconds]:
-                say("paused")
+                report("paused")
                 time.sleep(float(seconds))
-                say("resumed")
+                report("resumed")
         take(consumer, settings.topic, positions)
 
 

@@ -8,20 +8,27 @@ from kafka import ConsumerRebalanceListener, KafkaConsumer, TopicPartition
 from kafka.errors import KafkaError
 from kafka.structs import OffsetAndMetadata
 
-from tests.interop.groups.talk import POLL_MS, Commands, Settings, say, say_committed, settings_of
+from tests.interop.groups.member_protocol import (
+    POLL_MS,
+    Commands,
+    Settings,
+    report,
+    report_committed,
+    settings_of,
+)
 
 
 class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
     def on_partitions_revoked(self, revoked: Any) -> None:
         if revoked:
-            say("revoked", partitions=sorted(one.partition for one in revoked))
+            report("revoked", partitions=sorted(one.partition for one in revoked))
 
     def on_partitions_assigned(self, assigned: Any) -> None:
-        say("assigned", partitions=sorted(one.partition for one in assigned))
+        report("assigned", partitions=sorted(one.partition for one in assigned))
 
     def on_partitions_lost(self, lost: Any) -> None:
         if lost:
-            say("lost", partitions=sorted(one.partition for one in lost))
+            report("lost", partitions=sorted(one.partition for one in lost))
 
 
 def consumer_of(settings: Settings) -> KafkaConsumer:
@@ -49,16 +56,16 @@ def commit(consumer: KafkaConsumer, topic: str, offsets: dict[int, int]) -> None
     try:
         consumer.commit(asked)
     except KafkaError as failed:
-        say_committed(offsets, failed)
+        report_committed(offsets, failed)
     else:
-        say_committed(offsets)
+        report_committed(offsets)
 
 
 def main(settings: Settings) -> None:
     commands = Commands()
     positions: dict[int, int] = {}
     consumer = consumer_of(settings)
-    say("started")
+    report("started")
     consumer.subscribe([settings.topic], listener=Listener())
     # A leader without metadata for the topic assigns nothing, and once never corrected that. If it fetches
     # the metadata before it subscribes, it sees a change later and joins a second time, which may never end,
@@ -67,20 +74,20 @@ def main(settings: Settings) -> None:
     while True:
         match commands.next():
             case ["close"]:
-                say("closing")
+                report("closing")
                 consumer.close()
-                say("closed")
+                report("closed")
                 return
             case ["commit"]:
                 commit(consumer, settings.topic, positions)
             case ["pause", seconds]:
-                say("paused")
+                report("paused")
                 time.sleep(float(seconds))
-                say("resumed")
+                report("resumed")
         batch: dict[int, int] = {}
         for messages in consumer.poll(timeout_ms=POLL_MS, max_records=500).values():
             for message in messages:
-                say(
+                report(
                     "record",
                     partition=message.partition,
                     offset=message.offset,

@@ -3,11 +3,11 @@
 from confluent_kafka import Consumer, TopicPartition
 
 from harness.broker import BarnabasBroker
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 
 TOPICS = ("first", "second")
 DEADLINE_S = 60
-Broker = BarnabasBroker | KafkaBroker
+Broker = BarnabasBroker | ApacheKafka
 
 
 def commit(broker: Broker, group: str, offsets: dict[str, list[int]]) -> None:

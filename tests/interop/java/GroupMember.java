@@ -23,7 +23,7 @@ import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** A member of a consumer group; settings, commands and events are told in ../groups/talk.py. */
+/** A member of a consumer group; settings, commands and events: ../groups/member_protocol.py. */
 public final class GroupMember implements ConsumerRebalanceListener {
     private static final Duration POLL = Duration.ofMillis(100);
 

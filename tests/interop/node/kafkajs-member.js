@@ -1,4 +1,4 @@
-// A member of a consumer group by kafkajs; settings, commands and events are told in ../groups/talk.py.
+// A member of a consumer group by kafkajs; settings, commands and events: ../groups/member_protocol.py.
 'use strict';
 
 const readline = require('node:readline');

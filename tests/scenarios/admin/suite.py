@@ -19,7 +19,7 @@ from tests.scenarios.admin.configs import config_steps
 from tests.scenarios.admin.differences import ALLOWED, UNORDERED
 from tests.scenarios.admin.step import Known
 from tests.scenarios.admin.topics import ending_steps, topic_steps
-from tests.scenarios.exchange import Exchange, Told
+from tests.scenarios.exchange import Exchange, Recording
 from tests.scenarios.suite import STALE, Pair, Suite
 
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
@@ -60,14 +60,14 @@ def play(port: int, _name: str, settle_s: float = 0.0) -> Any:
             exchanges.append(Exchange(step.scenario, step.key, step.version, wire.sent, wire.received))
             if step.changes:
                 time.sleep(settle_s)
-    return Told(exchanges, {}).to_json()
+    return Recording(exchanges, {}).to_json()
 
 
 def responses(result: Any) -> dict[tuple[str, str], Message]:
     """Return the decoded responses by API and step."""
     return {
         (BY_KEY[key].name, f"v{version}-{step}"): decode_response(frame, key, version)
-        for step, key, version, _, frame, _ in Told.from_json(result).exchanges
+        for step, key, version, _, frame, _ in Recording.from_json(result).exchanges
     }
 
 

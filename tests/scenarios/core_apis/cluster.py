@@ -4,7 +4,7 @@
 
 from barnabas.protocol import messages as m
 from tests.scenarios.core_apis.requests import creation, metadata, versions
-from tests.support.asker import UNKNOWN_ID, Asker
+from tests.support.recording_client import UNKNOWN_ID, RecordingClient
 
 NODE_ID = 1
 LONGEST = 249
@@ -48,22 +48,22 @@ ODD_CONFIGS: tuple[tuple[str, str | None], ...] = (
 )  # fmt: skip
 
 
-def creations(asker: Asker) -> None:
+def creations(recorder: RecordingClient) -> None:
     """CreateTopics with all that can be wrong with a topic."""
-    asker.make_topic("exists")
-    asker.make_topic("with.dot")
+    recorder.make_topic("exists")
+    recorder.make_topic("with.dot")
     for version in versions(19):
 
         def make(
             situation: str, *topics: m.CreateTopicsRequestCreatableTopic, validate: bool = False
         ) -> None:
             request = m.CreateTopicsRequest(topics=list(topics), timeout_ms=10_000, validate_only=validate)
-            answer = asker.exchange(version, request)
+            answer = recorder.exchange(version, request)
             assert isinstance(answer, m.CreateTopicsResponse), situation
             for made in answer.topics:
                 if made.error_code == 0 and version >= 7 and not validate:
-                    asker.learn_topic(made.name, bytes(made.topic_id))
-            asker.keep(f"CreateTopics v{version} {situation}", answer)
+                    recorder.learn_topic(made.name, bytes(made.topic_id))
+            recorder.keep(f"CreateTopics v{version} {situation}", answer)
 
         for validate in (True, False):
             word = "validated" if validate else "made"
@@ -110,7 +110,7 @@ def creations(asker: Asker) -> None:
         make("no topic")
 
 
-def deletions(asker: Asker) -> None:
+def deletions(recorder: RecordingClient) -> None:
     """DeleteTopics by name and by id."""
     for version in versions(20):
         name = f"deleted-{version}"
@@ -123,44 +123,44 @@ def deletions(asker: Asker) -> None:
                 ]
             else:
                 request.topic_names = [n or "" for n, _ in topics]
-            answer = asker.exchange(version, request)
-            asker.keep(f"DeleteTopics v{version} {situation}", answer)
+            answer = recorder.exchange(version, request)
+            recorder.keep(f"DeleteTopics v{version} {situation}", answer)
 
         none = bytes(16)
-        asker.make_topic(name)
+        recorder.make_topic(name)
         drop("by name", (name, none))
-        asker.wait_until_gone(name)
+        recorder.wait_until_gone(name)
         drop("again", (name, none))
         drop("unknown", ("nowhere", none))
         drop("bad name", ("no/slash", none))
         drop("empty name", ("", none))
         drop("none")
         drop("unknown twice", ("nowhere", none), ("nowhere", none))
-        asker.make_topic(f"{name}-twice")
+        recorder.make_topic(f"{name}-twice")
         drop("one twice", (f"{name}-twice", none), (f"{name}-twice", none))
         if version >= 6:
-            topic_id = asker.make_topic(f"{name}-id")
+            topic_id = recorder.make_topic(f"{name}-id")
             drop("name and id", (f"{name}-id", topic_id))
             drop("id twice", (None, topic_id), (None, topic_id))
             drop("id and its name", (None, topic_id), (f"{name}-id", none))
             drop("by id", (None, topic_id))
-            asker.wait_until_gone(f"{name}-id")
+            recorder.wait_until_gone(f"{name}-id")
             drop("by id again", (None, topic_id))
             drop("unknown id", (None, UNKNOWN_ID))
             drop("neither", (None, none))
             drop("unknown of both kinds", (None, UNKNOWN_ID), ("nowhere", none))
 
 
-def metadatas(asker: Asker) -> None:
+def metadatas(recorder: RecordingClient) -> None:
     """Metadata: known, unknown, wrong; created on the fly."""
-    topic_id = asker.make_topic("described", 3)
+    topic_id = recorder.make_topic("described", 3)
     for version in versions(3):
 
         def get(
             situation: str, topics: list[tuple[str | None, bytes | None]], *, create: bool = False
         ) -> None:
-            answer = asker.exchange(version, metadata(version, topics, create=create))
-            asker.keep(f"Metadata v{version} {situation}", answer)
+            answer = recorder.exchange(version, metadata(version, topics, create=create))
+            recorder.keep(f"Metadata v{version} {situation}", answer)
 
         get("one", [("described", None)])
         get("one twice", [("described", None), ("described", None)])
@@ -180,14 +180,14 @@ def metadatas(asker: Asker) -> None:
             asked.include_topic_authorized_operations = True  # type: ignore[attr-defined]
             if version <= 10:
                 asked.include_cluster_authorized_operations = True  # type: ignore[attr-defined]
-            asker.ask("operations", version, asked)
+            recorder.ask("operations", version, asked)
             unknown = metadata(version, [("nowhere", None)])
             unknown.include_topic_authorized_operations = True  # type: ignore[attr-defined]
-            asker.ask("operations of unknown", version, unknown)
+            recorder.ask("operations of unknown", version, unknown)
         if version >= 12:
             both = metadata(version, [(None, UNKNOWN_ID), (None, topic_id)])
             both.include_topic_authorized_operations = True  # type: ignore[attr-defined]
-            asker.ask("operations of unknown id", version, both)
+            recorder.ask("operations of unknown id", version, both)
         if version >= 10:
             get("by id", [(None, topic_id)])
             get("id and name", [("described", topic_id)])
@@ -199,7 +199,7 @@ def metadatas(asker: Asker) -> None:
             get("neither beside a name", [("described", None), (None, None)])
 
 
-def coordinators(asker: Asker) -> None:
+def coordinators(recorder: RecordingClient) -> None:
     """FindCoordinator with keys that it refuses."""
     for version in versions(10):
         for kind in (2, 3, -1, 9):
@@ -214,13 +214,13 @@ def coordinators(asker: Asker) -> None:
                         request.key_type = kind
                 else:
                     continue
-                asker.ask(f"type {kind} keys {keys}", version, request)
+                recorder.ask(f"type {kind} keys {keys}", version, request)
 
 
-def producer_ids(asker: Asker) -> None:
+def producer_ids(recorder: RecordingClient) -> None:
     """InitProducerId of producers without transactions, and with wrong ones."""
     first = m.InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=60_000)
-    asker.until(lambda: asker.exchange(1, first).error_code == 0)  # type: ignore[union-attr]
+    recorder.until(lambda: recorder.exchange(1, first).error_code == 0)  # type: ignore[union-attr]
     for version in versions(22):
         for transactional_id, timeout_ms, producer_id, epoch in (
             (None, 60_000, -1, -1), (None, 0, -1, -1), (None, -1, -1, -1), ("", 60_000, -1, -1),
@@ -234,14 +234,14 @@ def producer_ids(asker: Asker) -> None:
             )
             if version >= 3:
                 request.producer_id, request.producer_epoch = producer_id, epoch
-            answer = asker.exchange(version, request)
+            answer = recorder.exchange(version, request)
             if isinstance(answer, m.InitProducerIdResponse) and answer.producer_id >= 0:
                 answer.producer_id = 1  # only the presence of an id is compared
             situation = f"{transactional_id!r} {timeout_ms} {producer_id} {epoch}"
-            asker.keep(f"InitProducerId v{version} {situation}", answer)
+            recorder.keep(f"InitProducerId v{version} {situation}", answer)
 
 
-def clusters(asker: Asker) -> None:
+def clusters(recorder: RecordingClient) -> None:
     """DescribeCluster of brokers, controllers and neither."""
     for version in versions(60):
         for kind in (1, 2, 0, 3, -1) if version else (1,):
@@ -251,10 +251,10 @@ def clusters(asker: Asker) -> None:
                     request.endpoint_type = kind
                 if version >= 2:
                     request.include_fenced_brokers = operations
-                asker.ask(f"endpoints {kind} operations {operations}", version, request)
+                recorder.ask(f"endpoints {kind} operations {operations}", version, request)
 
 
-def api_versions(asker: Asker) -> None:
+def api_versions(recorder: RecordingClient) -> None:
     """ApiVersions: names, wrong ones, features; versions nobody knows."""
     for version in versions(18):
         names = [("soft", "1.0")]
@@ -270,10 +270,10 @@ def api_versions(asker: Asker) -> None:
             ]
 
         def get(situation: str, request: m.ApiVersionsRequest) -> None:
-            answer = asker.exchange(version, request)
+            answer = recorder.exchange(version, request)
             if isinstance(answer, m.ApiVersionsResponse):
                 answer.api_keys = [api for api in answer.api_keys if api.api_key in SERVED]
-            asker.keep(f"ApiVersions v{version} {situation}", answer)
+            recorder.keep(f"ApiVersions v{version} {situation}", answer)
 
         for name, number in names:
             request = m.ApiVersionsRequest(client_software_name=name, client_software_version=number)

@@ -14,20 +14,20 @@ from tests.scenarios.core_apis.requests import (
     sequenced,
     versions,
 )
-from tests.support.asker import UNKNOWN_ID, Asker
+from tests.support.recording_client import UNKNOWN_ID, RecordingClient
 
 FAR_MS = 1 << 50
 INT32_MAX = 2**31 - 1
 
 
-def records_right_and_wrong(asker: Asker) -> None:
+def records_right_and_wrong(recorder: RecordingClient) -> None:
     """Records that a partition accepts and refuses; read back at the end."""
     for version in versions(0):
         name = f"produce-{version}"
-        topic_id = asker.make_topic(name, 2)
+        topic_id = recorder.make_topic(name, 2)
 
         def put(situation: str, *parts: tuple[int, bytes | None], acks: int = -1) -> None:
-            asker.ask(situation, version, produce(version, name, topic_id, *parts, acks=acks))
+            recorder.ask(situation, version, produce(version, name, topic_id, *parts, acks=acks))
 
         for codec in codec_versions(version):
             put(codec.name.lower(), (0, batch(codec=codec)))
@@ -82,46 +82,48 @@ def records_right_and_wrong(asker: Asker) -> None:
         put("oversize batch", (0, batch([bytes(1_048_588)])))
         put("oversize when decompressed", (0, batch([bytes(3_000_000)], codec=Codec.GZIP)))
         put("no partition")
-        asker.ask("no topic", version, m.ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[]))
-        asker.ask("unknown topic", version, produce(version, "nowhere", UNKNOWN_ID, (0, batch())))
+        recorder.ask("no topic", version, m.ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[]))
+        recorder.ask("unknown topic", version, produce(version, "nowhere", UNKNOWN_ID, (0, batch())))
         if version >= 13:
-            asker.ask("id 0", version, produce(version, "", bytes(16), (0, batch())))
+            recorder.ask("id 0", version, produce(version, "", bytes(16), (0, batch())))
         both = produce(version, name, topic_id, (0, batch()))
         both.topic_data += produce(version, "nowhere", UNKNOWN_ID, (0, batch()), (1, batch())).topic_data
         both.topic_data += produce(version, name, topic_id, (1, batch())).topic_data
-        asker.ask("unknown topic between", version, both)
+        recorder.ask("unknown topic between", version, both)
         named = produce(version, name, topic_id, (0, batch()))
         named.transactional_id = "t"
-        asker.ask("transactional id, plain batch", version, named)
-        asker.ask("read back", 12, fetch(12, (name, topic_id, [part(0, 0, 1 << 26)]), max_bytes=1 << 26))
+        recorder.ask("transactional id, plain batch", version, named)
+        recorder.ask("read back", 12, fetch(12, (name, topic_id, [part(0, 0, 1 << 26)]), max_bytes=1 << 26))
 
 
-def acks_0(asker: Asker) -> None:
+def acks_0(recorder: RecordingClient) -> None:
     """No response, and a closed connection after an error."""
     for version in versions(0):
         name = f"acks-0-{version}"
-        topic_id = asker.make_topic(name)
-        asker.tell("acks 0", version, produce(version, name, topic_id, (0, batch()), acks=0))
+        topic_id = recorder.make_topic(name)
+        recorder.send_one_way("acks 0", version, produce(version, name, topic_id, (0, batch()), acks=0))
         wrong = produce(version, name, topic_id, (0, sealed(batch(), crc=1)), acks=0)
-        asker.tell("acks 0, wrong checksum", version, wrong)
-        asker.tell(
+        recorder.send_one_way("acks 0, wrong checksum", version, wrong)
+        recorder.send_one_way(
             "acks 0, no such partition", version, produce(version, name, topic_id, (5, batch()), acks=0)
         )
-        asker.tell("acks 0, no topic", version, m.ProduceRequest(acks=0, timeout_ms=1000, topic_data=[]))
+        recorder.send_one_way(
+            "acks 0, no topic", version, m.ProduceRequest(acks=0, timeout_ms=1000, topic_data=[])
+        )
         unknown = produce(version, "nowhere", UNKNOWN_ID, (0, batch()), acks=0)
-        asker.tell("acks 0, unknown topic", version, unknown)
-        asker.ask("acks 0, read back", 12, fetch(12, (name, topic_id, [part(0, 0)])))
+        recorder.send_one_way("acks 0, unknown topic", version, unknown)
+        recorder.ask("acks 0, read back", 12, fetch(12, (name, topic_id, [part(0, 0)])))
 
 
-def sequences(asker: Asker) -> None:
+def sequences(recorder: RecordingClient) -> None:
     """What idempotence accepts, repeats and refuses (P4)."""
     for version in (3, 8, 12, 13):
         name = f"sequences-{version}"
-        topic_id = asker.make_topic(name, 5)
+        topic_id = recorder.make_topic(name, 5)
 
         def put(situation: str, partition: int, *fields: int) -> None:
             request = produce(version, name, topic_id, (partition, sequenced(*fields)))
-            asker.ask(situation, version, request)
+            recorder.ask(situation, version, request)
 
         put("first", 0, 1000, 0, 0, 2)
         put("again", 0, 1000, 0, 0, 2)
@@ -150,7 +152,7 @@ def sequences(asker: Asker) -> None:
         put("no epoch", 4, 5001, -1, 0)
         put("no producer but a sequence", 4, -1, 0, 0)
         put("producer id -2", 4, -2, 0, 0)
-        asker.ask(
+        recorder.ask(
             "transactional batch without transaction",
             version,
             produce(version, name, topic_id, (4, sequenced(7000, 0, 0, is_transactional=True))),
@@ -158,27 +160,27 @@ def sequences(asker: Asker) -> None:
         beside = produce(
             version, name, topic_id, (3, batch()), (4, sequenced(7000, 0, 0, is_transactional=True))
         )
-        asker.ask("transactional batch beside a plain one", version, beside)
+        recorder.ask("transactional batch beside a plain one", version, beside)
         for partition in range(5):
-            asker.ask(f"read back {partition}", 12, fetch(12, (name, topic_id, [part(partition, 0)])))
+            recorder.ask(f"read back {partition}", 12, fetch(12, (name, topic_id, [part(partition, 0)])))
 
 
-def topic_configs(asker: Asker) -> None:
+def topic_configs(recorder: RecordingClient) -> None:
     """Topics whose configs put extra requirements on records."""
-    compacted = asker.make_topic("compacted", cleanup_policy="compact")
-    appended = asker.make_topic("append-time", message_timestamp_type="LogAppendTime")
-    bounded = asker.make_topic(
+    compacted = recorder.make_topic("compacted", cleanup_policy="compact")
+    appended = recorder.make_topic("append-time", message_timestamp_type="LogAppendTime")
+    bounded = recorder.make_topic(
         "bounded", message_timestamp_before_max_ms="1000", message_timestamp_after_max_ms="1000"
     )
-    small = asker.make_topic("small", max_message_bytes="200")
-    gzip = asker.make_topic("gzip", compression_type="gzip")
-    zstd = asker.make_topic("zstd", compression_type="zstd")
-    plain = asker.make_topic("plain", compression_type="uncompressed")
-    rolling = asker.make_topic("rolling", segment_bytes="1048576")
+    small = recorder.make_topic("small", max_message_bytes="200")
+    gzip = recorder.make_topic("gzip", compression_type="gzip")
+    zstd = recorder.make_topic("zstd", compression_type="zstd")
+    plain = recorder.make_topic("plain", compression_type="uncompressed")
+    rolling = recorder.make_topic("rolling", segment_bytes="1048576")
     for version in versions(0):
 
         def put(situation: str, name: str, topic_id: bytes, data: bytes) -> None:
-            asker.ask(situation, version, produce(version, name, topic_id, (0, data)))
+            recorder.ask(situation, version, produce(version, name, topic_id, (0, data)))
 
         put("compacted without key", "compacted", compacted, batch(key=None))
         put("compacted with keys", "compacted", compacted, batch())
@@ -198,25 +200,27 @@ def topic_configs(asker: Asker) -> None:
         put("large enough to roll", "rolling", rolling, batch([bytes(600_000)]))
     for version in versions(1):
         for offset in (0, 1, 10_000):
-            asker.ask(f"zstd topic at {offset}", version, fetch(version, ("zstd", zstd, [part(0, offset)])))
-        asker.ask("behind a roll", version, fetch(version, ("rolling", rolling, [part(0, 4, 10)])))
-    asker.ask("plain again", 12, fetch(12, ("plain", plain, [part(0, 0)])))
-    asker.ask("read back compacted", 12, fetch(12, ("compacted", compacted, [part(0, 0)])))
+            recorder.ask(
+                f"zstd topic at {offset}", version, fetch(version, ("zstd", zstd, [part(0, offset)]))
+            )
+        recorder.ask("behind a roll", version, fetch(version, ("rolling", rolling, [part(0, 4, 10)])))
+    recorder.ask("plain again", 12, fetch(12, ("plain", plain, [part(0, 0)])))
+    recorder.ask("read back compacted", 12, fetch(12, ("compacted", compacted, [part(0, 0)])))
 
 
 def _no_records() -> bytes:
     return sealed(batch([b"x"])[:61], records_count=0, last_offset_delta=0, batch_length=49)
 
 
-def refused_by_one(asker: Asker) -> None:
+def refused_by_one(recorder: RecordingClient) -> None:
     """Cases on which the two brokers differ, each in its own partition."""
     for version in (3, 8, 13):
         name = f"disagreed-{version}"
-        topic_id = asker.make_topic(name, 2)
+        topic_id = recorder.make_topic(name, 2)
         marked = produce(version, name, topic_id, (0, sealed(batch(), attributes=8)))
-        asker.ask("log append time bit", version, marked)
+        recorder.ask("log append time bit", version, marked)
         twice = produce(version, name, topic_id, (1, batch([b"first"])), (1, batch([b"second"])))
-        asker.ask("partition twice", version, twice)
+        recorder.ask("partition twice", version, twice)
 
 
 def _with_magic(data: bytes, magic: int) -> bytes:

@@ -6,9 +6,9 @@ from contextlib import closing
 from tests.scenarios.core_apis import cluster, produce, read
 from tests.scenarios.core_apis.differences import ALLOWED
 from tests.scenarios.suite import STALE, Pair, Suite
-from tests.support.asker import Asker, Plain
+from tests.support.recording_client import Plain, RecordingClient
 
-SITUATIONS: dict[str, Callable[[Asker], None]] = {
+SITUATIONS: dict[str, Callable[[RecordingClient], None]] = {
     f"{module.__name__.rpartition('.')[2]}-{situations.__name__}": situations
     for module in (cluster, read, produce)
     for situations in module.SITUATIONS
@@ -17,10 +17,10 @@ SITUATIONS: dict[str, Callable[[Asker], None]] = {
 
 def play(port: int, name: str) -> dict[str, Plain]:
     """Return the responses by request label."""
-    with closing(Asker(port)) as asker:
-        SITUATIONS[name](asker)
+    with closing(RecordingClient(port)) as recorder:
+        SITUATIONS[name](recorder)
     answers: dict[str, Plain] = {}
-    for number, (situation, answer) in enumerate(asker.answers):
+    for number, (situation, answer) in enumerate(recorder.answers):
         # A request that is repeated later has the same label, so it is numbered.
         answers[situation if situation not in answers else f"{situation} ({number})"] = answer
     return answers

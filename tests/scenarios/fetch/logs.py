@@ -26,10 +26,10 @@ from pathlib import Path
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
-from harness.kafka import KafkaBroker
+from harness.kafka import ApacheKafka
 from harness.waiting import wait_until
 from tests.scenarios.core_apis.requests import TIMESTAMP_MS, batch, produce
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
 ARCHIVE = Path(__file__).parents[2] / "golden" / "fetch_logs.tar.gz"
 
@@ -50,14 +50,14 @@ WRITER_OVERRIDES = {
 
 def write_logs(directory: Path, archive: Path = ARCHIVE) -> None:
     """Let a fresh Apache Kafka write all logs over three starts, and pack its directory."""
-    broker = KafkaBroker(directory, overrides=WRITER_OVERRIDES)
+    broker = ApacheKafka(directory, overrides=WRITER_OVERRIDES)
     for write in (_first_start, _second_start, _third_start):
         with broker:
-            asker = Asker(broker.port)
+            recorder = RecordingClient(broker.port)
             for name, partitions in () if write is _first_start else (("epochs", 3),):
-                asker.wait_for_leaders(name, partitions)
-            write(Writer(asker))
-            asker.close()
+                recorder.wait_for_leaders(name, partitions)
+            write(Writer(recorder))
+            recorder.close()
             if write is _first_start:
                 _wait_for_cleaner(broker.data_dir)
     with tarfile.open(archive, "w:gz") as tar:
@@ -74,11 +74,11 @@ def unpack_logs(directory: Path, archive: Path = ARCHIVE) -> Path:
 class Writer:
     """Appends by the topic's name."""
 
-    def __init__(self, asker: Asker) -> None:
-        self.asker = asker
+    def __init__(self, recorder: RecordingClient) -> None:
+        self.recorder = recorder
 
     def topic(self, name: str, partitions: int = 1, **configs: str) -> None:
-        self.asker.make_topic(name, partitions, **KEEP | configs)
+        self.recorder.make_topic(name, partitions, **KEEP | configs)
 
     def append(self, topic: str, partition: int, *batches: bytes) -> None:
         """Append each batch with a request of its own."""
@@ -86,7 +86,7 @@ class Writer:
             # Version 12 would add the partition to a transaction that no coordinator knows of.
             request = produce(11, topic, b"", (partition, data))
             request.transactional_id = "any"
-            answer = self.asker.exchange(11, request)
+            answer = self.recorder.exchange(11, request)
             assert isinstance(answer, m.ProduceResponse)
             assert answer.responses[0].partition_responses[0].error_code == 0, answer
 
@@ -101,14 +101,14 @@ class Writer:
             ],
             coordinator_epoch=0,
         )
-        answer = self.asker.exchange(1, m.WriteTxnMarkersRequest(markers=[marker]))
+        answer = self.recorder.exchange(1, m.WriteTxnMarkersRequest(markers=[marker]))
         assert isinstance(answer, m.WriteTxnMarkersResponse)
         assert answer.markers[0].topics[0].partitions[0].error_code == 0, answer
 
     def delete_before(self, topic: str, partition: int, offset: int) -> None:
         part = m.DeleteRecordsRequestDeleteRecordsPartition(partition_index=partition, offset=offset)
         asked = m.DeleteRecordsRequestDeleteRecordsTopic(name=topic, partitions=[part])
-        answer = self.asker.exchange(2, m.DeleteRecordsRequest(topics=[asked], timeout_ms=10_000))
+        answer = self.recorder.exchange(2, m.DeleteRecordsRequest(topics=[asked], timeout_ms=10_000))
         assert isinstance(answer, m.DeleteRecordsResponse)
         assert answer.topics[0].partitions[0].error_code == 0, answer
 

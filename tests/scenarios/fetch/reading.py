@@ -6,10 +6,10 @@ Each line is a scenario. Sizes: the first batch of plain-0 has 82 bytes, each re
 from collections.abc import Callable
 from typing import Any
 
+from tests.scenarios.fetch.client import VERSIONS, Part, ScenarioClient, all_of, p
 from tests.scenarios.fetch.logs import NOW_EPOCH
-from tests.scenarios.fetch.talk import VERSIONS, Part, Talk, all_of, p
 
-Situation = Callable[[Talk], None]
+Scenario = Callable[[ScenarioClient], None]
 
 INT32_MAX, INT64_MAX, INT64_MIN = 2**31 - 1, 2**63 - 1, -(2**63)
 COMMITTED = 1
@@ -18,39 +18,39 @@ TELLING_VERSIONS = (4, 7, 11, 12, 13, 18)
 """First and last with names, sessions, flexible encoding, ids; the others differ in fields only."""
 
 
-def once(*parts: Part, since: int = 4, until: int = 18, **fields: Any) -> Situation:
+def once(*parts: Part, since: int = 4, until: int = 18, **fields: Any) -> Scenario:
     """The same request in `since`, `until` and the TELLING_VERSIONS between them."""
     versions = sorted({since, until, *(v for v in TELLING_VERSIONS if since <= v <= until)})
 
-    def ask(talk: Talk) -> None:
+    def ask(client: ScenarioClient) -> None:
         for version in versions:
-            talk.fetch(version, *parts, **fields)
+            client.fetch(version, *parts, **fields)
 
     return ask
 
 
-def always(*parts: Part, **fields: Any) -> Situation:
+def always(*parts: Part, **fields: Any) -> Scenario:
     """The same request in every version."""
 
-    def ask(talk: Talk) -> None:
+    def ask(client: ScenarioClient) -> None:
         for version in VERSIONS:
-            talk.fetch(version, *parts, **fields)
+            client.fetch(version, *parts, **fields)
 
     return ask
 
 
-def each(*requests: tuple[Part, ...], versions: tuple[int, ...] = (18,), **fields: Any) -> Situation:
+def each(*requests: tuple[Part, ...], versions: tuple[int, ...] = (18,), **fields: Any) -> Scenario:
     """Many requests, each in a few versions."""
 
-    def ask(talk: Talk) -> None:
+    def ask(client: ScenarioClient) -> None:
         for version in versions:
             for parts in requests:
-                talk.fetch(version, *parts, **fields)
+                client.fetch(version, *parts, **fields)
 
     return ask
 
 
-OFFSETS: dict[str, Situation] = {
+OFFSETS: dict[str, Scenario] = {
     "first offset": always(p("plain", 0, 0)),
     "inside a batch": always(p("plain", 0, 4)),
     "last record of a batch": once(p("plain", 0, 5)),
@@ -95,7 +95,7 @@ OFFSETS: dict[str, Situation] = {
     "topic stored as zstd, below version 10, at the end": once(p("zstd", 0, 20), until=9),
 }
 
-LIMITS: dict[str, Situation] = {
+LIMITS: dict[str, Scenario] = {
     "partition limit 0": once(p("plain", 0, 0, 0)),
     "partition limit 1": once(p("plain", 0, 0, 1)),
     "partition limit splits the last batch": always(p("plain", 0, 0, 300)),
@@ -138,7 +138,7 @@ LIMITS: dict[str, Situation] = {
     "a short wait for more bytes": once(p("plain", 0, 3), max_wait_ms=5, min_bytes=10_000),
 }
 
-ISOLATION: dict[str, Situation] = {
+ISOLATION: dict[str, Scenario] = {
     "committed, no transactions": once(p("plain", 0, 0), isolation_level=COMMITTED),
     "committed, aborted ones among them": always(p("txn", 0, 0), isolation_level=COMMITTED),
     "uncommitted, aborted ones among them": once(p("txn", 0, 0), isolation_level=0),
@@ -178,7 +178,7 @@ ISOLATION: dict[str, Situation] = {
     "isolation 2 of nothing": once(isolation_level=2),
 }
 
-ORDER: dict[str, Situation] = {
+ORDER: dict[str, Scenario] = {
     "nothing": always(),
     "no topics, waiting": once(max_wait_ms=2000),
     "topics in a row": once(p("third", 0), p("plain", 1), p("second", 1), p("second", 0)),
@@ -202,7 +202,7 @@ ORDER: dict[str, Situation] = {
     "eight partitions, half of them at the end": once(*(p("wide", n, 2 * (n % 2)) for n in range(8))),
 }
 
-UNKNOWN: dict[str, Situation] = {
+UNKNOWN: dict[str, Scenario] = {
     "unknown topic": always(p("nowhere", 0)),
     "unknown topic, odd offset": once(p("nowhere", 0, -7)),
     "unknown topic with an epoch": once(p("nowhere", 0, epoch=5), since=9),
@@ -213,7 +213,7 @@ UNKNOWN: dict[str, Situation] = {
     "unknown partition beyond the end, with a last epoch": once(p("plain", 4, 99, last=3), since=12),
 }
 
-EPOCHS: dict[str, Situation] = {
+EPOCHS: dict[str, Scenario] = {
     "the leader epoch of now": once(p("plain", 0, epoch=NOW_EPOCH), since=9),
     "a leader epoch too old": once(p("plain", 0, epoch=NOW_EPOCH - 1), since=9),
     "leader epoch 0": once(p("plain", 0, epoch=0), since=9),
@@ -266,7 +266,7 @@ EPOCHS: dict[str, Situation] = {
     ),
 }  # fmt: skip
 
-REPLICAS: dict[str, Situation] = {
+REPLICAS: dict[str, Scenario] = {
     "debugging client": always(p("plain", 0), replica=-2),
     "debugging client at an open transaction": once(p("open", 0, 2), replica=-2, isolation_level=COMMITTED),
     "replica -3, committed": once(p("open", 0, 2), replica=-3, isolation_level=COMMITTED),

@@ -5,19 +5,19 @@ They are four: the first with sessions, the last with names, the first with ids 
 
 from collections.abc import Callable
 
-from tests.scenarios.fetch.reading import Situation
-from tests.scenarios.fetch.talk import Talk
+from tests.scenarios.fetch.client import ScenarioClient
+from tests.scenarios.fetch.reading import Scenario
 
 VERSIONS = (7, 12, 13, 18)
 
-InVersion = Callable[[Talk, int], None]
+InVersion = Callable[[ScenarioClient, int], None]
 
 
-class SessionSituations:
+class SessionScenarios:
     """Collects functions as scenarios, named after the function."""
 
     def __init__(self) -> None:
-        self.by_name: dict[str, Situation] = {}
+        self.by_name: dict[str, Scenario] = {}
 
     def in_all(self, play: InVersion) -> InVersion:
         """Play it in all four versions."""
@@ -27,9 +27,9 @@ class SessionSituations:
         """Play it in these versions, one after the other."""
 
         def add(play: InVersion) -> InVersion:
-            def ask(talk: Talk) -> None:
+            def ask(client: ScenarioClient) -> None:
                 for version in versions:
-                    play(talk, version)
+                    play(client, version)
 
             self.by_name["session: " + play.__name__.replace("_", " ")] = ask
             return play

@@ -6,7 +6,7 @@ from typing import Any
 
 from barnabas.protocol import messages as m
 from tests.oracle.compare import to_plain
-from tests.scenarios.exchange import Told, frame_pairs
+from tests.scenarios.exchange import Recording, frame_pairs
 from tests.scenarios.fetch import (
     changing,
     reading,
@@ -15,14 +15,14 @@ from tests.scenarios.fetch import (
     sessions,
     waiting,
 )
+from tests.scenarios.fetch.client import ScenarioClient
 from tests.scenarios.fetch.differences import ALLOWED
 from tests.scenarios.fetch.logs import NODE_ID, unpack_logs
-from tests.scenarios.fetch.reading import Situation
-from tests.scenarios.fetch.talk import Talk
+from tests.scenarios.fetch.reading import Scenario
 from tests.scenarios.suite import Suite
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
-SITUATIONS: dict[str, Situation] = (
+SITUATIONS: dict[str, Scenario] = (
     reading.SITUATIONS
     | changing.SITUATIONS
     | sessions.SITUATIONS
@@ -39,17 +39,17 @@ SMALL_SESSION_ID = 1000
 
 
 def play(port: int, name: str) -> Any:
-    with closing(Talk(port)) as talk:
-        SITUATIONS[name](talk)
-    return Told(talk.exchanges, talk.known).to_json()
+    with closing(ScenarioClient(port)) as client:
+        SITUATIONS[name](client)
+    return Recording(client.exchanges, client.known).to_json()
 
 
-def prepare(asker: Asker) -> None:
-    for topic in asker.wire.ask(m.MetadataRequest(topics=None), 12).topics:
-        asker.wait_for_leaders(topic.name, len(topic.partitions))
+def prepare(recorder: RecordingClient) -> None:
+    for topic in recorder.wire.ask(m.MetadataRequest(topics=None), 12).topics:
+        recorder.wait_for_leaders(topic.name, len(topic.partitions))
 
 
-def plain(told: Told, message: m.Message) -> Any:
+def plain(told: Recording, message: m.Message) -> Any:
     """Replace random ids and the port by names, so that each still has to be the right one."""
 
     def scalar(value: Any, field: str) -> Any:

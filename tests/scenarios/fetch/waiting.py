@@ -7,8 +7,8 @@ max wait is so long that a busy machine cannot make one outcome look like the ot
 from collections.abc import Callable
 from typing import Any
 
-from tests.scenarios.fetch.reading import COMMITTED, INT32_MAX, Situation
-from tests.scenarios.fetch.talk import Part, Talk, p
+from tests.scenarios.fetch.client import Part, ScenarioClient, p
+from tests.scenarios.fetch.reading import COMMITTED, INT32_MAX, Scenario
 
 WAIT_MS = 2000
 LONG_WAIT_MS = 10_000
@@ -18,22 +18,22 @@ SECOND_BYTES = 121
 """Of the one batch of second-0."""
 
 
-def _once(*parts: Part, **fields: Any) -> Situation:
-    def ask(talk: Talk) -> None:
+def _once(*parts: Part, **fields: Any) -> Scenario:
+    def ask(client: ScenarioClient) -> None:
         for version in VERSIONS:
-            talk.fetch(version, *parts, max_wait_ms=LONG_WAIT_MS, timed=True, **fields)
+            client.fetch(version, *parts, max_wait_ms=LONG_WAIT_MS, timed=True, **fields)
 
     return ask
 
 
-def _waits(*parts: Part, **fields: Any) -> Situation:
-    def ask(talk: Talk) -> None:
-        talk.fetch(18, *parts, max_wait_ms=WAIT_MS, timed=True, **fields)
+def _waits(*parts: Part, **fields: Any) -> Scenario:
+    def ask(client: ScenarioClient) -> None:
+        client.fetch(18, *parts, max_wait_ms=WAIT_MS, timed=True, **fields)
 
     return ask
 
 
-SIMPLE: dict[str, Situation] = {
+SIMPLE: dict[str, Scenario] = {
     "nothing new": _waits(p("plain", 0, 21)),
     "too few bytes": _waits(p("plain", 0, 10), min_bytes=10_000),
     "committed, behind an open transaction": _waits(p("open", 0, 5), isolation_level=COMMITTED),
@@ -58,21 +58,21 @@ SIMPLE: dict[str, Situation] = {
 }
 
 
-_SITUATIONS: list[Situation] = []
+_SITUATIONS: list[Scenario] = []
 
 
-def _situation(play: Situation) -> Situation:
+def _situation(play: Scenario) -> Scenario:
     _SITUATIONS.append(play)
     return play
 
 
 def _woken(
-    name: str, act: Callable[[Talk, str], None], wait_ms: int = LONG_WAIT_MS, **fields: Any
-) -> Callable[[Talk], None]:
-    def ask(talk: Talk) -> None:
-        topic = talk.own_topic(f"woken-{name}", 2, batches=1)
+    name: str, act: Callable[[ScenarioClient, str], None], wait_ms: int = LONG_WAIT_MS, **fields: Any
+) -> Callable[[ScenarioClient], None]:
+    def ask(client: ScenarioClient) -> None:
+        topic = client.own_topic(f"woken-{name}", 2, batches=1)
         part = p(topic, 0, 1)
-        talk.fetch(
+        client.fetch(
             18, part, max_wait_ms=wait_ms, timed=True, meanwhile=lambda other: act(other, topic), **fields
         )
 
@@ -80,69 +80,69 @@ def _woken(
 
 
 @_situation
-def woken_by_an_append(talk: Talk) -> None:
-    _woken("append", lambda other, topic: other.append(topic, 0))(talk)
+def woken_by_an_append(client: ScenarioClient) -> None:
+    _woken("append", lambda other, topic: other.append(topic, 0))(client)
 
 
 @_situation
-def woken_by_an_append_committed(talk: Talk) -> None:
-    _woken("append-committed", lambda other, topic: other.append(topic, 0), isolation_level=COMMITTED)(talk)
+def woken_by_an_append_committed(client: ScenarioClient) -> None:
+    _woken("append-committed", lambda other, topic: other.append(topic, 0), isolation_level=COMMITTED)(client)
 
 
 @_situation
-def not_woken_by_too_small_an_append(talk: Talk) -> None:
-    _woken("small", lambda other, topic: other.append(topic, 0), WAIT_MS, min_bytes=1000)(talk)
+def not_woken_by_too_small_an_append(client: ScenarioClient) -> None:
+    _woken("small", lambda other, topic: other.append(topic, 0), WAIT_MS, min_bytes=1000)(client)
 
 
 @_situation
-def woken_by_appends_that_add_up(talk: Talk) -> None:
-    def act(other: Talk, topic: str) -> None:
+def woken_by_appends_that_add_up(client: ScenarioClient) -> None:
+    def act(other: ScenarioClient, topic: str) -> None:
         for _ in range(2):
             other.append(topic, 0)
 
-    _woken("sum", act, min_bytes=150)(talk)
+    _woken("sum", act, min_bytes=150)(client)
 
 
 @_situation
-def woken_by_the_deletion_of_the_topic(talk: Talk) -> None:
-    _woken("deletion", lambda other, topic: other.delete_topic(topic))(talk)
+def woken_by_the_deletion_of_the_topic(client: ScenarioClient) -> None:
+    _woken("deletion", lambda other, topic: other.delete_topic(topic))(client)
 
 
 @_situation
-def in_a_session_with_nothing_new(talk: Talk) -> None:
-    talk.open(18, p("plain", 0, 21))
-    talk.more(18, max_wait_ms=WAIT_MS, timed=True)
+def in_a_session_with_nothing_new(client: ScenarioClient) -> None:
+    client.open(18, p("plain", 0, 21))
+    client.more(18, max_wait_ms=WAIT_MS, timed=True)
 
 
 @_situation
-def in_a_session_with_records(talk: Talk) -> None:
-    talk.open(18, p("plain", 0, 15))
-    talk.more(18, max_wait_ms=LONG_WAIT_MS, timed=True)
+def in_a_session_with_records(client: ScenarioClient) -> None:
+    client.open(18, p("plain", 0, 15))
+    client.more(18, max_wait_ms=LONG_WAIT_MS, timed=True)
 
 
 @_situation
-def in_a_session_with_a_known_error(talk: Talk) -> None:
-    talk.open(18, p("plain", 0, 21), p("plain", 9))
-    talk.more(18, max_wait_ms=WAIT_MS, timed=True)
+def in_a_session_with_a_known_error(client: ScenarioClient) -> None:
+    client.open(18, p("plain", 0, 21), p("plain", 9))
+    client.more(18, max_wait_ms=WAIT_MS, timed=True)
 
 
 @_situation
-def in_a_session_woken_by_an_append(talk: Talk) -> None:
-    topic = talk.own_topic("woken-session", 2)
-    talk.open(18, p(topic, 0), p(topic, 1))
-    talk.more(18, max_wait_ms=LONG_WAIT_MS, timed=True, meanwhile=lambda other: other.append(topic, 1))
-    talk.more(18)
+def in_a_session_woken_by_an_append(client: ScenarioClient) -> None:
+    topic = client.own_topic("woken-session", 2)
+    client.open(18, p(topic, 0), p(topic, 1))
+    client.more(18, max_wait_ms=LONG_WAIT_MS, timed=True, meanwhile=lambda other: other.append(topic, 1))
+    client.more(18)
 
 
 @_situation
-def in_a_session_opened_while_waiting(talk: Talk) -> None:
-    topic = talk.own_topic("woken-opening", 2)
-    talk.fetch(
+def in_a_session_opened_while_waiting(client: ScenarioClient) -> None:
+    topic = client.own_topic("woken-opening", 2)
+    client.fetch(
         18, p(topic, 0), p(topic, 1), session_id=0, session_epoch=0, max_wait_ms=LONG_WAIT_MS, timed=True,
         meanwhile=lambda other: other.append(topic, 1),
     )  # fmt: skip
 
 
-SITUATIONS: dict[str, Situation] = {"waiting: " + name: play for name, play in SIMPLE.items()} | {
+SITUATIONS: dict[str, Scenario] = {"waiting: " + name: play for name, play in SIMPLE.items()} | {
     "waiting: " + play.__name__.replace("_", " "): play for play in _SITUATIONS
 }

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from barnabas.protocol import messages as m
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
 TOPICS = ("one", "three", "six")
 MEMBERS = ("a", "b", "c", "d")
@@ -42,7 +42,7 @@ class Conversation:
         brokers: Apache Kafka and Barnabas, in this order.
     """
 
-    def __init__(self, brokers: Sequence[Asker], seed: int) -> None:
+    def __init__(self, brokers: Sequence[RecordingClient], seed: int) -> None:
         self._brokers = brokers
         self._draw = random.Random(seed)
         self._group = f"at-random-{seed}"
@@ -64,10 +64,11 @@ class Conversation:
 
     def _ask(self, version: int, *requests: m.Message) -> tuple[Any, Difference | None]:
         answers = [
-            asker.exchange(version, request) for asker, request in zip(self._brokers, requests, strict=True)
+            recorder.exchange(version, request)
+            for recorder, request in zip(self._brokers, requests, strict=True)
         ]
         theirs, ours = (
-            _plain(answer, asker.names) for asker, answer in zip(self._brokers, answers, strict=True)
+            _plain(answer, recorder.names) for recorder, answer in zip(self._brokers, answers, strict=True)
         )
         asked = f"v{version} {_plain(requests[0], self._brokers[0].names)}"
         return answers[1], None if theirs == ours else Difference(asked, theirs, ours)
@@ -85,10 +86,10 @@ class Conversation:
                 group_id=self._group,
                 member_id=who,
                 member_epoch=epoch,
-                topic_partitions=None if owned is None else _partitions(asker, owned),
+                topic_partitions=None if owned is None else _partitions(recorder, owned),
                 **fields,
             )
-            for asker in self._brokers
+            for recorder in self._brokers
         ]
         answer, difference = self._ask(1, *requests)
         if difference is None and answer.error_code == 0:
@@ -164,7 +165,7 @@ class Conversation:
                 generation_id_or_member_epoch=epoch,
                 topics=[
                     m.OffsetCommitRequestOffsetCommitRequestTopic(
-                        topic_id=asker.topic_ids[topic],
+                        topic_id=recorder.topic_ids[topic],
                         partitions=[
                             m.OffsetCommitRequestOffsetCommitRequestPartition(
                                 partition_index=number, committed_offset=1
@@ -175,7 +176,7 @@ class Conversation:
                     for topic, count in (("one", 1), ("three", 3), ("six", 6))
                 ],
             )
-            for asker in self._brokers
+            for recorder in self._brokers
         ]
         return self._ask(10, *requests)[1]
 
@@ -231,9 +232,11 @@ class Conversation:
         return self._same(5, m.LeaveGroupRequest(group_id=self._group, members=[identity]))[1]
 
 
-def _partitions(asker: Asker, owned: Owned) -> list[m.ConsumerGroupHeartbeatRequestTopicPartitions]:
+def _partitions(
+    recorder: RecordingClient, owned: Owned
+) -> list[m.ConsumerGroupHeartbeatRequestTopicPartitions]:
     return [
-        m.ConsumerGroupHeartbeatRequestTopicPartitions(topic_id=asker.topic_ids[topic], partitions=numbers)
+        m.ConsumerGroupHeartbeatRequestTopicPartitions(topic_id=recorder.topic_ids[topic], partitions=numbers)
         for topic, numbers in owned.items()
     ]
 

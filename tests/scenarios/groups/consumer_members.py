@@ -5,7 +5,9 @@ from typing import Any
 
 from barnabas.protocol import messages as m
 from tests.scenarios.groups import classic_admin
-from tests.scenarios.groups.consumer_talk import (
+from tests.scenarios.groups.catalogue import Play, Scenarios
+from tests.scenarios.groups.client import ScenarioClient
+from tests.scenarios.groups.consumer_requests import (
     BOTH,
     beat,
     beat_request,
@@ -16,262 +18,267 @@ from tests.scenarios.groups.consumer_talk import (
     leave,
     settle,
 )
-from tests.scenarios.groups.situations import Play, Situations
-from tests.scenarios.groups.talk import Talk
 
-situations = Situations("consumer")
+situations = Scenarios("consumer")
 
 
 @situations.in_steps(BOTH)
-def alone(talk: Talk) -> None:
-    epochs = form(talk, "a")
-    beat(talk, "a", epochs["a"])
-    describe(talk)
+def alone(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
+    beat(client, "a", epochs["a"])
+    describe(client)
 
 
 @situations.in_steps((1,))
-def two_members(talk: Talk) -> None:
-    form(talk, "a", "b")
-    describe(talk)
+def two_members(client: ScenarioClient) -> None:
+    form(client, "a", "b")
+    describe(client)
 
 
 @situations.in_steps((1,))
-def three_members_one_after_the_other(talk: Talk) -> None:
-    epochs = form(talk, "a")
+def three_members_one_after_the_other(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
     for who in ("b", "c"):
-        epochs[who] = enter(talk, who).member_epoch
-        describe(talk)
-        epochs = settle(talk, epochs)
-    describe(talk)
+        epochs[who] = enter(client, who).member_epoch
+        describe(client)
+        epochs = settle(client, epochs)
+    describe(client)
 
 
 @situations.in_steps((1,))
-def one_of_two_leaves(talk: Talk) -> None:
-    epochs = form(talk, "a", "b")
-    leave(talk, "b")
-    describe(talk)
+def one_of_two_leaves(client: ScenarioClient) -> None:
+    epochs = form(client, "a", "b")
+    leave(client, "b")
+    describe(client)
     del epochs["b"]
-    settle(talk, epochs)
-    describe(talk)
+    settle(client, epochs)
+    describe(client)
 
 
 @situations.in_steps(BOTH)
-def the_last_leaves(talk: Talk) -> None:
-    epochs = form(talk, "a")
-    leave(talk, "a")
-    describe(talk)
-    beat(talk, "a", epochs["a"])
-    leave(talk, "a")
+def the_last_leaves(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
+    leave(client, "a")
+    describe(client)
+    beat(client, "a", epochs["a"])
+    leave(client, "a")
 
 
 @situations.in_steps((1,))
-def a_partition_is_revoked_before_it_is_given(talk: Talk) -> None:
-    epochs = form(talk, "a")
-    enter(talk, "b")
-    answer = beat(talk, "a", epochs["a"], owned={"six": [0, 1, 2, 3, 4, 5]})
-    describe(talk)
-    beat(talk, "b", 2, owned={})
+def a_partition_is_revoked_before_it_is_given(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
+    enter(client, "b")
+    answer = beat(client, "a", epochs["a"], owned={"six": [0, 1, 2, 3, 4, 5]})
+    describe(client)
+    beat(client, "b", 2, owned={})
     kept = sorted(answer.assignment.topic_partitions[0].partitions) if answer.assignment else [0, 1, 2]
-    beat(talk, "a", epochs["a"], owned={"six": [*kept, 5] if 5 not in kept else [*kept, 0]})
-    beat(talk, "a", epochs["a"], owned={"six": kept})
-    beat(talk, "b", 2, owned={})
-    describe(talk)
+    beat(client, "a", epochs["a"], owned={"six": [*kept, 5] if 5 not in kept else [*kept, 0]})
+    beat(client, "a", epochs["a"], owned={"six": kept})
+    beat(client, "b", 2, owned={})
+    describe(client)
 
 
 @situations.in_steps((1,))
-def the_same_said_again(talk: Talk) -> None:
-    epochs = form(talk, "a")
+def the_same_said_again(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
     everything = {"six": [0, 1, 2, 3, 4, 5]}
-    full(talk, "a", epochs["a"], everything)
-    full(talk, "a", epochs["a"], everything)
-    full(talk, "a", epochs["a"], {})
-    enter(talk, "a")
+    full(client, "a", epochs["a"], everything)
+    full(client, "a", epochs["a"], everything)
+    full(client, "a", epochs["a"], {})
+    enter(client, "a")
 
 
 @situations.in_steps((1,))
-def the_first_heartbeat_twice(talk: Talk) -> None:
-    enter(talk, "a")
-    enter(talk, "a")
-    enter(talk, "a", "three")
-    describe(talk)
+def the_first_heartbeat_twice(client: ScenarioClient) -> None:
+    enter(client, "a")
+    enter(client, "a")
+    enter(client, "a", "three")
+    describe(client)
 
 
 @situations.in_steps(BOTH)
-def another_subscription(talk: Talk) -> None:
-    epochs = form(talk, "a")
-    answer = full(talk, "a", epochs["a"], {"six": [0, 1, 2, 3, 4, 5]}, "six", "three")
-    describe(talk)
-    beat(talk, "a", answer.member_epoch, owned={"six": [0, 1, 2, 3, 4, 5]})
-    settle(talk, {"a": answer.member_epoch})
-    describe(talk)
+def another_subscription(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
+    answer = full(client, "a", epochs["a"], {"six": [0, 1, 2, 3, 4, 5]}, "six", "three")
+    describe(client)
+    beat(client, "a", answer.member_epoch, owned={"six": [0, 1, 2, 3, 4, 5]})
+    settle(client, {"a": answer.member_epoch})
+    describe(client)
 
 
 @situations.in_steps(BOTH)
-def a_topic_that_is_not_there(talk: Talk) -> None:
-    enter(talk, "a", "six", "nowhere")
-    describe(talk)
+def a_topic_that_is_not_there(client: ScenarioClient) -> None:
+    enter(client, "a", "six", "nowhere")
+    describe(client)
 
 
 @situations.in_steps(BOTH)
-def only_a_topic_that_is_not_there(talk: Talk) -> None:
-    answer = enter(talk, "a", "nowhere")
-    beat(talk, "a", answer.member_epoch, owned={})
-    describe(talk)
+def only_a_topic_that_is_not_there(client: ScenarioClient) -> None:
+    answer = enter(client, "a", "nowhere")
+    beat(client, "a", answer.member_epoch, owned={})
+    describe(client)
 
 
 @situations.in_steps((1,))
-def subscribed_to_nothing(talk: Talk) -> None:
-    enter(talk, "a", topics=[])
-    describe(talk)
+def subscribed_to_nothing(client: ScenarioClient) -> None:
+    enter(client, "a", topics=[])
+    describe(client)
 
 
 @situations.in_steps((1,))
-def the_range_assignor(talk: Talk) -> None:
+def the_range_assignor(client: ScenarioClient) -> None:
     epochs = {
-        who: enter(talk, who, "three", "six", server_assignor="range").member_epoch for who in ("a", "b")
+        who: enter(client, who, "three", "six", server_assignor="range").member_epoch for who in ("a", "b")
     }
-    settle(talk, epochs)
-    describe(talk)
+    settle(client, epochs)
+    describe(client)
 
 
 @situations.in_steps((1,))
-def the_assignor_that_most_want(talk: Talk) -> None:
+def the_assignor_that_most_want(client: ScenarioClient) -> None:
     epochs = {}
     for who, assignor in (("a", "uniform"), ("b", "range"), ("c", "range")):
-        epochs[who] = enter(talk, who, "three", "six", server_assignor=assignor).member_epoch
-    settle(talk, epochs)
-    describe(talk)
+        epochs[who] = enter(client, who, "three", "six", server_assignor=assignor).member_epoch
+    settle(client, epochs)
+    describe(client)
 
 
 @situations.in_steps((1,))
-def different_subscriptions(talk: Talk) -> None:
+def different_subscriptions(client: ScenarioClient) -> None:
     epochs = {
-        "a": enter(talk, "a", "six", "three").member_epoch,
-        "b": enter(talk, "b", "six").member_epoch,
-        "c": enter(talk, "c", "three", "one").member_epoch,
+        "a": enter(client, "a", "six", "three").member_epoch,
+        "b": enter(client, "b", "six").member_epoch,
+        "c": enter(client, "c", "three", "one").member_epoch,
     }
-    settle(talk, epochs)
-    describe(talk)
+    settle(client, epochs)
+    describe(client)
 
 
 @situations.in_steps((1,))
-def a_regular_expression(talk: Talk) -> None:
+def a_regular_expression(client: ScenarioClient) -> None:
     expression = {"topics": None, "subscribed_topic_regex": "thr.*|si[x]"}
-    answer = enter(talk, "a", **expression)
-    talk.until(lambda: _epoch(talk) > answer.member_epoch, "the expression is resolved")
-    settle(talk, {"a": answer.member_epoch})
-    describe(talk)
+    answer = enter(client, "a", **expression)
+    client.until(lambda: _epoch(client) > answer.member_epoch, "the expression is resolved")
+    settle(client, {"a": answer.member_epoch})
+    describe(client)
 
 
 @situations.in_steps((1,))
-def a_regular_expression_that_is_none(talk: Talk) -> None:
-    enter(talk, "a", topics=None, subscribed_topic_regex="[")
-    describe(talk)
+def a_regular_expression_that_is_none(client: ScenarioClient) -> None:
+    enter(client, "a", topics=None, subscribed_topic_regex="[")
+    describe(client)
 
 
 @situations.in_steps((1,))
-def partitions_are_added(talk: Talk) -> None:
-    topic = talk.own_topic("grows", 1)
-    answer = enter(talk, "a", topic)
-    epochs = settle(talk, {"a": answer.member_epoch})
-    talk.add_partitions(topic, 2)
+def partitions_are_added(client: ScenarioClient) -> None:
+    topic = client.own_topic("grows", 1)
+    answer = enter(client, "a", topic)
+    epochs = settle(client, {"a": answer.member_epoch})
+    client.add_partitions(topic, 2)
     # Which heartbeat gets the new epoch is random, so these are not compared.
-    talk.until(lambda: _beat_aside(talk, "a", epochs["a"]) and _epoch(talk) > epochs["a"], "a new epoch")
-    full(talk, "a", _epoch(talk), {topic: [0]}, topic)
-    describe(talk)
+    client.until(
+        lambda: _beat_aside(client, "a", epochs["a"]) and _epoch(client) > epochs["a"], "a new epoch"
+    )
+    full(client, "a", _epoch(client), {topic: [0]}, topic)
+    describe(client)
 
 
-def _epoch(talk: Talk) -> int:
-    asked = m.ConsumerGroupDescribeRequest(group_ids=[talk.group])
-    return int(talk.aside(asked, 1).groups[0].group_epoch)
+def _epoch(client: ScenarioClient) -> int:
+    asked = m.ConsumerGroupDescribeRequest(group_ids=[client.group])
+    return int(client.ask_unrecorded(asked, 1).groups[0].group_epoch)
 
 
-def _beat_aside(talk: Talk, who: str, epoch: int) -> bool:
-    return bool(talk.aside(beat_request(talk, who, epoch), 1).error_code == 0)
+def _beat_aside(client: ScenarioClient, who: str, epoch: int) -> bool:
+    return bool(client.ask_unrecorded(beat_request(client, who, epoch), 1).error_code == 0)
 
 
 @situations.in_steps(BOTH)
-def more_than_group_consumer_max_size(talk: Talk) -> None:
+def more_than_group_consumer_max_size(client: ScenarioClient) -> None:
     for who in "abcd":
-        enter(talk, who)
-    enter(talk, "e")
+        enter(client, who)
+    enter(client, "e")
 
 
 @situations.in_steps((1,))
-def a_session_ends(talk: Talk) -> None:
-    talk.configure_group(consumer_session_timeout_ms=1500, consumer_heartbeat_interval_ms=500)
-    epochs = form(talk, "a")
-    talk.until_listed("Empty")
-    describe(talk)
-    beat(talk, "a", epochs["a"])
+def a_session_ends(client: ScenarioClient) -> None:
+    client.configure_group(consumer_session_timeout_ms=1500, consumer_heartbeat_interval_ms=500)
+    epochs = form(client, "a")
+    client.until_listed("Empty")
+    describe(client)
+    beat(client, "a", epochs["a"])
 
 
 @situations.in_steps((1,))
-def a_revocation_takes_too_long(talk: Talk) -> None:
-    answer = enter(talk, "a", rebalance_timeout_ms=1500)
-    epochs = settle(talk, {"a": answer.member_epoch})
-    enter(talk, "b")
-    beat(talk, "a", epochs["a"], owned={"six": [0, 1, 2, 3, 4, 5]})
-    talk.until(
+def a_revocation_takes_too_long(client: ScenarioClient) -> None:
+    answer = enter(client, "a", rebalance_timeout_ms=1500)
+    epochs = settle(client, {"a": answer.member_epoch})
+    enter(client, "b")
+    beat(client, "a", epochs["a"], owned={"six": [0, 1, 2, 3, 4, 5]})
+    client.until(
         lambda: (
-            len(talk.aside(m.ConsumerGroupDescribeRequest(group_ids=[talk.group]), 1).groups[0].members) == 1
+            len(
+                client.ask_unrecorded(m.ConsumerGroupDescribeRequest(group_ids=[client.group]), 1)
+                .groups[0]
+                .members
+            )
+            == 1
         ),
         "the member that does not let go is fenced",
     )
-    beat(talk, "a", epochs["a"], owned={"six": [0, 1, 2, 3, 4, 5]})
-    describe(talk)
+    beat(client, "a", epochs["a"], owned={"six": [0, 1, 2, 3, 4, 5]})
+    describe(client)
 
 
 # Static members ------------------------------------------------------------------------------------
 
 
 @situations.in_steps(BOTH)
-def a_static_member_comes_back(talk: Talk) -> None:
-    answer = enter(talk, "a", instance_id="i-a")
-    epochs = settle(talk, {"a": answer.member_epoch})
-    leave(talk, "a", -2, instance_id="i-a")
-    describe(talk)
-    again = enter(talk, "a2", instance_id="i-a")
-    settle(talk, {"a2": again.member_epoch})
-    describe(talk)
-    beat(talk, "a", epochs["a"])
+def a_static_member_comes_back(client: ScenarioClient) -> None:
+    answer = enter(client, "a", instance_id="i-a")
+    epochs = settle(client, {"a": answer.member_epoch})
+    leave(client, "a", -2, instance_id="i-a")
+    describe(client)
+    again = enter(client, "a2", instance_id="i-a")
+    settle(client, {"a2": again.member_epoch})
+    describe(client)
+    beat(client, "a", epochs["a"])
 
 
 @situations.in_steps(BOTH)
-def a_static_member_has_a_double(talk: Talk) -> None:
-    enter(talk, "a", instance_id="i-a")
-    enter(talk, "a2", instance_id="i-a")
-    describe(talk)
+def a_static_member_has_a_double(client: ScenarioClient) -> None:
+    enter(client, "a", instance_id="i-a")
+    enter(client, "a2", instance_id="i-a")
+    describe(client)
 
 
 @situations.in_steps(BOTH)
-def a_static_member_leaves_for_good(talk: Talk) -> None:
-    enter(talk, "a", instance_id="i-a")
-    leave(talk, "a", -1, instance_id="i-a")
-    describe(talk)
+def a_static_member_leaves_for_good(client: ScenarioClient) -> None:
+    enter(client, "a", instance_id="i-a")
+    leave(client, "a", -1, instance_id="i-a")
+    describe(client)
 
 
 @situations.in_steps(BOTH)
-def a_static_member_that_nobody_knows(talk: Talk) -> None:
-    enter(talk, "a", instance_id="i-a")
-    leave(talk, "b", -2, instance_id="i-b", member="m-b")
-    leave(talk, "b", -2, instance_id="i-a", member="m-b")
-    leave(talk, "b", -1, instance_id="i-a", member="m-b")
-    beat(talk, "b", 1, instance_id="i-a", member="m-b")
+def a_static_member_that_nobody_knows(client: ScenarioClient) -> None:
+    enter(client, "a", instance_id="i-a")
+    leave(client, "b", -2, instance_id="i-b", member="m-b")
+    leave(client, "b", -2, instance_id="i-a", member="m-b")
+    leave(client, "b", -1, instance_id="i-a", member="m-b")
+    beat(client, "b", 1, instance_id="i-a", member="m-b")
 
 
 @situations.in_steps(BOTH)
-def a_dynamic_member_leaves_as_a_static_one(talk: Talk) -> None:
-    enter(talk, "a")
-    leave(talk, "a", -2)
+def a_dynamic_member_leaves_as_a_static_one(client: ScenarioClient) -> None:
+    enter(client, "a")
+    leave(client, "a", -2)
 
 
 # Refused -------------------------------------------------------------------------------------------
 
 
 def _refused(**fields: Any) -> Play:
-    def play(talk: Talk) -> None:
-        enter(talk, "a", **fields)
+    def play(client: ScenarioClient) -> None:
+        enter(client, "a", **fields)
 
     return play
 
@@ -300,93 +307,93 @@ situations.add(
 )
 
 
-def _beaten(act: Callable[[Talk, int], object]) -> Play:
-    def play(talk: Talk) -> None:
-        epochs = form(talk, "a")
-        act(talk, epochs["a"])
-        beat(talk, "a", epochs["a"])
+def _beaten(act: Callable[[ScenarioClient, int], object]) -> Play:
+    def play(client: ScenarioClient) -> None:
+        epochs = form(client, "a")
+        act(client, epochs["a"])
+        beat(client, "a", epochs["a"])
 
     return play
 
 
-situations.add("an epoch behind", BOTH, _beaten(lambda talk, epoch: beat(talk, "a", epoch - 1 or -3)))
-situations.add("an epoch ahead", BOTH, _beaten(lambda talk, epoch: beat(talk, "a", epoch + 1)))
-situations.add("an epoch below -2", BOTH, _beaten(lambda talk, epoch: beat(talk, "a", -3)))
+situations.add("an epoch behind", BOTH, _beaten(lambda client, epoch: beat(client, "a", epoch - 1 or -3)))
+situations.add("an epoch ahead", BOTH, _beaten(lambda client, epoch: beat(client, "a", epoch + 1)))
+situations.add("an epoch below -2", BOTH, _beaten(lambda client, epoch: beat(client, "a", -3)))
 situations.add(
-    "a member that nobody knows", BOTH, _beaten(lambda talk, epoch: beat(talk, "z", 1, member="m-z"))
+    "a member that nobody knows", BOTH, _beaten(lambda client, epoch: beat(client, "z", 1, member="m-z"))
 )
-situations.add("a member without an id", BOTH, _beaten(lambda talk, epoch: beat(talk, "z", 1, member="")))
+situations.add("a member without an id", BOTH, _beaten(lambda client, epoch: beat(client, "z", 1, member="")))
 situations.add(
     "an unknown assignor later",
     BOTH,
-    _beaten(lambda talk, epoch: beat(talk, "a", epoch, server_assignor="x")),
+    _beaten(lambda client, epoch: beat(client, "a", epoch, server_assignor="x")),
 )
 situations.add(
-    "an instance id later", BOTH, _beaten(lambda talk, epoch: beat(talk, "a", epoch, instance_id="i-a"))
+    "an instance id later", BOTH, _beaten(lambda client, epoch: beat(client, "a", epoch, instance_id="i-a"))
 )
 situations.add(
     "partitions that nobody gave",
     (1,),
-    _beaten(lambda talk, epoch: beat(talk, "a", epoch, owned={"three": [0]})),
+    _beaten(lambda client, epoch: beat(client, "a", epoch, owned={"three": [0]})),
 )
 situations.add(
     "a previous epoch with what it owned",
     (1,),
-    _beaten(lambda talk, epoch: full(talk, "a", epoch - 1, {"six": [0, 1, 2, 3, 4, 5]})),
+    _beaten(lambda client, epoch: full(client, "a", epoch - 1, {"six": [0, 1, 2, 3, 4, 5]})),
 )
 
 
 @situations.in_steps(BOTH)
-def a_group_that_is_not_there(talk: Talk) -> None:
-    beat(talk, "a", 1, member="m-a")
-    leave(talk, "a", member="m-a")
+def a_group_that_is_not_there(client: ScenarioClient) -> None:
+    beat(client, "a", 1, member="m-a")
+    leave(client, "a", member="m-a")
 
 
 # Admin ----------------------------------------------------------------------------------------------
 
 
 @situations.in_steps(BOTH)
-def describe_what_is_not_there(talk: Talk) -> None:
-    describe(talk)
-    describe(talk, talk.group, f"{talk.group}-other", talk.group, operations=True)
-    talk.ask("x", m.ConsumerGroupDescribeRequest(group_ids=[]))
+def describe_what_is_not_there(client: ScenarioClient) -> None:
+    describe(client)
+    describe(client, client.group, f"{client.group}-other", client.group, operations=True)
+    client.ask("x", m.ConsumerGroupDescribeRequest(group_ids=[]))
 
 
 @situations.in_steps(BOTH)
-def describe_with_operations(talk: Talk) -> None:
-    form(talk, "a")
-    describe(talk, operations=True)
+def describe_with_operations(client: ScenarioClient) -> None:
+    form(client, "a")
+    describe(client, operations=True)
 
 
 @situations.in_steps((0, 5, 6))
-def described_as_a_classic_group(talk: Talk) -> None:
-    enter(talk, "a", member="m-a")
-    classic_admin.describe(talk)
+def described_as_a_classic_group(client: ScenarioClient) -> None:
+    enter(client, "a", member="m-a")
+    classic_admin.describe(client)
 
 
 @situations.in_steps((1, 4, 5))
-def listed(talk: Talk) -> None:
-    epochs = form(talk, "a")
-    classic_admin.listed(talk)
-    if talk.step >= 4:
+def listed(client: ScenarioClient) -> None:
+    epochs = form(client, "a")
+    classic_admin.listed(client)
+    if client.step >= 4:
         for states in (("Stable",), ("stable",), ("Empty",), ("Reconciling", "Assigning")):
-            classic_admin.listed(talk, states)
-    if talk.step >= 5:
+            classic_admin.listed(client, states)
+    if client.step >= 5:
         for types in (("consumer",), ("classic",)):
-            classic_admin.listed(talk, (), types)
-    enter(talk, "b", member="m-b")
-    classic_admin.listed(talk)
-    leave(talk, "a")
-    leave(talk, "b")
-    classic_admin.listed(talk)
+            classic_admin.listed(client, (), types)
+    enter(client, "b", member="m-b")
+    classic_admin.listed(client)
+    leave(client, "a")
+    leave(client, "b")
+    classic_admin.listed(client)
     assert epochs
 
 
 @situations.in_steps((1, 3))
-def deleted(talk: Talk) -> None:
-    form(talk, "a")
-    classic_admin.delete(talk)
-    leave(talk, "a")
-    classic_admin.delete(talk)
-    classic_admin.delete(talk)
-    describe(talk)
+def deleted(client: ScenarioClient) -> None:
+    form(client, "a")
+    classic_admin.delete(client)
+    leave(client, "a")
+    classic_admin.delete(client)
+    classic_admin.delete(client)
+    describe(client)

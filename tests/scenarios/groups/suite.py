@@ -6,7 +6,7 @@ from typing import Any
 
 from barnabas.protocol import messages as m
 from tests.oracle.compare import to_plain
-from tests.scenarios.exchange import Told, frame_pairs
+from tests.scenarios.exchange import Recording, frame_pairs
 from tests.scenarios.groups import (
     classic_admin,
     classic_joining,
@@ -17,13 +17,13 @@ from tests.scenarios.groups import (
     consumer_offsets,
     two_protocols,
 )
+from tests.scenarios.groups.catalogue import Scenario
+from tests.scenarios.groups.client import ScenarioClient
 from tests.scenarios.groups.differences import ALLOWED
-from tests.scenarios.groups.situations import Situation
-from tests.scenarios.groups.talk import Talk
 from tests.scenarios.suite import Suite
-from tests.support.asker import Asker
+from tests.support.recording_client import RecordingClient
 
-SITUATIONS: dict[str, Situation] = (
+SITUATIONS: dict[str, Scenario] = (
     classic_joining.situations.by_name
     | classic_members.situations.by_name
     | classic_static.situations.by_name
@@ -60,21 +60,21 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
 
 def play(port: int, step_name: str) -> Any:
     name, step = step_name.rsplit(", step ", 1)
-    with closing(Talk(port, re.sub(r"[^a-z0-9]+", "-", step_name), int(step))) as talk:
-        SITUATIONS[name].play(talk)
-    return Told(talk.exchanges, talk.known, talk.group).to_json()
+    with closing(ScenarioClient(port, re.sub(r"[^a-z0-9]+", "-", step_name), int(step))) as client:
+        SITUATIONS[name].play(client)
+    return Recording(client.exchanges, client.known, client.group).to_json()
 
 
-def prepare(asker: Asker) -> None:
+def prepare(recorder: RecordingClient) -> None:
     """Create the topics and wait until the group coordinator has loaded."""
     for name, partitions in TOPICS.items():
-        asker.make_topic(name, partitions)
-    asker.wait_for_coordinator(0)
+        recorder.make_topic(name, partitions)
+    recorder.wait_for_coordinator(0)
     requests = [m.OffsetFetchRequest(group_id=f"anybody-{number}", topics=[]) for number in range(20)]
-    asker.until(lambda: all(asker.wire.ask(request, 7).error_code == 0 for request in requests))
+    recorder.until(lambda: all(recorder.wire.ask(request, 7).error_code == 0 for request in requests))
 
 
-def plain(told: Told, message: m.Message) -> Any:
+def plain(told: Recording, message: m.Message) -> Any:
     """Replace random ids by names, sort what is in hash order, and ignore the wording of errors."""
 
     def scalar(value: Any, field: str) -> Any:
@@ -89,7 +89,7 @@ def plain(told: Told, message: m.Message) -> Any:
     return to_plain(message, scalar, sort=True)
 
 
-def _named(value: str, told: Told) -> str:
+def _named(value: str, told: Recording) -> str:
     """Return the name of a member id, with its non-random part."""
     name = told.known.get(value)
     if name is None:

@@ -8,9 +8,9 @@ from barnabas.base.uuids import uuid_text
 from barnabas.protocol import messages as m
 from tests.oracle.compare import Allowed
 from tests.scenarios.share import delivery, groups
-from tests.scenarios.share.talk import Talk
+from tests.scenarios.share.client import ScenarioClient
 from tests.scenarios.suite import STALE, Pair, Suite
-from tests.support.asker import UNKNOWN_ID
+from tests.support.recording_client import UNKNOWN_ID
 
 SCENARIOS = {
     name: function
@@ -72,17 +72,17 @@ ALLOWED = (
 
 
 def play(port, name, *, on_kafka=False):
-    with closing(Talk(port, name, on_kafka=on_kafka)) as talk:
-        SCENARIOS[name](talk)
-    return talk.told
+    with closing(ScenarioClient(port, name, on_kafka=on_kafka)) as client:
+        SCENARIOS[name](client)
+    return client.recorded
 
 
-def prepare(asker):
+def prepare(recorder):
     for key_type in (0, 1):
-        asker.wait_for_coordinator(key_type)
+        recorder.wait_for_coordinator(key_type)
     request = m.FindCoordinatorRequest(key_type=2, coordinator_keys=[f"g:{uuid_text(UNKNOWN_ID)}:0"])
-    asker.until(lambda: asker.wire.ask(request, 6).coordinators[0].error_code == 0)
-    asker.until(lambda: asker.wire.ask(m.ListGroupsRequest(), 5).error_code == 0)
+    recorder.until(lambda: recorder.wire.ask(request, 6).coordinators[0].error_code == 0)
+    recorder.until(lambda: recorder.wire.ask(m.ListGroupsRequest(), 5).error_code == 0)
 
 
 def pairs(name, theirs, ours):

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.scenarios.transactions.talk import NEWEST, Producer, Talk
+from tests.scenarios.transactions.client import NEWEST, Producer, ScenarioClient
 from tests.scenarios.transactions.writing import ALL, OLD, SITUATIONS, _in
 
 __all__ = ["SITUATIONS"]
@@ -18,142 +18,142 @@ def _as(producer: Producer, **fields: Any) -> Producer:
 
 
 @_in(*ALL)
-def each_init_raises_the_epoch(talk: Talk) -> None:
-    one = talk.producer()
+def each_init_raises_the_epoch(client: ScenarioClient) -> None:
+    one = client.producer()
     for _ in range(3):
-        talk.init(one)
-    talk.begin(one, 0)
-    talk.end(one, commit=True)
-    talk.look()
+        client.init(one)
+    client.begin(one, 0)
+    client.end(one, commit=True)
+    client.record_partitions()
 
 
 @_in(*ALL)
-def the_older_one_is_fenced(talk: Talk) -> None:
-    old = talk.producer()
-    new = talk.producer()
-    talk.add(old, 0)
-    talk.write(old, 0)
-    talk.add_offsets(old)
-    talk.commit(old, {0: 1})
-    talk.end(old, commit=True)
-    talk.begin(new, 0)
-    talk.end(new, commit=True)
-    talk.look()
+def the_older_one_is_fenced(client: ScenarioClient) -> None:
+    old = client.producer()
+    new = client.producer()
+    client.add(old, 0)
+    client.write(old, 0)
+    client.add_offsets(old)
+    client.commit(old, {0: 1})
+    client.end(old, commit=True)
+    client.begin(new, 0)
+    client.end(new, commit=True)
+    client.record_partitions()
 
 
 @_in(*ALL)
-def fenced_in_a_transaction(talk: Talk) -> None:
-    old = talk.producer()
-    talk.begin(old, 0)
+def fenced_in_a_transaction(client: ScenarioClient) -> None:
+    old = client.producer()
+    client.begin(old, 0)
     new = _as(old)
-    talk.init(new, patient=False)
-    talk.until_ended(old)
-    talk.init(new)
-    talk.write(old, 0)
-    talk.add(old, 1)
-    talk.end(old, commit=True)
-    talk.end(old, commit=False)
-    talk.begin(new, 0)
-    talk.end(new, commit=True)
-    talk.look()
+    client.init(new, patient=False)
+    client.until_ended(old)
+    client.init(new)
+    client.write(old, 0)
+    client.add(old, 1)
+    client.end(old, commit=True)
+    client.end(old, commit=False)
+    client.begin(new, 0)
+    client.end(new, commit=True)
+    client.record_partitions()
 
 
 @_in(*ALL)
-def an_epoch_of_the_future(talk: Talk) -> None:
-    one = talk.producer()
+def an_epoch_of_the_future(client: ScenarioClient) -> None:
+    one = client.producer()
     ahead = _as(one, epoch=one.epoch + 5)
-    talk.add(ahead, 0)
-    talk.write(ahead, 0)
-    talk.add_offsets(ahead)
-    talk.end(ahead, commit=True)
-    talk.begin(one, 0)
-    talk.write(ahead, 0)
-    talk.end(one, commit=True)
-    talk.look()
+    client.add(ahead, 0)
+    client.write(ahead, 0)
+    client.add_offsets(ahead)
+    client.end(ahead, commit=True)
+    client.begin(one, 0)
+    client.write(ahead, 0)
+    client.end(one, commit=True)
+    client.record_partitions()
 
 
 @_in(*ALL)
-def another_producer_id(talk: Talk) -> None:
-    one = talk.producer()
+def another_producer_id(client: ScenarioClient) -> None:
+    one = client.producer()
     stranger = _as(one, id=987_654_321)
-    talk.add(stranger, 0)
-    talk.write(stranger, 0)
-    talk.add_offsets(stranger)
-    talk.commit(stranger, {0: 1})
-    talk.end(stranger, commit=True)
-    talk.look()
+    client.add(stranger, 0)
+    client.write(stranger, 0)
+    client.add_offsets(stranger)
+    client.commit(stranger, {0: 1})
+    client.end(stranger, commit=True)
+    client.record_partitions()
 
 
 @_in(*ALL)
-def an_id_that_nobody_initialised(talk: Talk) -> None:
-    nobody = Producer(f"{talk.topic}-nobody")
+def an_id_that_nobody_initialised(client: ScenarioClient) -> None:
+    nobody = Producer(f"{client.topic}-nobody")
     nobody.id, nobody.epoch = 5_000_000, 0
-    talk.add(nobody, 0)
-    talk.write(nobody, 0)
-    talk.add_offsets(nobody)
-    talk.commit(nobody, {0: 1})
-    talk.end(nobody, commit=True)
-    talk.end(nobody, commit=False)
-    talk.look()
+    client.add(nobody, 0)
+    client.write(nobody, 0)
+    client.add_offsets(nobody)
+    client.commit(nobody, {0: 1})
+    client.end(nobody, commit=True)
+    client.end(nobody, commit=False)
+    client.record_partitions()
 
 
 @_in(*ALL)
-def an_empty_transactional_id(talk: Talk) -> None:
+def an_empty_transactional_id(client: ScenarioClient) -> None:
     empty = Producer("")
     empty.id, empty.epoch = 5_000_000, 0
-    talk.init(empty)
-    talk.add(empty, 0)
-    talk.add_offsets(empty)
-    talk.end(empty, commit=True)
+    client.init(empty)
+    client.add(empty, 0)
+    client.add_offsets(empty)
+    client.end(empty, commit=True)
 
 
 @_in(*ALL)
-def timeouts_that_are_not_allowed(talk: Talk) -> None:
-    one = Producer(f"{talk.topic}-one")
+def timeouts_that_are_not_allowed(client: ScenarioClient) -> None:
+    one = Producer(f"{client.topic}-one")
     for timeout_ms in (0, -1, 900_001, 900_000, 1):
-        talk.init(one, transaction_timeout_ms=timeout_ms)
+        client.init(one, transaction_timeout_ms=timeout_ms)
 
 
 @_in(1, 2, NEWEST)
-def going_on_after_an_error(talk: Talk) -> None:
-    one = talk.producer()
-    talk.begin(one, 0)
-    talk.end(one, commit=True)
+def going_on_after_an_error(client: ScenarioClient) -> None:
+    one = client.producer()
+    client.begin(one, 0)
+    client.end(one, commit=True)
     known = {"producer_id": one.id, "producer_epoch": one.epoch}
-    talk.init(one, **known)
-    talk.init(_as(one), **known)
-    talk.init(_as(one), producer_id=one.id, producer_epoch=max(0, one.epoch - 2))
-    talk.init(_as(one), producer_id=one.id, producer_epoch=one.epoch + 3)
-    talk.init(_as(one), producer_id=one.id + 100_000, producer_epoch=0)
-    talk.init(_as(one), producer_id=one.id, producer_epoch=-1)
-    talk.init(_as(one), producer_id=-1, producer_epoch=3)
+    client.init(one, **known)
+    client.init(_as(one), **known)
+    client.init(_as(one), producer_id=one.id, producer_epoch=max(0, one.epoch - 2))
+    client.init(_as(one), producer_id=one.id, producer_epoch=one.epoch + 3)
+    client.init(_as(one), producer_id=one.id + 100_000, producer_epoch=0)
+    client.init(_as(one), producer_id=one.id, producer_epoch=-1)
+    client.init(_as(one), producer_id=-1, producer_epoch=3)
 
 
 @_in(1, 2, NEWEST)
-def going_on_in_a_transaction(talk: Talk) -> None:
-    one = talk.producer()
-    talk.begin(one, 0)
+def going_on_in_a_transaction(client: ScenarioClient) -> None:
+    one = client.producer()
+    client.begin(one, 0)
     again = _as(one)
-    talk.init(again, producer_id=one.id, producer_epoch=one.epoch, patient=False)
-    talk.until_ended(one)
-    talk.init(again, producer_id=one.id, producer_epoch=one.epoch)
-    talk.look()
+    client.init(again, producer_id=one.id, producer_epoch=one.epoch, patient=False)
+    client.until_ended(one)
+    client.init(again, producer_id=one.id, producer_epoch=one.epoch)
+    client.record_partitions()
 
 
 @_in(1, 2, NEWEST)
-def going_on_with_an_id_that_nobody_has(talk: Talk) -> None:
-    nobody = Producer(f"{talk.topic}-nobody")
-    talk.init(nobody, producer_id=5_000_000, producer_epoch=3)
+def going_on_with_an_id_that_nobody_has(client: ScenarioClient) -> None:
+    nobody = Producer(f"{client.topic}-nobody")
+    client.init(nobody, producer_id=5_000_000, producer_epoch=3)
 
 
 @_in(*OLD)
-def markers_of_older_epochs(talk: Talk) -> None:
-    old = talk.producer()
-    talk.begin(old, 0)
-    talk.end(old, commit=True)
-    new = talk.producer()
-    talk.write(old, 0)
-    talk.begin(new, 0, 1)
-    talk.write(old, 1, sequence=0)
-    talk.end(new, commit=False)
-    talk.look()
+def markers_of_older_epochs(client: ScenarioClient) -> None:
+    old = client.producer()
+    client.begin(old, 0)
+    client.end(old, commit=True)
+    new = client.producer()
+    client.write(old, 0)
+    client.begin(new, 0, 1)
+    client.write(old, 1, sequence=0)
+    client.end(new, commit=False)
+    client.record_partitions()

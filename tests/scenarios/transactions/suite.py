@@ -6,8 +6,8 @@ from typing import Any
 
 from tests.scenarios.suite import STALE, Pair, Suite
 from tests.scenarios.transactions import fencing, offsets, writing
-from tests.scenarios.transactions.talk import Talk
-from tests.support.asker import Asker
+from tests.scenarios.transactions.client import ScenarioClient
+from tests.support.recording_client import RecordingClient
 
 SITUATIONS = writing.SITUATIONS | fencing.SITUATIONS | offsets.SITUATIONS
 
@@ -26,14 +26,14 @@ NAMES = [f"{name} in age {age}" for name, (_, ages) in SITUATIONS.items() for ag
 
 def play(port: int, name: str) -> Any:
     situation, age = name.rsplit(" in age ", 1)
-    with closing(Talk(port, f"{situation}-{age}", int(age))) as talk:
-        SITUATIONS[situation][0](talk)
-    return talk.told
+    with closing(ScenarioClient(port, f"{situation}-{age}", int(age))) as client:
+        SITUATIONS[situation][0](client)
+    return client.recorded
 
 
-def prepare(asker: Asker) -> None:
+def prepare(recorder: RecordingClient) -> None:
     for key_type in (0, 1):
-        asker.wait_for_coordinator(key_type)
+        recorder.wait_for_coordinator(key_type)
 
 
 def pairs(name: str, theirs: Any, ours: Any) -> Iterator[Pair]:

@@ -10,7 +10,7 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
-from tests.support.classic_groups_setup import GROUP, Answer, ClassicDriver
+from tests.support.classic_groups_setup import GROUP, ClassicDriver, PendingResponse
 
 SEEDS = range(40)
 STEPS = 150
@@ -20,7 +20,7 @@ LIFE_MS = 2_000_000
 PROTOCOLS = ([("range", b"r")], [("sticky", b"s"), ("range", b"r")], [("range", b"r2"), ("sticky", b"s")])
 
 
-class Life:
+class RandomRun:
     """One random run: a group, the known member ids and all requests sent so far."""
 
     def __init__(self, seed: int) -> None:
@@ -32,7 +32,7 @@ class Life:
         )
         self.driver.load()
         self.known: list[tuple[str, str | None]] = [("", None), ("stranger", None)]
-        self.asked: list[Answer] = []
+        self.asked: list[PendingResponse] = []
 
     def step(self) -> None:
         draw = self.random.random()
@@ -139,7 +139,7 @@ def check(group: ClassicGroup, driver: ClassicDriver) -> None:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_requests_keep_the_invariants_and_leave_an_empty_group(seed: int) -> None:
-    life = Life(seed)
+    life = RandomRun(seed)
     for _ in range(STEPS):
         life.step()
         group = life.driver.groups.get(GROUP)

@@ -4,7 +4,7 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.classic.group import ClassicGroupState
-from tests.support.classic_groups_setup import GROUP, Answer, ClassicDriver
+from tests.support.classic_groups_setup import GROUP, ClassicDriver, PendingResponse
 
 
 @pytest.fixture
@@ -170,7 +170,7 @@ def test_syncs_for_unknown_members_or_groups_are_rejected(driver: ClassicDriver)
 
 def test_a_second_sync_of_a_member_supersedes_its_pending_one(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
-    first: Answer = driver.sync(follower)
+    first: PendingResponse = driver.sync(follower)
     second = driver.sync(follower)
     assert first.error is ErrorCode.REBALANCE_IN_PROGRESS
     driver.sync(leader, {follower: b"f"})

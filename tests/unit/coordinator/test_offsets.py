@@ -16,7 +16,7 @@ from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.protocol import messages
-from tests.support.coordinator_setup import Answers, Groups
+from tests.support.coordinator_setup import Groups, Replies
 
 G = "group"
 T = "topic"
@@ -40,7 +40,7 @@ def commit_request(offsets: dict[int, int], topic: str = T, topic_id: bytes = T_
     return messages.OffsetCommitRequest(group_id=more.pop("group_id", G), topics=[asked], **more)
 
 
-def commit(groups: Groups, offsets: dict[int, int], version: int = 9, **more: Any) -> Answers:
+def commit(groups: Groups, offsets: dict[int, int], version: int = 9, **more: Any) -> Replies:
     request = commit_request(offsets, **more)
     return groups.write(
         request.group_id, lambda shard, now_ms: commit_offsets(shard.offsets, request, version, now_ms)
@@ -49,7 +49,7 @@ def commit(groups: Groups, offsets: dict[int, int], version: int = 9, **more: An
 
 def txn_commit(
     groups: Groups, offset: int, *, producer_id: int = 7, version: int = 5, **more: Any
-) -> Answers:
+) -> Replies:
     partition = messages.TxnOffsetCommitRequestTxnOffsetCommitRequestPartition(
         partition_index=0, committed_offset=offset, committed_metadata=""
     )
@@ -102,7 +102,7 @@ def fetched(
     }
 
 
-def codes(answers: Answers) -> list[int]:
+def codes(answers: Replies) -> list[int]:
     return [one.error_code for topic in answers.reply.topics for one in topic.partitions]
 
 
@@ -217,7 +217,7 @@ def test_fetches_fail_once_the_response_budget_is_exceeded() -> None:
     everything = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=G, topics=None)
     room = ResponseBudget(500)
 
-    def ask() -> Answers:
+    def ask() -> Replies:
         return groups.read(
             G, lambda shard, _: fetch_offsets(shard.offsets, everything, require_stable=False, room=room)
         )
@@ -241,7 +241,7 @@ def test_metadata_is_charged_to_the_budget_for_each_repetition() -> None:
     assert asked.error == "INVALID_REQUEST"
 
 
-def delete(groups: Groups, *numbers: int) -> Answers:
+def delete(groups: Groups, *numbers: int) -> Replies:
     partitions = [
         messages.OffsetDeleteRequestOffsetDeleteRequestPartition(partition_index=number) for number in numbers
     ]

@@ -17,7 +17,7 @@ from tests.support.runtime_setup import (
     OFFSETS_TOPIC,
     OFFSETS_TOPIC_ID,
     PARTITIONS,
-    Answers,
+    Replies,
     ToyCoordinator,
     entry,
 )
@@ -145,7 +145,7 @@ def test_an_operation_started_by_a_response_runs_after_the_current_one() -> None
 
 def test_a_failing_reply_callback_does_not_block_queued_operations() -> None:
     toy = ToyCoordinator()
-    later: list[Answers] = []
+    later: list[Replies] = []
 
     def fail(reply: str) -> None:
         later.append(toy.put("a", "2"))

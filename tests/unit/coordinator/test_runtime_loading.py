@@ -288,8 +288,8 @@ def test_a_transaction_is_ended_by_a_marker_in_the_log(committed: bool) -> None:
     assert toy.shard("a").story == live[1:] + live[:1], "the same, but for when it was loaded"
 
 
-class Helpers:
-    """Fake worker threads that run cold reads when the test calls `help_out`."""
+class FakeWorkers:
+    """Fake worker threads that run cold reads when the test calls `run_workers`."""
 
     def __init__(self, toy: ToyCoordinator) -> None:
         self.waiting: list[tuple[Any, Any]] = []
@@ -306,7 +306,7 @@ class Helpers:
                 disk.evict(f"{log.path}/{name}")
         disk.on_operation = lambda what, path: self.operations.append(what)
 
-    def help_out(self) -> None:
+    def run_workers(self) -> None:
         while self.waiting:
             work, done = self.waiting.pop(0)
             work()
@@ -318,14 +318,14 @@ def test_a_load_never_waits_for_the_disk() -> None:
     for key in "abcdefgh":
         for number in range(20):
             toy.put(key, str(number) * 1000)
-    helpers = Helpers(toy)
+    helpers = FakeWorkers(toy)
     toy.restart(helpers.reads)
     toy.runtime.load_all()
     assert toy.read("a").error == "COORDINATOR_LOAD_IN_PROGRESS"
     toy.broker.settle()
     assert toy.runtime.is_loading
     while helpers.waiting:
-        helpers.help_out()
+        helpers.run_workers()
         toy.broker.settle()
     assert "bring_in" in helpers.operations
     assert "stall" not in helpers.operations
@@ -336,11 +336,11 @@ def test_a_load_never_waits_for_the_disk() -> None:
 def test_a_shard_unloaded_during_a_cold_read_does_not_resume_loading() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
-    helpers = Helpers(toy)
+    helpers = FakeWorkers(toy)
     toy.restart(helpers.reads)
     toy.runtime.load_all()
     toy.broker.settle()
     toy.runtime.stop()
-    helpers.help_out()
+    helpers.run_workers()
     toy.broker.settle()
     assert toy.shard("a").story == []

@@ -13,7 +13,7 @@ from tests.support.transaction_setup import OFFSETS, P0, P1, TIMEOUT_MS, Transac
 S = TransactionState
 
 
-class Dying:
+class FailingAppends:
     """Simulates a crash: lets `appends` appends succeed and fails all later ones."""
 
     def __init__(self, transactions: Transactions, appends: int) -> None:
@@ -42,7 +42,7 @@ def test_end_txn_is_atomic_across_a_crash_at_any_append(appends: int, version: i
     who = transactions.begun(P0, P1, version=version)
     transactions.produce(who, 0)
     transactions.produce(who, 1)
-    dying = Dying(transactions, appends)
+    dying = FailingAppends(transactions, appends)
     answer = transactions.end(who, commit=commit, version=version)
     dying.end()
     transactions.crash_and_restart()
@@ -68,7 +68,7 @@ def test_a_duplicate_marker_after_a_restart_is_harmless() -> None:
     transactions = Transactions()
     who = transactions.begun(P0, OFFSETS)
     transactions.produce(who)
-    dying = Dying(transactions, 2)  # PrepareCommit and the data marker, but not CompleteCommit
+    dying = FailingAppends(transactions, 2)  # PrepareCommit and the data marker, but not CompleteCommit
     transactions.end(who)
     dying.end()
     transactions.crash_and_restart()
@@ -118,7 +118,7 @@ def test_transaction_metadata_survives_a_restart(state: str) -> None:
 def test_a_timeout_abort_is_retried_after_a_failed_append() -> None:
     transactions = Transactions()
     transactions.begun(P0)
-    dying = Dying(transactions, 0)
+    dying = FailingAppends(transactions, 0)
     transactions.broker.pass_ms(TIMEOUT_MS)
     assert transactions.state() is S.ONGOING
     dying.end()
@@ -129,7 +129,7 @@ def test_a_timeout_abort_is_retried_after_a_failed_append() -> None:
 def test_markers_that_fail_are_tried_until_they_are_written() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
-    dying = Dying(transactions, 1)
+    dying = FailingAppends(transactions, 1)
     transactions.end(who)
     for _ in range(3):
         transactions.broker.pass_ms(500)

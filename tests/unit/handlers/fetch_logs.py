@@ -197,7 +197,7 @@ class Reader:
             request.forgotten_topics_data.append(gone)
         return request
 
-    def told(self, response: Any) -> list[tuple[str, int, int, int, int]]:
+    def summary(self, response: Any) -> list[tuple[str, int, int, int, int]]:
         """Return (topic, partition, error, high watermark, bytes) for each partition of a response."""
         return [
             (

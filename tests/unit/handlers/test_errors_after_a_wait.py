@@ -59,7 +59,7 @@ def leases(broker):
 def end_waits(broker):
     with suppress(InjectedError):
         broker.append()
-        while broker.help_out() + broker.settle():
+        while broker.run_workers() + broker.settle():
             pass
 
 

@@ -202,7 +202,7 @@ def test_f44_explaining_cold_data_does_not_block_the_event_loop(read_committed: 
     while (piece := next(pieces)) == b"":
         turns += 1
         assert replicas.helpers, "it waits for nothing"
-        replicas.help_out()
+        replicas.run_workers()
     assert turns, "nothing was cold"
     told = json.loads(piece)
     assert told["answer"]["records"]["position"] > 0

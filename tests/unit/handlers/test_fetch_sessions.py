@@ -39,7 +39,7 @@ def live(reader):
 
 def test_f34_a_full_fetch_opens_a_session_from_its_partitions(reader):
     response = reader.fetch(0, 0, reader.topic("a", 0, 1))
-    assert reader.told(response) == [("a", 0, 0, 0, 0), ("a", 1, 0, 0, 0)]
+    assert reader.summary(response) == [("a", 0, 0, 0, 0), ("a", 1, 0, 0, 0)]
     info = live(reader)[response.session_id]
     assert (info.epoch, info.size, info.privileged, info.client_id) == (1, 2, False, "test")
     assert info.client_host == "127.0.0.1"
@@ -57,7 +57,7 @@ def test_f34_the_session_is_created_at_response_time(reader):
 def test_f34_epoch_minus_1_opens_none(reader):
     for _ in range(2):
         response = reader.fetch(0, -1, reader.topic("a", 0))
-        assert (response.session_id, reader.told(response)) == (0, [("a", 0, 0, 0, 0)])
+        assert (response.session_id, reader.summary(response)) == (0, [("a", 0, 0, 0, 0)])
     assert live(reader) == {}
 
 
@@ -66,7 +66,7 @@ def test_f34_a_full_fetch_ends_the_session_it_names(reader, epoch):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, epoch, reader.topic("b", 0))
     assert response.error_code == 0
-    assert reader.told(response) == [("b", 0, 0, 0, 0)]
+    assert reader.summary(response) == [("b", 0, 0, 0, 0)]
     assert session_id not in live(reader)
     assert response.session_id != session_id
     assert (response.session_id == 0) == (epoch == -1)
@@ -89,7 +89,7 @@ def test_f34_versions_without_sessions_have_none(services):
     reader = Reader(services, 6)
     reader.make("a")
     response = reader.fetch(0, 0, reader.topic("a", 0))
-    assert reader.told(response) == [("a", 0, 0, 0, 0)]
+    assert reader.summary(response) == [("a", 0, 0, 0, 0)]
     assert live(reader) == {}
 
 
@@ -98,7 +98,7 @@ def test_f38_a_full_session_cache_gives_full_responses_with_session_id_0(reader)
     for _ in range(3):
         response = reader.fetch(0, 0, reader.topic("a", 0, 1))
         assert response.session_id == 0
-        assert len(reader.told(response)) == 2
+        assert len(reader.summary(response)) == 2
 
 
 # F35, F36: requests that continue a session ---------------------------------------------------------
@@ -150,19 +150,19 @@ def test_f35_names_and_ids_do_not_mix(reader):
 def test_f35_an_incremental_request_adds_or_updates_partitions(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, 1, reader.topic("b", 1))
-    assert reader.told(response) == [("b", 1, 0, 0, 0)]
+    assert reader.summary(response) == [("b", 1, 0, 0, 0)]
     reader.append("a", 0, 10)
     response = reader.fetch(session_id, 2, reader.topic("a", (0, 7, 2)))
-    assert reader.told(response) == [("a", 0, 0, 10, 2)]
+    assert reader.summary(response) == [("a", 0, 0, 10, 2)]
     # The session keeps the updated offset and limit.
-    assert reader.told(reader.fetch(session_id, 3)) == [("a", 0, 0, 10, 2)]
+    assert reader.summary(reader.fetch(session_id, 3)) == [("a", 0, 0, 10, 2)]
     assert reader.logs.asked[-1] == [("b", 1), ("a", 0)]
 
 
 def test_f35_partitions_are_added_before_others_are_forgotten(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, 1, reader.topic("b", 0, 1), forget=[("a", 0), ("b", 1), ("b", 7)])
-    assert reader.told(response) == [("b", 0, 0, 0, 0)]
+    assert reader.summary(response) == [("b", 0, 0, 0, 0)]
     assert live(reader)[session_id].size == 1
 
 
@@ -172,7 +172,7 @@ def test_f35_forgotten_partitions_are_not_read_again(reader):
     reader.fetch(session_id, 2, forget=[("a", 1)])
     assert reader.logs.asked[-1] == [("a", 0), ("b", 0)]
     reader.append("a", 1)
-    assert reader.told(reader.fetch(session_id, 3)) == []
+    assert reader.summary(reader.fetch(session_id, 3)) == []
 
 
 def test_f35_an_emptied_session_is_gone(reader):
@@ -185,7 +185,7 @@ def test_f35_an_emptied_session_is_gone(reader):
 def test_f35_a_request_that_empties_its_session_is_served_as_sessionless(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, 1, reader.topic("a", 0, 1), forget=[("a", 0), ("a", 1)])
-    assert (response.session_id, len(reader.told(response))) == (0, 2)
+    assert (response.session_id, len(reader.summary(response))) == (0, 2)
     assert live(reader) == {}
 
 
@@ -201,7 +201,7 @@ def test_f35_a_parked_fetch_overtaken_by_a_newer_request_gets_an_error(reader):
     assert [s.released for s in reader.logs.slices] == [True]
     reader.logs.answer_parked()
     response = reader.peer.decode("Fetch", reader.version)
-    assert reader.told(response) == [("a", 0, 0, 4, 3)]
+    assert reader.summary(response) == [("a", 0, 0, 4, 3)]
     assert not reader.logs.slices[-1].released
 
 
@@ -226,7 +226,7 @@ def test_f35_a_parked_fetch_completes_after_its_session_is_closed(reader):
     reader.logs.answer_parked()
     response = reader.peer.decode("Fetch", reader.version)
     assert (response.error_code, response.session_id) == (0, session_id)
-    assert reader.told(response) == [("a", 0, 0, 1, 1)]
+    assert reader.summary(response) == [("a", 0, 0, 1, 1)]
 
 
 def test_f33_only_a_fetch_that_closes_its_session_completes_a_parked_one(reader):
@@ -247,17 +247,17 @@ def test_f37_records_are_returned_until_the_fetch_offset_advances(reader):
     session_id = opened(reader, reader.topic("a", 0, 1))
     reader.append("a", 1, 3)
     for epoch in (1, 2):
-        assert reader.told(reader.fetch(session_id, epoch)) == [("a", 1, 0, 3, 3)]
+        assert reader.summary(reader.fetch(session_id, epoch)) == [("a", 1, 0, 3, 3)]
     response = reader.fetch(session_id, 3, reader.topic("a", (1, 3)))
-    assert reader.told(response) == []
+    assert reader.summary(response) == []
 
 
 def test_f37_a_changed_high_watermark_is_returned_once(reader):
     session_id = opened(reader, reader.topic("a", (0, 0)))
     reader.append("a", 0, 5)
     response = reader.fetch(session_id, 1, reader.topic("a", (0, 5)))
-    assert reader.told(response) == [("a", 0, 0, 5, 0)]
-    assert reader.told(reader.fetch(session_id, 2)) == []
+    assert reader.summary(response) == [("a", 0, 0, 5, 0)]
+    assert reader.summary(reader.fetch(session_id, 2)) == []
 
 
 def test_f37_a_changed_log_start_offset_is_returned_once(reader):
@@ -265,9 +265,9 @@ def test_f37_a_changed_log_start_offset_is_returned_once(reader):
     session_id = opened(reader, reader.topic("a", (0, 5)))
     reader.logs.logs["a", 0].log_start_offset = 4
     response = reader.fetch(session_id, 1)
-    assert reader.told(response) == [("a", 0, 0, 5, 0)]
+    assert reader.summary(response) == [("a", 0, 0, 5, 0)]
     assert response.responses[0].partitions[0].log_start_offset == 4
-    assert reader.told(reader.fetch(session_id, 2)) == []
+    assert reader.summary(reader.fetch(session_id, 2)) == []
 
 
 def test_f37_an_error_is_returned_every_time_and_recovery_once(reader):
@@ -275,25 +275,25 @@ def test_f37_an_error_is_returned_every_time_and_recovery_once(reader):
     log = reader.logs.logs["a", 0]
     log.error = ErrorCode.KAFKA_STORAGE_ERROR
     for epoch in (1, 2):
-        assert reader.told(reader.fetch(session_id, epoch)) == [("a", 0, 56, -1, 0)]
+        assert reader.summary(reader.fetch(session_id, epoch)) == [("a", 0, 56, -1, 0)]
     log.error = ErrorCode.NONE
-    assert reader.told(reader.fetch(session_id, 3)) == [("a", 0, 0, 0, 0)]
-    assert reader.told(reader.fetch(session_id, 4)) == []
+    assert reader.summary(reader.fetch(session_id, 3)) == [("a", 0, 0, 0, 0)]
+    assert reader.summary(reader.fetch(session_id, 4)) == []
 
 
 def test_f37_recovery_from_an_error_is_returned_even_with_unchanged_offsets(reader):
     reader.append("a", 0, 5)
     session_id = opened(reader, reader.topic("a", (0, 5)))
-    assert reader.told(reader.fetch(session_id, 1, reader.topic("a", (0, 99)))) == [("a", 0, 1, -1, 0)]
-    assert reader.told(reader.fetch(session_id, 2, reader.topic("a", (0, 5)))) == [("a", 0, 0, 5, 0)]
-    assert reader.told(reader.fetch(session_id, 3)) == []
+    assert reader.summary(reader.fetch(session_id, 1, reader.topic("a", (0, 99)))) == [("a", 0, 1, -1, 0)]
+    assert reader.summary(reader.fetch(session_id, 2, reader.topic("a", (0, 5)))) == [("a", 0, 0, 5, 0)]
+    assert reader.summary(reader.fetch(session_id, 3)) == []
 
 
 def test_f37_recovery_from_an_error_in_the_full_fetch_is_returned(reader):
     reader.logs.logs["a", 0].error = ErrorCode.NOT_LEADER_OR_FOLLOWER
     session_id = opened(reader, reader.topic("a", 0))
     reader.logs.logs["a", 0].error = ErrorCode.NONE
-    assert reader.told(reader.fetch(session_id, 1)) == [("a", 0, 0, 0, 0)]
+    assert reader.summary(reader.fetch(session_id, 1)) == [("a", 0, 0, 0, 0)]
 
 
 @pytest.mark.parametrize(
@@ -305,9 +305,9 @@ def test_f37_a_preferred_replica_or_diverging_epoch_is_always_returned(services,
     session_id = opened(reader, reader.topic("a", 0))
     setattr(reader.logs.logs["a", 0], field, {"preferred": 4, "diverging": (1, 2)}[field])
     for epoch in (1, 2):
-        assert reader.told(reader.fetch(session_id, epoch)) == [("a", 0, 0, 0, 0)]
+        assert reader.summary(reader.fetch(session_id, epoch)) == [("a", 0, 0, 0, 0)]
     setattr(reader.logs.logs["a", 0], field, {"preferred": -1, "diverging": None}[field])
-    assert reader.told(reader.fetch(session_id, 3)) == []
+    assert reader.summary(reader.fetch(session_id, 3)) == []
 
 
 def test_f21_f37_partitions_that_returned_records_move_to_the_end(reader):
@@ -333,7 +333,7 @@ def test_f21_f37_no_partition_starves_under_the_shared_limit(reader):
     session_id = opened(reader, reader.topic("a", 0, 1), reader.topic("b", 0, 1), max_bytes=100)
     seen = []
     for epoch in range(1, 9):
-        told = reader.told(reader.fetch(session_id, epoch, max_bytes=100))
+        told = reader.summary(reader.fetch(session_id, epoch, max_bytes=100))
         seen += [(name, number) for name, number, _, _, count in told if count]
     turns = [("a", 0), ("a", 1), ("b", 0), ("b", 1)]
     # A full fetch does not rotate the partitions, so the first is served twice.
@@ -346,45 +346,45 @@ def test_f37_a_topic_made_later_appears(reader):
     session_id = opened(reader, reader.topic("later", 0))
     error = ErrorCode.UNKNOWN_TOPIC_ID if reader.with_ids else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     for epoch in (1, 2):
-        assert reader.told(reader.fetch(session_id, epoch)) == [("later", 0, error, -1, 0)]
+        assert reader.summary(reader.fetch(session_id, epoch)) == [("later", 0, error, -1, 0)]
     reader.all_ids.clear()
     assert reader.make("later") == unknown
-    assert reader.told(reader.fetch(session_id, 3)) == [("later", 0, 0, 0, 0)]
-    assert reader.told(reader.fetch(session_id, 4)) == []
+    assert reader.summary(reader.fetch(session_id, 3)) == [("later", 0, 0, 0, 0)]
+    assert reader.summary(reader.fetch(session_id, 4)) == []
 
 
 def test_f37_a_partition_made_later_appears(reader):
     session_id = opened(reader, reader.topic("a", 0, 5))
     told = [("a", 5, 3, -1, 0)]
-    assert reader.told(reader.fetch(session_id, 1)) == told
+    assert reader.summary(reader.fetch(session_id, 1)) == told
     reader.make("c")  # the metadata changed, this partition not
-    assert reader.told(reader.fetch(session_id, 2)) == told
+    assert reader.summary(reader.fetch(session_id, 2)) == told
 
 
 def test_f37_a_topic_deleted_and_made_again(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.delete("a")
     for epoch in (1, 2):
-        assert reader.told(reader.fetch(session_id, epoch))[0][1:] == (0, 3, -1, 0)
+        assert reader.summary(reader.fetch(session_id, epoch))[0][1:] == (0, 3, -1, 0)
     first = reader.logs.ids["a"]
     second = reader.make("a")
     # By name, this is the same topic. By id, the session's cached name now maps to another id.
     expected = (0, ErrorCode.INCONSISTENT_TOPIC_ID, -1, 0) if reader.with_ids else (0, 0, 0, 0)
-    assert reader.told(reader.fetch(session_id, 3))[0][1:] == expected
+    assert reader.summary(reader.fetch(session_id, 3))[0][1:] == expected
     if reader.with_ids:
         reader.logs.ids["a"] = first
         request = reader.request(session_id, 4, forget=[("a", 0)])
         reader.logs.ids["a"] = second
         request.topics = [reader.topic("a", 0)]
         response = reader.peer.send(request, reader.version)
-        assert reader.told(response) == [("a", 0, 0, 0, 0)]
+        assert reader.summary(response) == [("a", 0, 0, 0, 0)]
 
 
 def test_f8_f37_unknown_partitions_come_last_and_stay_in_the_session(reader):
     session_id = opened(reader, reader.topic("a", 9, 0), reader.topic("b", 0))
     reader.append("a", 0)
     reader.append("b", 0)
-    told = reader.told(reader.fetch(session_id, 1))
+    told = reader.summary(reader.fetch(session_id, 1))
     assert told == [("a", 0, 0, 1, 1), ("b", 0, 0, 1, 1), ("a", 9, 3, -1, 0)]
     assert live(reader)[session_id].size == 3
 

@@ -9,7 +9,7 @@ from barnabas.protocol import messages as m
 from tests.support.group_host import GroupHost, HostConnection
 
 
-def told(host, *, with_rows=True):
+def reported(host, *, with_rows=True):
     replicas = SimpleNamespace(
         partitions=SimpleNamespace(
             by_name={
@@ -43,7 +43,7 @@ def commit(host, group_id, **offsets):
 
 
 def test_statistics_are_null_before_a_group_is_used():
-    assert told(None) is None
+    assert reported(None) is None
 
 
 def test_groups_and_offsets_are_rows():
@@ -51,7 +51,7 @@ def test_groups_and_offsets_are_rows():
     host.statistics = runtime_statistics
     commit(host, "b", p0=3, p1=4)
     commit(host, "c", p5=7)
-    found = told(host)
+    found = reported(host)
     assert found["columns"] == list(GROUP_COLUMNS)
     assert sorted(found["rows"]) == [["b", "classic", "Empty", 0], ["c", "classic", "Empty", 0]]
     assert found["offset_columns"] == list(GROUP_OFFSET_COLUMNS)
@@ -69,6 +69,6 @@ def test_rows_are_left_out_when_they_are_not_wanted():
     host = GroupHost({"six": 6}, GroupConfig())
     host.statistics = runtime_statistics
     commit(host, "b", p0=3)
-    found = told(host, with_rows=False)
+    found = reported(host, with_rows=False)
     assert found["rows"] == found["offset_rows"] == []
     assert found["offset_count"] == 1

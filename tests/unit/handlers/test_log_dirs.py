@@ -39,7 +39,7 @@ def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, servi
         one = m.AlterReplicaLogDirsRequestAlterReplicaLogDir(path=path, topics=[part])
         return peer.send(m.AlterReplicaLogDirsRequest(dirs=[one]), 2).results[0].partitions[0].error_code
 
-    def told():
+    def reported():
         results = peer.send(m.DescribeLogDirsRequest(topics=None), 5).results
         return {
             (result.log_dir, partition.is_future_key): (partition.partition_size, partition.offset_lag)
@@ -63,13 +63,13 @@ def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, servi
     target.cordoned = False
     assert ask(other) == ask(other) == 0
     size = log.size
-    assert told() == {(log.directory.path, False): (size, 0), (other, True): (0, 1)}
+    assert reported() == {(log.directory.path, False): (size, 0), (other, True): (0, 1)}
     assert ask(log.directory.path) == 0
-    assert told() == {(log.directory.path, False): (size, 0)}
+    assert reported() == {(log.directory.path, False): (size, 0)}
     assert ask(other) == 0
     while begun:
         begun.popleft()()
-    assert told() == {(other, False): (size, 0)}
+    assert reported() == {(other, False): (size, 0)}
     target.failed(OSError(5, "broken"), "testing")
     assert ask(other) == ask(DIRECTORIES[0]) == ErrorCode.KAFKA_STORAGE_ERROR
 

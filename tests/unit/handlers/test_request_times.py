@@ -54,22 +54,22 @@ def test_an_immediate_response_has_only_local_and_send_time():
 
 
 def test_a_parked_requests_wait_counts_as_remote_time():
-    told = counted(1_000, 1_200, 501_200, 501_250)
-    assert sums(told) == {"total": 500_250, "local": 200, "remote": 500_000, "send": 50}
-    assert told.remote.buckets == ((bucket_of(500_000), 1),)
-    assert told.requests == 1
+    reported = counted(1_000, 1_200, 501_200, 501_250)
+    assert sums(reported) == {"total": 500_250, "local": 200, "remote": 500_000, "send": 50}
+    assert reported.remote.buckets == ((bucket_of(500_000), 1),)
+    assert reported.requests == 1
 
 
 def test_short_and_long_ones_are_counted_alike():
     times = RequestTimes(0, 9)
     for total_us in (0, 1, 7, 1_023, 1_024, 1_000_000):
         count_request(times, 0, -1, total_us, total_us)
-    told = times.statistics()
-    assert dict(told.total.buckets) == {
+    reported = times.statistics()
+    assert dict(reported.total.buckets) == {
         bucket_of(us): count for us, count in ((0, 1), (1, 1), (7, 1), (1_023, 1), (1_024, 1), (1_000_000, 1))
     }
-    assert told.total.sum_us == 1_002_055
-    assert told.send.buckets == ((0, 6),)
+    assert reported.total.sum_us == 1_002_055
+    assert reported.send.buckets == ((0, 6),)
 
 
 def test_a_clock_that_stands_still_breaks_nothing():
@@ -99,7 +99,7 @@ def test_quantiles_include_zero_durations():
     assert math.isnan(phase_times([]).quantile_us(0.5))
 
 
-def told(requests, durations_us):
+def reported(requests, durations_us):
     empty = {"sum_us": 0, "buckets": []}
     buckets = [list(item) for item in phase_times(durations_us).buckets.items()]
     total = {"sum_us": sum(durations_us), "buckets": buckets}
@@ -110,28 +110,28 @@ def told(requests, durations_us):
 def test_quantiles_cover_only_the_recent_window():
     recent = RecentTimes()
     slow, fast = [1_000_000] * 10, [100] * 5
-    recent.update(0, told(10, slow))
-    now, last = recent.update(WINDOW_US, told(15, slow + fast))
+    recent.update(0, reported(10, slow))
+    now, last = recent.update(WINDOW_US, reported(15, slow + fast))
     assert now[1, "total"].count == 15
     assert last[1, "total"].count == 5
     assert last[1, "total"].quantile_us(0.99) < 200
-    _, last = recent.update(WINDOW_US + 60_000_000, told(15, slow + fast))
+    _, last = recent.update(WINDOW_US + 60_000_000, reported(15, slow + fast))
     assert last[1, "total"].count == 5
-    _, last = recent.update(3 * WINDOW_US, told(15, slow + fast))
+    _, last = recent.update(3 * WINDOW_US, reported(15, slow + fast))
     assert last[1, "total"].count == 0
 
 
 def test_a_broker_restart_resets_the_window():
     recent = RecentTimes()
-    recent.update(10_000_000, told(10, [1_000] * 10))
-    _, last = recent.update(5, told(2, [100] * 2))
+    recent.update(10_000_000, reported(10, [1_000] * 10))
+    _, last = recent.update(5, reported(2, [100] * 2))
     assert last[1, "total"].count == 2
 
 
 def test_many_scrapes_keep_few_snapshots():
     recent = RecentTimes()
     for second in range(3_000):
-        recent.update(second * 1_000_000, told(second, [100]))
+        recent.update(second * 1_000_000, reported(second, [100]))
     assert len(recent._snapshots) <= 32
 
 
@@ -151,8 +151,8 @@ class Waiting:
 
 
 def of_fetch(peer):
-    (told,) = [times for times in peer.dispatcher.statistics() if times.api_key == 1]
-    return told
+    (reported,) = [times for times in peer.dispatcher.statistics() if times.api_key == 1]
+    return reported
 
 
 def fetch_request():
@@ -173,8 +173,8 @@ def test_remote_time_starts_when_the_handler_returns_without_responding():
     assert peer.send(fetch_request(), 11) is None
     clock.advance_ms(500)
     waiting.respond(outcome())
-    told = of_fetch(peer)
-    assert (told.remote.sum_us, told.local.sum_us, told.total.sum_us) == (500_000, 0, 500_000)
+    reported = of_fetch(peer)
+    assert (reported.remote.sum_us, reported.local.sum_us, reported.total.sum_us) == (500_000, 0, 500_000)
 
 
 def test_send_time_lasts_until_the_socket_accepts_the_response():
@@ -187,8 +187,8 @@ def test_send_time_lasts_until_the_socket_accepts_the_response():
     waiting.respond(outcome())
     clock.advance_ms(40)
     assert of_fetch(peer).requests == 0, "not yet"
-    (told,) = out
-    told()
+    (reported,) = out
+    reported()
     assert of_fetch(peer).send.sum_us == of_fetch(peer).total.sum_us == 40_000
 
 
@@ -197,4 +197,6 @@ def test_versions_that_are_not_served_share_their_counters():
     for version in (90, 91, 92):
         header = frames.encode_request_header(18, version, 7, "test")
         peer.dispatcher.request_received(peer.connection, memoryview(bytearray(header)))
-    assert [(told.api_version, told.requests) for told in peer.dispatcher.statistics()] == [(-1, 3)]
+    assert [(reported.api_version, reported.requests) for reported in peer.dispatcher.statistics()] == [
+        (-1, 3)
+    ]

@@ -17,7 +17,7 @@ def reader(request, services):
 
 def throttled(reader, session_id, epoch):
     """Continue a session; return the context and the pending fetch, for the test to throttle."""
-    context = Held(reader)
+    context = RecordingContext(reader)
     services = reader.services
     session, error = services.fetch_sessions.resume(session_id, epoch, uses_topic_ids=reader.with_ids)
     assert error == 0
@@ -26,7 +26,7 @@ def throttled(reader, session_id, epoch):
     return context, PendingFetch(context, messages.FetchRequest(), params, session)
 
 
-class Held:
+class RecordingContext:
     """A request context that records its response."""
 
     def __init__(self, reader):
@@ -50,7 +50,7 @@ def test_f39_a_throttled_response_has_the_session_id_and_no_topics(reader):
     assert answer.responses == []
     assert reader.logs.slices[-1].released
     # The withheld records are returned by the next fetch, and the session epoch has advanced.
-    assert reader.told(reader.fetch(session_id, 2)) == [("a", 0, 0, 2, 2)]
+    assert reader.summary(reader.fetch(session_id, 2)) == [("a", 0, 0, 2, 2)]
 
 
 def test_f39_a_throttled_fetch_overtaken_by_a_newer_request_gets_an_error(reader):
@@ -63,7 +63,7 @@ def test_f39_a_throttled_fetch_overtaken_by_a_newer_request_gets_an_error(reader
 
 
 def test_f39_a_throttled_full_fetch_opens_no_session(reader):
-    context = Held(reader)
+    context = RecordingContext(reader)
     fetch = PendingFetch(context, messages.FetchRequest(session_epoch=0), FetchParams(0, 1, 100, None), None)
     fetch.respond(FetchOutcome([], [], FetchReason.NO_WAIT, 0), 9)
     answer = context.answer

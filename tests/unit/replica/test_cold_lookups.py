@@ -27,7 +27,7 @@ def test_f44_a_fetch_of_cold_records_is_deferred_and_then_completed(offset: int)
     answers = broker.fetch(ask(offset))
     assert answers == []
     assert broker.parked == 0, "it does not wait for records"
-    assert broker.help_out() > 0
+    assert broker.run_workers() > 0
     assert broker.stalls == []
     (answer,) = answers
     assert answer.results[0].error_code is ErrorCode.NONE
@@ -55,7 +55,7 @@ def test_f44_each_kind_of_cold_page_costs_one_retry(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(FetchReader, "read", counted)
     answers = broker.fetch(ask(30), isolation=FetchIsolation.TXN_COMMITTED)
-    broker.help_out()
+    broker.run_workers()
     assert tries == [0, 1, 2], "the index files, the batch headers, and then all of it"
     answers[0].release()
 
@@ -64,7 +64,7 @@ def test_f44_all_partitions_of_a_fetch_are_loaded_together() -> None:
     broker = ColdBroker(partitions=5)
     answers = broker.fetch(*(ask(60, number) for number in range(5)))
     assert len(broker.helpers) == 10, "two index files of each"
-    broker.help_out()
+    broker.run_workers()
     assert broker.stalls == []
     assert [first_offset(answers[0], number) for number in range(5)] == [60] * 5
     answers[0].release()
@@ -76,7 +76,7 @@ def test_f44_a_failed_attempt_releases_its_slices() -> None:
     assert answers == []
     active = broker.partition(0).log.segments.active
     assert active.leased.holders == 1
-    broker.help_out()
+    broker.run_workers()
     answers[0].release()
     assert active.leased.holders == 1
 
@@ -85,7 +85,7 @@ def test_f44_a_disconnect_drops_the_deferred_fetch() -> None:
     broker = ColdBroker()
     answers = broker.fetch(ask(60), owner="connection")
     assert broker.manager.connection_gone("connection") == 1
-    broker.help_out()
+    broker.run_workers()
     assert answers == []
     assert broker.stalls == []
     assert broker.manager.connection_gone("connection") == 0
@@ -95,10 +95,10 @@ def test_f31_a_fetch_is_dropped_if_its_connection_closes_right_after_the_disk_re
     broker, connection = ColdBroker(), Mock(is_open=True)
     broker.manager.steps.call_soon = broker.soon.append  # as in the broker, steps resume in a later iteration
     answers = broker.fetch(ask(60), owner=connection)
-    assert broker.help_out() > 0
+    assert broker.run_workers() > 0
     connection.is_open = False
     broker.manager.connection_gone(connection)
-    while broker.settle() + broker.help_out():
+    while broker.settle() + broker.run_workers():
         pass
     assert (broker.parked, answers) == (0, [])
 
@@ -108,7 +108,7 @@ def test_f44_a_partition_deleted_during_a_cold_read_returns_unknown_partition() 
     answers = broker.fetch(ask(60))
     broker.logs.disk.on_operation = None
     broker.replay(messages.RemoveTopicRecord(topic_id=TOPIC_ID))
-    broker.help_out()
+    broker.run_workers()
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
@@ -117,7 +117,7 @@ def test_f44_a_truncation_during_a_cold_read_returns_offset_out_of_range() -> No
     answers = broker.fetch(ask(60), max_wait_ms=0)
     broker.logs.disk.on_operation = None
     broker.partition().truncate_to(40)
-    broker.help_out()
+    broker.run_workers()
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.OFFSET_OUT_OF_RANGE]
 
 
@@ -144,7 +144,7 @@ def test_f44_a_deferred_fetch_below_min_bytes_is_parked() -> None:
     broker = ColdBroker()
     broker.partition().log.segments.active.remember_from(BATCHES)  # as after startup
     answers = broker.fetch(ask(BATCHES - 5), min_bytes=10 * BATCH_BYTES, max_wait_ms=500)
-    assert broker.help_out() > 0
+    assert broker.run_workers() > 0
     assert answers == []
     assert broker.parked == 1
     broker.pass_ms(501)
@@ -156,7 +156,7 @@ def test_f44_a_deferred_fetch_completes_instead_of_parking_after_shutdown() -> N
     broker = ColdBroker()
     answers = broker.fetch(ask(60), owner="connection", min_bytes=1 << 20, max_wait_ms=30_000)
     broker.manager.shutdown()
-    broker.help_out()
+    broker.run_workers()
     assert len(answers) == 1, "nothing parks any more"
     answers[0].release()
 
@@ -175,7 +175,7 @@ def test_f44_an_internal_error_during_a_retry_returns_unknown_server_error(
 
     monkeypatch.setattr(FetchReader, "read", fail)
     with pytest.raises(FaultError):
-        broker.help_out()
+        broker.run_workers()
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.UNKNOWN_SERVER_ERROR]
 
 

@@ -49,7 +49,7 @@ def test_f44_a_search_by_timestamp_is_deferred_and_then_completed(offset: int, t
     forget_times(broker)
     answers = search(broker, times[offset])
     assert answers == []
-    assert broker.help_out() > 0
+    assert broker.run_workers() > 0
     assert broker.stalls == []
     ((result,),) = answers
     assert result.error_code is ErrorCode.NONE
@@ -60,7 +60,7 @@ def test_f44_the_max_timestamp_is_found_without_blocking(times: list[int]) -> No
     broker = ColdBroker()
     forget_times(broker)
     answers = search(broker, LARGEST_TIMESTAMP)
-    broker.help_out()
+    broker.run_workers()
     assert broker.stalls == []
     assert [result.offset for result in answers[0]] == [times.index(max(times))]
 
@@ -79,7 +79,7 @@ def test_f44_all_partitions_of_one_search_are_loaded_together(times: list[int]) 
     forget_times(broker)
     answers = search(broker, times[0], times[0], times[0])
     assert len(broker.helpers) == 3 * 3 * 2, "two index files of each sealed segment"
-    broker.help_out()
+    broker.run_workers()
     assert [result.offset for result in answers[0]] == [0, 0, 0]
 
 
@@ -88,7 +88,7 @@ def test_f44_a_disconnect_drops_the_deferred_search(times: list[int]) -> None:
     forget_times(broker)
     answers = search(broker, times[0], owner="connection")
     assert broker.manager.connection_gone("connection") == 1
-    broker.help_out()
+    broker.run_workers()
     assert answers == []
 
 

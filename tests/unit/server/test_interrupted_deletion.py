@@ -6,13 +6,13 @@ from barnabas.protocol import messages as m
 from barnabas.replica.hosted_partitions import DELETED_PER_TURN
 from tests.power_loss.machine import ROOT, simulated_parts
 from tests.support.storage_setup import batch
-from tests.unit.server.simulated_life import SimulatedLife
+from tests.unit.server.simulated_node import SimulatedNode
 
 PARTITIONS = DELETED_PER_TURN + 50
 
 
 def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
-    life = SimulatedLife({"log.segment.delete.delay.ms": "0"})
+    life = SimulatedNode({"log.segment.delete.delay.ms": "0"})
     with simulated_parts(life.machine):
         broker = life.start()
         topic_id = life.create(broker, "t", PARTITIONS)
@@ -33,7 +33,7 @@ def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
 
 def test_a_leftover_log_whose_deletion_record_was_snapshotted_away_becomes_a_stray() -> None:
     """As in Apache Kafka, a log that is not in the image is renamed and never deleted automatically."""
-    life = SimulatedLife({"log.segment.delete.delay.ms": "0"})
+    life = SimulatedNode({"log.segment.delete.delay.ms": "0"})
     life.machine.metadata_snapshot_bytes = 1
     with simulated_parts(life.machine):
         broker = life.start()

@@ -14,7 +14,7 @@ from tests.unit.net.doubles import MemoryFile
 CONTENT = bytes(3 * PIECE_BYTES)
 
 
-class Scene:
+class SliceHarness:
     """A directory, a slice of a file in it, and a worker thread that the test runs."""
 
     def __init__(self, path: str = "/logs/t-0/0.log") -> None:
@@ -42,7 +42,7 @@ EIO = OSError(errno.EIO, "Input/output error")
 
 
 def test_f43_a_readable_range_leaves_the_directory_online() -> None:
-    scene = Scene()
+    scene = SliceHarness()
     scene.errors.failed(scene.slice, EIO)
     scene.slice.release()
     assert scene.leased.holders == 2, "the file might close under the thread"
@@ -52,7 +52,7 @@ def test_f43_a_readable_range_leaves_the_directory_online() -> None:
 
 
 def test_f43_a_range_that_cannot_be_read_takes_the_directory_offline() -> None:
-    scene = Scene()
+    scene = SliceHarness()
     scene.file.error = EIO
     scene.errors.failed(scene.slice, EIO)
     assert scene.directory.online, "nothing is known yet"
@@ -63,7 +63,7 @@ def test_f43_a_range_that_cannot_be_read_takes_the_directory_offline() -> None:
 
 
 def test_f43_a_truncated_file_is_not_a_disk_failure() -> None:
-    scene = Scene()
+    scene = SliceHarness()
     scene.file.content = CONTENT[:1000]
     scene.errors.failed(scene.slice, EIO)
     scene.work()
@@ -71,7 +71,7 @@ def test_f43_a_truncated_file_is_not_a_disk_failure() -> None:
 
 
 def test_repeated_failures_of_one_range_cause_one_reread() -> None:
-    scene = Scene()
+    scene = SliceHarness()
     for _ in range(5):
         scene.errors.failed(scene.slice, EIO)
     assert len(scene.given) == 1
@@ -79,6 +79,6 @@ def test_repeated_failures_of_one_range_cause_one_reread() -> None:
 
 @pytest.mark.parametrize("path", ["/elsewhere/t-0/0.log", "/logs-2/t-0/0.log"])
 def test_a_file_outside_the_log_directories_is_not_reread(path: str) -> None:
-    scene = Scene(path)
+    scene = SliceHarness(path)
     scene.errors.failed(scene.slice, EIO)
     assert scene.given == []

@@ -10,13 +10,13 @@ from barnabas.protocol import messages as m
 from barnabas.server.unchecked_transactions import FILE_NAME
 from tests.power_loss.machine import ROOT, SimulatedBroker, simulated_parts
 from tests.support.storage_setup import batch
-from tests.unit.server.simulated_life import SimulatedLife
+from tests.unit.server.simulated_node import SimulatedNode
 
 NOTE = f"{ROOT}/{FILE_NAME}"
 STATE_LOG = f"{ROOT}/__transaction_state-0/00000000000000000000.log"
 
 
-class Life(SimulatedLife):
+class TransactionNode(SimulatedNode):
     """A simulated broker with one `__transaction_state` partition."""
 
     def __init__(self) -> None:
@@ -50,13 +50,15 @@ class Life(SimulatedLife):
 
 @pytest.fixture
 def life() -> Any:
-    life = Life()
+    life = TransactionNode()
     with simulated_parts(life.machine):
         life.hang_a_transaction()
         yield life
 
 
-def test_a_hanging_transaction_is_aborted_at_the_startup_after_an_early_shutdown(life: Life) -> None:
+def test_a_hanging_transaction_is_aborted_at_the_startup_after_an_early_shutdown(
+    life: TransactionNode,
+) -> None:
     for _ in range(2):
         broker = life.start(until_settled=False)
         assert broker.stop_at_once()
@@ -67,7 +69,7 @@ def test_a_hanging_transaction_is_aborted_at_the_startup_after_an_early_shutdown
     assert not life.has_note()
 
 
-def test_a_shutdown_after_the_check_leaves_no_marker_file(life: Life) -> None:
+def test_a_shutdown_after_the_check_leaves_no_marker_file(life: TransactionNode) -> None:
     broker = life.start()
     assert not life.is_hanging(broker)
     assert broker.stop_cleanly()
@@ -75,7 +77,7 @@ def test_a_shutdown_after_the_check_leaves_no_marker_file(life: Life) -> None:
 
 
 def test_the_marker_file_is_kept_while_transactional_ids_cannot_be_loaded(
-    life: Life, monkeypatch: pytest.MonkeyPatch
+    life: TransactionNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
         "barnabas.coordinator.runtime.runtime.CoordinatorRuntime.has_all", property(lambda _: False)

@@ -9,7 +9,7 @@ from barnabas.storage.log import Log
 from tests.support.storage_setup import LogHarness, batch
 
 
-class Told:
+class CountingWatcher:
     """A watcher that counts."""
 
     def __init__(self) -> None:
@@ -43,7 +43,7 @@ CHANGES: dict[str, Callable[[Log], object]] = {
 @pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
 def test_f37_every_kind_of_change_notifies_watchers_once(change: Callable[[Log], object]) -> None:
     log = filled()
-    told, other = Told(), Told()
+    told, other = CountingWatcher(), CountingWatcher()
     log.watch.add(told)
     log.watch.add(other)
     change(log)
@@ -54,7 +54,7 @@ def test_f37_every_kind_of_change_notifies_watchers_once(change: Callable[[Log],
 
 
 def test_a_no_op_does_not_notify_watchers() -> None:
-    log, told = filled(), Told()
+    log, told = filled(), CountingWatcher()
     log.watch.add(told)
     log.advance_log_start(0)
     log.truncation.truncate_to(100)
@@ -64,7 +64,7 @@ def test_a_no_op_does_not_notify_watchers() -> None:
 
 
 def test_a_removed_watcher_is_not_notified() -> None:
-    watch, told = ChangeWatch(), Told()
+    watch, told = ChangeWatch(), CountingWatcher()
     watch.discard(told)
     watch.add(told)
     watch.discard(told)

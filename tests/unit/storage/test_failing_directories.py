@@ -17,6 +17,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
+from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
 SIZE = len(batch())
@@ -24,7 +25,7 @@ MINUTE_MS = 60_000
 ERRORS = {"EIO": 5, "EACCES": 13, "ENOSPC": 28, "EROFS": 30, "ESTALE": 116}
 
 
-class LookedAtDisk(MemoryDisk):
+class ReadObservingDisk(MemoryDisk):
     """Also calls `on_operation` for read-only operations."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> MemoryFile:
@@ -52,15 +53,7 @@ class LookedAtDisk(MemoryDisk):
         return super().identity(path)
 
 
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
-
-    def random_below(self, limit: int) -> int:
-        return 0
-
-
-class Scene:
+class TwoDirectories:
     """Logs in /a and /b, and what was acknowledged of each.
 
     Attributes:
@@ -70,7 +63,7 @@ class Scene:
 
     def __init__(self) -> None:
         self.clock = ManualClock(FIRST_TIMESTAMP)
-        self.disk = LookedAtDisk(self.clock)
+        self.disk = ReadObservingDisk(self.clock)
         self.config = LogConfig(
             segment_bytes=3 * SIZE, retention_ms=10 * MINUTE_MS, file_delete_delay_ms=1000, flush_messages=5
         )
@@ -83,7 +76,7 @@ class Scene:
 
     def make(self) -> LogManager:
         return LogManager(
-            disk=self.disk, clock=self.clock, entropy=Zeros(), directories=["/a", "/b"],
+            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=["/a", "/b"],
             config_for=lambda _: self.config, on_directory_failure=self.failed.append,
         )  # fmt: skip
 
@@ -167,7 +160,7 @@ class Scene:
 
 def operations() -> list[tuple[str, str]]:
     """What the script does in /b, in order."""
-    scene = Scene()
+    scene = TwoDirectories()
     done: list[tuple[str, str]] = []
     scene.disk.on_operation = lambda what, path: done.append((what, path)) if path.startswith("/b") else None
     scene.run()
@@ -211,7 +204,7 @@ def test_f43_any_failed_operation_takes_only_its_directory_offline(
     every = 1 if slow else 8 if name == "EIO" else 40
     first = 7 * list(ERRORS).index(name) % every
     for number in range(first, len(OPERATIONS), every):
-        scene = Scene()
+        scene = TwoDirectories()
         left = number
         failing: tuple[str, str] | None = None
 
@@ -244,7 +237,7 @@ def test_f43_any_failed_operation_takes_only_its_directory_offline(
 @pytest.mark.parametrize("replaced", [False, True], ids=["gone", "another"])
 def test_f43_a_directory_that_vanishes_at_any_moment_is_not_recreated(replaced: bool, slow: bool) -> None:
     for number in range(replaced, len(OPERATIONS), 1 if slow else 11):
-        scene = Scene()
+        scene = TwoDirectories()
         vanish(scene.disk, number, replaced=replaced)
         scene.run()
         where = (number, OPERATIONS[number])
@@ -281,13 +274,13 @@ def test_f43_a_directory_that_fails_during_loading_does_not_affect_the_other(nam
         nonlocal loading
         loading += path.startswith("/b")
 
-    scene = Scene()
+    scene = TwoDirectories()
     scene.run()
     scene.disk.crash(random.Random(1), keep_all=True)
     scene.disk.on_operation = count
     scene.make().start()
     for number in range(list(ERRORS).index(name), loading, 5):
-        scene = Scene()
+        scene = TwoDirectories()
         scene.run()
         scene.disk.crash(random.Random(1), keep_all=True)
         left = number
@@ -314,7 +307,7 @@ def test_f43_a_directory_that_fails_during_loading_does_not_affect_the_other(nam
 
 
 def test_f43_an_idle_directory_that_vanishes_goes_offline_at_the_next_timer() -> None:
-    scene = Scene()
+    scene = TwoDirectories()
     scene.disk.rename("/b", "/away")
     scene.manager.handle_timer(0)
     assert [directory.path for directory in scene.failed] == ["/b"]

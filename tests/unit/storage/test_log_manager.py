@@ -8,63 +8,17 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
-from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_manager_config import LogManagerConfig
-from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
-
-SIZE = len(batch())
-
-
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
-
-    def random_below(self, limit: int) -> int:
-        return 0
-
-
-class Machine:
-    def __init__(self, *directories: str, **config: Any) -> None:
-        self.clock = ManualClock(FIRST_TIMESTAMP)
-        self.disk = MemoryDisk(self.clock)
-        self.directories = directories or ("/a",)
-        self.config = LogConfig(**{"segment_bytes": 3 * SIZE, "retention_ms": -1, **config})
-        self.failed: list[LogDirectory] = []
-
-    def start(self, **options: Any) -> LogManager:
-        manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=Zeros(), directories=self.directories,
-            config_for=lambda _: self.config, on_directory_failure=self.failed.append, **options,
-        )  # fmt: skip
-        manager.start()
-        return manager
-
-    def log(self, manager: LogManager, topic: str = "t", partition: int = 0, batches: int = 0) -> Log:
-        log = manager.registry.get_or_create(topic, partition, TOPIC_ID, self.config)
-        for _ in range(batches):
-            log.append([batch(timestamp=self.clock.wall_ms())], leader_epoch=0)
-        return log
-
-    def text(self, path: str) -> str:
-        file = self.disk.open_readonly(path)
-        return file.read_at(0, file.size()).decode()
-
-    def break_directory(self, path: str) -> None:
-        def refuse(what: str, where: str) -> None:
-            if where.startswith(path) and what != "read":
-                raise OSError(5, "input/output error", where)
-
-        self.disk.on_operation = refuse
+from tests.support.log_manager_setup import SIZE, LogManagerHarness
+from tests.support.storage_setup import TOPIC_ID, batch
 
 
 def test_a_clean_shutdown_writes_the_same_files_as_kafka() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     log = machine.log(manager, batches=7)
     log.delete_records(4, 7)
@@ -80,7 +34,7 @@ def test_a_clean_shutdown_writes_the_same_files_as_kafka() -> None:
 
 
 def test_startup_removes_the_clean_shutdown_marker_and_restores_the_state() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     machine.log(manager, batches=7).delete_records(4, 7)
     manager.shutdown({("t", 0): 6})
@@ -93,7 +47,7 @@ def test_startup_removes_the_clean_shutdown_marker_and_restores_the_state() -> N
 
 
 def test_a_directory_is_used_by_one_process_only() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     with pytest.raises(LogManagerError, match="in use"):
         machine.start()
@@ -102,7 +56,7 @@ def test_a_directory_is_used_by_one_process_only() -> None:
 
 
 def test_new_logs_go_to_the_directory_with_the_fewest() -> None:
-    machine = Machine("/a", "/b", "/c")
+    machine = LogManagerHarness("/a", "/b", "/c")
     manager = machine.start()
     for partition in range(7):
         machine.log(manager, partition=partition)
@@ -111,7 +65,7 @@ def test_new_logs_go_to_the_directory_with_the_fewest() -> None:
 
 
 def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     log = machine.log(manager, batches=7)
     data = log.read(0, log.log_end_offset_metadata, 10)
@@ -132,7 +86,7 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
 
 def test_stale_log_names_are_bounded_and_a_recreated_log_inherits_no_checkpoint(monkeypatch) -> None:
     monkeypatch.setattr("barnabas.storage.log_registry.STALE_NAMES_MAX", 3)
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     for partition in range(10):
         machine.log(manager, partition=partition, batches=7).flush()
@@ -146,7 +100,7 @@ def test_stale_log_names_are_bounded_and_a_recreated_log_inherits_no_checkpoint(
 
 
 def test_startup_keeps_unrelated_directories_and_removes_half_deleted_logs() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     for name in ("lost+found", "t-0.ffff-delete", "x-1.ffff-stray", "__cluster_metadata-0"):
         machine.disk.make_dirs(f"/a/{name}")
     manager = machine.start()
@@ -158,7 +112,7 @@ def test_startup_keeps_unrelated_directories_and_removes_half_deleted_logs() -> 
 
 
 def test_new_producer_ids_are_refused_at_the_limit_of_all_logs_until_others_expire() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start(config=LogManagerConfig(producer_id_max_count=3))
     logs = [machine.log(manager, partition=number) for number in range(2)]
 
@@ -181,7 +135,7 @@ def test_new_producer_ids_are_refused_at_the_limit_of_all_logs_until_others_expi
 
 
 def test_another_topic_id_is_refused() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     machine.log(manager)
     with pytest.raises(ApiError) as raised:
@@ -190,7 +144,7 @@ def test_another_topic_id_is_refused() -> None:
 
 
 def test_a_failed_directory_goes_offline_alone_and_gets_no_marker() -> None:
-    machine = Machine("/a", "/b")
+    machine = LogManagerHarness("/a", "/b")
     manager = machine.start()
     first, second = machine.log(manager, partition=0, batches=1), machine.log(manager, partition=1, batches=1)
     assert (first.directory.path, second.directory.path) == ("/a", "/b")
@@ -209,11 +163,11 @@ def test_a_failed_directory_goes_offline_alone_and_gets_no_marker() -> None:
 
 
 def test_startup_skips_a_failed_directory_and_fails_if_none_is_left() -> None:
-    machine = Machine("/a", "/b")
+    machine = LogManagerHarness("/a", "/b")
     machine.break_directory("/a")
     manager = machine.start()
     assert [directory.online for directory in manager.directories] == [False, True]
-    machine = Machine()
+    machine = LogManagerHarness()
     machine.break_directory("/a")
     with pytest.raises(LogManagerError, match="none of the log directories works"):
         machine.start()
@@ -233,7 +187,7 @@ def test_a_startup_error_names_the_path_the_cause_and_the_remedy(
     def refuse(path: str) -> None:
         raise OSError(code, os.strerror(code), path)
 
-    machine = Machine("/a")
+    machine = LogManagerHarness("/a")
     monkeypatch.setattr(machine.disk, "lock", refuse)
     with pytest.raises(LogManagerError) as raised:
         machine.start()
@@ -242,7 +196,7 @@ def test_a_startup_error_names_the_path_the_cause_and_the_remedy(
 
 
 def test_a_log_that_cannot_be_opened_is_offline_without_affecting_others() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     machine.log(manager, "good", batches=1)
     machine.log(manager, "bad", batches=1)
@@ -259,7 +213,7 @@ def test_a_log_that_cannot_be_opened_is_offline_without_affecting_others() -> No
 
 
 def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     machine.log(manager, batches=2)
     assert manager.shutdown(deadline_ms=machine.clock.monotonic_ms()) is False
@@ -270,7 +224,7 @@ def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -
 
 
 def test_periodic_tasks_flush_rolled_segments_and_write_checkpoints() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     log = machine.log(manager, batches=7)
     assert manager.next_deadline_ms() == 1000
@@ -283,7 +237,7 @@ def test_periodic_tasks_flush_rolled_segments_and_write_checkpoints() -> None:
 
 
 def test_flush_ms_flushes_the_active_segment() -> None:
-    machine = Machine(flush_ms=5000)
+    machine = LogManagerHarness(flush_ms=5000)
     manager = machine.start()
     log = machine.log(manager, batches=1)
     for _ in range(4):
@@ -305,7 +259,7 @@ def expire(manager: LogManager) -> int:
 
 
 def test_retention_by_time_and_size_deletes_only_below_the_high_watermark() -> None:
-    machine = Machine(retention_ms=10_000)
+    machine = LogManagerHarness(retention_ms=10_000)
     manager = machine.start()
     log = machine.log(manager, batches=3)
     machine.clock.advance_ms(10_001)
@@ -327,7 +281,7 @@ def test_retention_by_time_and_size_deletes_only_below_the_high_watermark() -> N
 
 
 def test_retention_leaves_a_log_alone_that_is_only_compacted() -> None:
-    machine = Machine(retention_ms=10_000)
+    machine = LogManagerHarness(retention_ms=10_000)
     manager = machine.start()
     log = machine.log(manager, batches=7)
     log.config = LogConfig(
@@ -343,7 +297,7 @@ def test_retention_leaves_a_log_alone_that_is_only_compacted() -> None:
 
 
 def test_retention_uses_the_files_mtime_when_records_have_no_timestamp() -> None:
-    machine = Machine(retention_ms=10_000)
+    machine = LogManagerHarness(retention_ms=10_000)
     manager = machine.start()
     log = machine.log(manager)
     log.append([batch(timestamp=-1, count=1)], leader_epoch=0)
@@ -355,7 +309,7 @@ def test_retention_uses_the_files_mtime_when_records_have_no_timestamp() -> None
 
 
 def test_a_recovery_point_that_a_crash_lowered_is_written_before_anything_is_appended() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     log = machine.log(manager, batches=2)
     manager.flush()
@@ -368,9 +322,9 @@ def test_a_recovery_point_that_a_crash_lowered_is_written_before_anything_is_app
     assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 1\n")
 
 
-def compacted(*directories: str) -> tuple[Machine, LogManager]:
+def compacted(*directories: str) -> tuple[LogManagerHarness, LogManager]:
     """A machine that was killed when its compacted log had lost offset 2 at the end of a segment."""
-    machine = Machine(*directories, cleanup_policy=frozenset(("compact",)))
+    machine = LogManagerHarness(*directories, cleanup_policy=frozenset(("compact",)))
     manager = machine.start()
     machine.log(manager, batches=7)
     machine.disk.open(f"/a/t-0/{0:020d}.log").truncate(2 * SIZE)
@@ -378,7 +332,7 @@ def compacted(*directories: str) -> tuple[Machine, LogManager]:
     return machine, manager
 
 
-def end_of(machine: Machine) -> int:
+def end_of(machine: LogManagerHarness) -> int:
     manager = machine.start()
     log = manager.registry.get("t", 0)
     assert log is not None
@@ -423,7 +377,7 @@ def test_gaps_stay_in_a_log_that_may_have_come_from_another_directory() -> None:
 
 def test_an_empty_logs_unsynced_files_are_synced_with_its_first_record() -> None:
     for seed in range(60):
-        machine = Machine(flush_messages=1)
+        machine = LogManagerHarness(flush_messages=1)
         manager = machine.start()
         machine.log(manager)
         manager.shutdown()  # shutdown does not sync an empty log
@@ -436,7 +390,7 @@ def test_an_empty_logs_unsynced_files_are_synced_with_its_first_record() -> None
 
 
 def test_a_corrupt_cleaner_checkpoint_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     machine.log(manager, batches=1)
     manager.shutdown()
@@ -453,7 +407,7 @@ def test_a_corrupt_cleaner_checkpoint_is_logged_once(caplog: pytest.LogCaptureFi
 def test_the_cause_of_an_offline_directory_is_logged_once(
     flush_messages: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    machine = Machine("/a", "/b", flush_messages=flush_messages, flush_ms=0)
+    machine = LogManagerHarness("/a", "/b", flush_messages=flush_messages, flush_ms=0)
     given: list[tuple[Any, Any]] = []
     manager = machine.start(run_blocking=lambda work, done: given.append((work, done)))
     for number in range(6):
@@ -475,7 +429,7 @@ def test_the_cause_of_an_offline_directory_is_logged_once(
 
 
 def test_changed_leader_epochs_are_written_over_several_timers_before_the_checkpoint() -> None:
-    machine = Machine()
+    machine = LogManagerHarness()
     manager = machine.start()
     logs = [machine.log(manager, partition=number, batches=2) for number in range(3)]
     for log in logs:

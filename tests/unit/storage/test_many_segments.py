@@ -96,7 +96,7 @@ def test_the_largest_timestamp_needs_no_whole_index(padding):
 def test_f44_a_cold_page_does_not_block_the_event_loop(offset):
     broker = ColdBroker()
     answers = broker.fetch(ask(offset))
-    assert broker.help_out() > 0
+    assert broker.run_workers() > 0
     assert broker.stalls == []
     assert answers[0].results[0].records.read()[:8] == offset.to_bytes(8)
     assert not broker.partition(0).log.segments.floor(offset).is_loaded

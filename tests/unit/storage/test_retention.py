@@ -14,6 +14,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager, LogManagerConfig
 from barnabas.storage.segment_age import read_age
 from barnabas.system.worker import Done, Work
+from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
 SIZE = len(batch())
@@ -21,15 +22,7 @@ DAY_MS = 86_400_000
 WEEK_MS = 7 * DAY_MS
 
 
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
-
-    def random_below(self, limit: int) -> int:
-        return 0
-
-
-class Machine:
+class RetentionHarness:
     """Logs whose worker threads the test runs."""
 
     def __init__(self, **config: Any) -> None:
@@ -42,7 +35,7 @@ class Machine:
 
     def start(self, **config: Any) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=Zeros(), directories=("/a",),
+            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=("/a",),
             config_for=lambda _: self.config, config=LogManagerConfig(**config),
             run_housekeeping=lambda work, done: self.given.append((work, done)),
         )  # fmt: skip
@@ -63,7 +56,7 @@ class Machine:
             self.clock.advance_ms(step_ms)
         return log
 
-    def help(self) -> int:
+    def run_worker(self) -> int:
         """Run one worker job; return how many were queued."""
         count = len(self.given)
         if self.given:
@@ -77,11 +70,11 @@ class Machine:
         self.manager.retention.begin()
         while self.manager.retention.has_step or self.given:
             self.manager.retention.run_step()
-            self.help()
+            self.run_worker()
 
 
 def test_a_segment_is_deleted_when_its_newest_record_is_older_than_retention_ms() -> None:
-    machine = Machine(retention_ms=9 * DAY_MS, segment_ms=100 * DAY_MS)
+    machine = RetentionHarness(retention_ms=9 * DAY_MS, segment_ms=100 * DAY_MS)
     log = machine.log(batches=10, step_ms=DAY_MS)
     assert log.segments.base_offsets == [0, 2, 4, 6, 8]
     machine.search()
@@ -92,7 +85,7 @@ def test_a_segment_is_deleted_when_its_newest_record_is_older_than_retention_ms(
 
 
 def test_time_indexes_of_sealed_segments_are_read_off_the_event_loop() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=9)
     manager = machine.restart()
     log = machine.log()
@@ -111,7 +104,7 @@ def test_time_indexes_of_sealed_segments_are_read_off_the_event_loop() -> None:
 
 
 def test_the_check_of_a_log_stops_at_its_first_unexpired_segment() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=101)
     manager = machine.restart()
     read: set[str] = set()
@@ -126,7 +119,7 @@ def test_each_iteration_handles_a_bounded_number_of_logs_and_segments(
 ) -> None:
     monkeypatch.setattr(retention, "LOGS_PER_TURN", 3)
     monkeypatch.setattr(retention, "SEGMENTS_PER_TURN", 4)
-    machine = Machine()
+    machine = RetentionHarness()
     logs = [machine.log(partition, batches=21) for partition in range(4)]
     machine.clock.advance_ms(WEEK_MS + 1)
     manager = machine.manager
@@ -142,7 +135,7 @@ def test_each_iteration_handles_a_bounded_number_of_logs_and_segments(
 
 
 def test_the_timer_runs_retention_after_the_initial_delay() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     log = machine.log(batches=9)
     manager = machine.restart(initial_task_delay_ms=30_000)
     log = machine.log()
@@ -152,14 +145,14 @@ def test_the_timer_runs_retention_after_the_initial_delay() -> None:
     log.config = LogConfig(segment_bytes=2 * SIZE, retention_ms=10)
     machine.clock.advance_ms(1)
     manager.handle_timer(machine.clock.monotonic_ms())
-    while machine.help():
+    while machine.run_worker():
         pass
     manager.handle_timer(machine.clock.monotonic_ms())
     assert log.size == 0
 
 
 def test_nothing_at_or_beyond_the_high_watermark_is_deleted() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     log = machine.log(batches=8)
     machine.manager.registry.retention_high_watermark = lambda _: 5
     machine.clock.advance_ms(2 * WEEK_MS)
@@ -172,7 +165,7 @@ def test_nothing_at_or_beyond_the_high_watermark_is_deleted() -> None:
 
 
 def test_retention_bytes_stops_at_the_high_watermark() -> None:
-    machine = Machine(retention_ms=-1, retention_bytes=0)
+    machine = RetentionHarness(retention_ms=-1, retention_bytes=0)
     log = machine.log(batches=8)
     machine.manager.registry.retention_high_watermark = lambda _: 5
     machine.search()
@@ -180,7 +173,7 @@ def test_retention_bytes_stops_at_the_high_watermark() -> None:
 
 
 def test_a_padded_time_index_does_not_expire_live_records() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=6)
     machine.manager.shutdown()
     path = f"/a/t-0/{0:020d}.timeindex"
@@ -192,7 +185,7 @@ def test_a_padded_time_index_does_not_expire_live_records() -> None:
 
 @pytest.mark.parametrize("damage", ["missing", "short", "old", "torn", "empty"])
 def test_an_implausible_time_index_is_ignored(damage: str) -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=6)
     machine.manager.shutdown()
     path = f"/a/t-0/{0:020d}.timeindex"
@@ -216,7 +209,7 @@ def test_an_implausible_time_index_is_ignored(damage: str) -> None:
 
 
 def test_a_corrupt_segment_without_an_index_has_no_max_timestamp() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=6)
     machine.manager.shutdown()
     machine.disk.unlink(f"/a/t-0/{0:020d}.timeindex")
@@ -228,7 +221,7 @@ def test_a_corrupt_segment_without_an_index_has_no_max_timestamp() -> None:
 def test_a_future_timestamp_retains_its_segment_only_if_such_timestamps_are_trusted(
     caplog: pytest.LogCaptureFixture, trusts: bool, start: int
 ) -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     log = machine.log()
     ahead_ms = machine.clock.wall_ms() + 100 * WEEK_MS
     log.append([batch(timestamp=ahead_ms)], leader_epoch=0)
@@ -238,14 +231,14 @@ def test_a_future_timestamp_retains_its_segment_only_if_such_timestamps_are_trus
     manager = machine.restart(trusts_future_timestamps=trusts)
     machine.clock.advance_ms(300_000)
     manager.handle_timer(machine.clock.monotonic_ms())
-    while machine.help():
+    while machine.run_worker():
         manager.handle_timer(machine.clock.monotonic_ms())
     assert machine.log().log_start_offset == start
     assert ("in the future" in caplog.text) is trusts
 
 
 def test_a_failed_read_takes_the_directory_offline() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=6)
     manager = machine.restart()
 
@@ -256,14 +249,14 @@ def test_a_failed_read_takes_the_directory_offline() -> None:
     machine.disk.on_operation = refuse
     manager.retention.begin()
     manager.retention.run_step()
-    machine.help()
+    machine.run_worker()
     assert not manager.directories[0].online
     assert not manager.retention.has_step
 
 
 @pytest.mark.parametrize("meanwhile", ["dropped", "deleted"])
 def test_deleting_a_segment_while_its_age_is_read_is_not_a_disk_failure(meanwhile: str) -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     machine.log(batches=6)
     manager = machine.restart()
     log = machine.log()
@@ -278,7 +271,7 @@ def test_deleting_a_segment_while_its_age_is_read_is_not_a_disk_failure(meanwhil
 
 
 def test_retention_bytes_keeps_at_least_that_many_bytes() -> None:
-    machine = Machine(retention_ms=-1)
+    machine = RetentionHarness(retention_ms=-1)
     log = machine.log(batches=10)
     for retention_bytes, start in ((10 * SIZE, 0), (8 * SIZE + 1, 0), (8 * SIZE, 2), (3 * SIZE, 6), (0, 10)):
         log.config = LogConfig(segment_bytes=2 * SIZE, retention_ms=-1, retention_bytes=retention_bytes)
@@ -287,7 +280,7 @@ def test_retention_bytes_keeps_at_least_that_many_bytes() -> None:
 
 
 def test_compact_delete_expires_segments_and_an_empty_policy_keeps_all() -> None:
-    machine = Machine()
+    machine = RetentionHarness()
     both, none = machine.log(0, batches=6), machine.log(1, batches=6)
     for log, policies in ((both, {"compact", "delete"}), (none, set[str]())):
         log.config = LogConfig(
@@ -299,7 +292,7 @@ def test_compact_delete_expires_segments_and_an_empty_policy_keeps_all() -> None
 
 
 def test_reads_continue_while_retention_deletes_earlier_and_leased_segments() -> None:
-    machine = Machine(retention_ms=-1)
+    machine = RetentionHarness(retention_ms=-1)
     log = machine.log(batches=120)
     dice = random.Random(3)
     held = log.read(0, log.log_end_offset_metadata, 2 * SIZE).records
@@ -318,7 +311,7 @@ def test_reads_continue_while_retention_deletes_earlier_and_leased_segments() ->
         at += 1
     machine.clock.advance_ms(60_000)
     machine.manager.handle_timer(machine.clock.monotonic_ms())
-    while machine.help():
+    while machine.run_worker():
         pass
     assert not [name for name in machine.disk.list_dir("/a/t-0") if name.endswith(".deleted")]
     assert bytes(held.read()) == before, "F22: a response in flight has its file"

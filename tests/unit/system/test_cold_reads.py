@@ -16,7 +16,7 @@ KIB = 1024
 RANGE_BYTES = 64 * KIB
 
 
-class Helpers:
+class FakeWorkers:
     """Worker threads whose jobs the test runs one by one."""
 
     def __init__(self) -> None:
@@ -42,7 +42,7 @@ class Helpers:
             self.step()
 
 
-class Setting:
+class ColdFile:
     """A cold file of `size` bytes, and its ColdReads."""
 
     def __init__(self, size: int = 64 * 1024 * KIB, *, ahead_bytes_max: int = 1024 * KIB) -> None:
@@ -52,7 +52,7 @@ class Setting:
         self.operations: list[str] = []
         self.disk.on_operation = lambda what, _path: self.operations.append(what)
         self.leased = self.cold_file("/log")
-        self.helpers = Helpers()
+        self.helpers = FakeWorkers()
         self.reads = ColdReads(self.helpers.run, clock=self.clock, threads=4, ahead_bytes_max=ahead_bytes_max)
         self.ready: list[OSError | None] = []
 
@@ -78,7 +78,7 @@ class Setting:
 
 
 def test_f44_a_cold_range_is_detected_without_blocking() -> None:
-    setting = Setting()
+    setting = ColdFile()
     assert not setting.reads.is_ready(setting.leased, 0, RANGE_BYTES)
     assert "read" not in setting.operations
     assert "stall" not in setting.operations
@@ -94,7 +94,7 @@ def test_f44_a_cold_range_is_detected_without_blocking() -> None:
 
 
 def test_f44_the_wait_is_measured() -> None:
-    setting = Setting()
+    setting = ColdFile()
     setting.read(0)
     setting.clock.advance_ms(7)
     assert setting.reads.statistics().waiting == 1
@@ -104,7 +104,7 @@ def test_f44_the_wait_is_measured() -> None:
 
 
 def test_f44_a_single_read_reads_nothing_ahead() -> None:
-    setting = Setting()
+    setting = ColdFile()
     for position in (0, 20 * 1024 * KIB, 40 * 1024 * KIB):
         setting.read(position)
         setting.helpers.finish()
@@ -112,7 +112,7 @@ def test_f44_a_single_read_reads_nothing_ahead() -> None:
 
 
 def test_f44_a_sequential_reader_stops_waiting_once_read_ahead_starts() -> None:
-    setting = Setting()
+    setting = ColdFile()
     waits = setting.read_in_order(200)
     assert waits == 2, "the first range, and the second which makes it a stream"
     found = setting.reads.statistics()
@@ -121,7 +121,7 @@ def test_f44_a_sequential_reader_stops_waiting_once_read_ahead_starts() -> None:
 
 
 def test_f44_read_ahead_grows_up_to_its_bound() -> None:
-    setting = Setting(ahead_bytes_max=1024 * KIB)
+    setting = ColdFile(ahead_bytes_max=1024 * KIB)
     setting.read_in_order(100)
     ahead = [length for length in setting.helpers.lengths if length != RANGE_BYTES]
     assert ahead[:4] == [AHEAD_BYTES_MIN, 512 * KIB, 1024 * KIB, 1024 * KIB]
@@ -129,13 +129,13 @@ def test_f44_read_ahead_grows_up_to_its_bound() -> None:
 
 
 def test_f44_nothing_is_read_ahead_when_that_is_switched_off() -> None:
-    setting = Setting(ahead_bytes_max=0)
+    setting = ColdFile(ahead_bytes_max=0)
     assert setting.read_in_order(10) == 10
     assert setting.reads.statistics().ahead_bytes == 0
 
 
 def test_f44_slices_that_end_inside_a_batch_still_count_as_sequential() -> None:
-    setting = Setting()
+    setting = ColdFile()
     position, waits = 0, 0
     for _ in range(50):
         if not setting.reads.is_ready(setting.leased, position, RANGE_BYTES):
@@ -147,7 +147,7 @@ def test_f44_slices_that_end_inside_a_batch_still_count_as_sequential() -> None:
 
 
 def test_f44_read_ahead_leaves_workers_free_for_waiting_readers() -> None:
-    setting = Setting()
+    setting = ColdFile()
     files = [setting.cold_file(f"/{number}") for number in range(5)]
     for leased in files:
         setting.reads.read(leased, 0, RANGE_BYTES, setting.ready.append)
@@ -161,7 +161,7 @@ def test_f44_read_ahead_leaves_workers_free_for_waiting_readers() -> None:
 
 
 def test_f44_streams_are_bounded() -> None:
-    setting = Setting(size=RANGE_BYTES)
+    setting = ColdFile(size=RANGE_BYTES)
     for number in range(COLD_STREAM_FILES_MAX + 50):
         leased = setting.cold_file(f"/{number}")
         setting.reads.read(leased, 0, RANGE_BYTES, setting.ready.append)
@@ -171,14 +171,14 @@ def test_f44_streams_are_bounded() -> None:
 
 
 def test_f44_the_end_of_the_file_ends_a_stream() -> None:
-    setting = Setting(size=10 * RANGE_BYTES)
+    setting = ColdFile(size=10 * RANGE_BYTES)
     setting.read_in_order(10)
     assert setting.reads.statistics().streams == 0
     assert setting.leased.holders == 1
 
 
 def test_f44_a_worker_holds_the_file_open_until_it_finishes() -> None:
-    setting = Setting()
+    setting = ColdFile()
     setting.read(0)
     setting.leased.release()  # the segment is deleted
     assert setting.leased.holders == 1
@@ -188,7 +188,7 @@ def test_f44_a_worker_holds_the_file_open_until_it_finishes() -> None:
 
 
 def test_f44_a_file_truncated_during_the_read_is_not_an_error() -> None:
-    setting = Setting()
+    setting = ColdFile()
     setting.read(32 * 1024 * KIB)
     setting.leased.file.truncate(KIB)
     setting.helpers.finish()
@@ -197,7 +197,7 @@ def test_f44_a_file_truncated_during_the_read_is_not_an_error() -> None:
 
 
 def test_f44_a_disk_error_is_passed_to_the_waiting_reader() -> None:
-    setting = Setting()
+    setting = ColdFile()
 
     def fail(what: str, _path: str) -> None:
         if what == "bring_in":
@@ -214,7 +214,7 @@ def test_f44_a_disk_error_is_passed_to_the_waiting_reader() -> None:
 
 
 def test_f44_close_releases_pending_cold_reads() -> None:
-    setting = Setting()
+    setting = ColdFile()
     setting.read(0)
     setting.read(RANGE_BYTES)
     late = [done for _, done in setting.helpers.given]
@@ -227,7 +227,7 @@ def test_f44_close_releases_pending_cold_reads() -> None:
 
 
 def test_f44_all_ranges_of_a_lookup_are_loaded_before_it_is_retried() -> None:
-    setting = Setting()
+    setting = ColdFile()
     cold = ColdReadError(setting.leased, 0, KIB)
     assert cold.joined(ColdReadError(setting.leased, 10 * RANGE_BYTES, KIB)) is cold
     assert setting.leased.holders == 3

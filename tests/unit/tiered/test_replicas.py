@@ -29,7 +29,7 @@ from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import LogHarness, batch, marker
 
 
-class World:
+class FlakyStore:
     """The store and all threads. A write that fails may have happened, or may happen much later."""
 
     def __init__(self, cache_dir):
@@ -164,7 +164,7 @@ def stored(batches):
 @pytest.fixture
 def world(tmp_path, monkeypatch):
     monkeypatch.setattr(chunks, "CHUNK_BYTES", 200)
-    made = World(tmp_path)
+    made = FlakyStore(tmp_path)
     yield made
     for node in made.nodes:
         node.context.chunks.close()
@@ -405,7 +405,7 @@ def test_a_leader_that_is_deposed_during_an_upload_does_not_commit_it(world):
     def put(key, *arguments, **options):
         if "/segments/" in key:
             node.become(1, leader=False)
-        World.put(world, key, *arguments, **options)
+        FlakyStore.put(world, key, *arguments, **options)
 
     world.put = put
     node.settle()

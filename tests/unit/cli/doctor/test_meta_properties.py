@@ -8,7 +8,7 @@ from barnabas.metadata.formatting import META_PROPERTIES, read_meta_properties
 from barnabas.offline.doctor.cluster import read_cluster
 from barnabas.sim.disk import MemoryDisk
 from tests.power_loss.machine import ROOT, simulated_parts
-from tests.unit.server.simulated_life import SimulatedLife
+from tests.unit.server.simulated_node import SimulatedNode
 
 PATH = f"{ROOT}/{META_PROPERTIES}"
 
@@ -16,7 +16,7 @@ PATH = f"{ROOT}/{META_PROPERTIES}"
 @pytest.fixture(scope="module")
 def disk() -> MemoryDisk:
     """The disk of a cleanly stopped broker."""
-    life = SimulatedLife()
+    life = SimulatedNode()
     with simulated_parts(life.machine):
         assert life.start().stop_cleanly()
     return life.machine.disk

@@ -22,7 +22,7 @@ SEEDS = range(24)
 ALL_CODECS = (Codec.NONE, Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD)
 
 
-class Fate(NamedTuple):
+class ModelRecord(NamedTuple):
     """A record with what the model knows of it."""
 
     record: Record
@@ -30,9 +30,9 @@ class Fate(NamedTuple):
     is_aborted: bool
 
 
-def fates(batches: Batches) -> list[Fate]:
+def fates(batches: Batches) -> list[ModelRecord]:
     """Each record, with whether its transaction was aborted; read backwards to see markers first."""
-    found: list[Fate] = []
+    found: list[ModelRecord] = []
     ends: dict[int, bool] = {}  # producer -> whether its next marker is an abort
     for header, records in reversed(batches):
         if header.is_control:
@@ -40,7 +40,7 @@ def fates(batches: Batches) -> list[Fate]:
                 ends[header.producer_id] = parse_control_type(record.key) is ControlType.ABORT
             continue
         is_aborted = header.is_transactional and ends.get(header.producer_id, False)
-        found += [Fate(record, header, is_aborted) for record in reversed(records)]
+        found += [ModelRecord(record, header, is_aborted) for record in reversed(records)]
     found.reverse()
     return found
 

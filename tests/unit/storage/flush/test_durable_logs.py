@@ -5,47 +5,25 @@ from collections import Counter
 
 import pytest
 
-from barnabas.sim.clock import ManualClock
-from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.flush.durable_logs import TOGETHER_FROM
-from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
-from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
+from tests.support.log_manager_setup import SIZE, LogManagerHarness
+from tests.support.storage_setup import TOPIC_ID, batch
 
-SIZE = len(batch())
-CONFIG = LogConfig(segment_bytes=2 * SIZE, retention_ms=-1)
 MANY = TOGETHER_FROM + 8
 
 
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
+class CountingHarness(LogManagerHarness):
+    """Counts the disk's operations by name."""
 
-    def random_below(self, limit: int) -> int:
-        return 0
-
-
-class Machine:
     def __init__(self) -> None:
-        self.clock = ManualClock(FIRST_TIMESTAMP)
-        self.disk = MemoryDisk(self.clock)
+        super().__init__(segment_bytes=2 * SIZE)
         self.counts: Counter[str] = Counter()
         self.disk.on_operation = lambda what, _: self.counts.update([what])
 
-    def start(self) -> LogManager:
-        manager = LogManager(
-            disk=self.disk,
-            clock=self.clock,
-            entropy=Zeros(),
-            directories=["/a"],
-            config_for=lambda _: CONFIG,
-        )
-        manager.start()
-        return manager
-
     def fill(self, manager: LogManager, logs: int, batches: int = 3) -> None:
         for number in range(logs):
-            log = manager.registry.get_or_create("t", number, TOPIC_ID, CONFIG)
+            log = manager.registry.get_or_create("t", number, TOPIC_ID, self.config)
             for _ in range(batches):
                 log.append([batch(timestamp=self.clock.wall_ms())], leader_epoch=number)
         self.counts.clear()
@@ -53,7 +31,7 @@ class Machine:
 
 @pytest.mark.parametrize("closing", [False, True])
 def test_many_logs_share_the_syncs_of_their_volume(closing: bool) -> None:
-    machine = Machine()
+    machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY)
     if closing:
@@ -70,7 +48,7 @@ def test_many_logs_share_the_syncs_of_their_volume(closing: bool) -> None:
 
 
 def test_a_few_logs_are_synced_individually_instead_of_their_volume() -> None:
-    machine = Machine()
+    machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, TOGETHER_FROM - 1)
     assert manager.shutdown()
@@ -79,7 +57,7 @@ def test_a_few_logs_are_synced_individually_instead_of_their_volume() -> None:
 
 
 def test_without_a_sync_of_volumes_each_log_is_synced() -> None:
-    machine = Machine()
+    machine = CountingHarness()
     machine.disk.syncs_volumes = False
     manager = machine.start()
     machine.fill(manager, MANY)
@@ -90,7 +68,7 @@ def test_without_a_sync_of_volumes_each_log_is_synced() -> None:
 
 
 def test_flushing_unchanged_logs_needs_no_sync() -> None:
-    machine = Machine()
+    machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY, batches=0)
     manager.flush()
@@ -99,7 +77,7 @@ def test_flushing_unchanged_logs_needs_no_sync() -> None:
 
 @pytest.mark.parametrize("failing", [1, 2, 3])
 def test_a_volume_that_reports_lost_writes_takes_the_directory_offline(failing: int) -> None:
-    machine = Machine()
+    machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY)
 
@@ -115,7 +93,7 @@ def test_a_volume_that_reports_lost_writes_takes_the_directory_offline(failing: 
 
 
 def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -> None:
-    machine = Machine()
+    machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY)
     assert manager.shutdown(deadline_ms=machine.clock.monotonic_ms()) is False
@@ -124,7 +102,7 @@ def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -
 
 
 def test_checkpoints_of_many_changed_logs_sync_no_leader_epochs() -> None:
-    machine = Machine()
+    machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY, batches=1)
     manager.registry.checkpoints.write_recovery_points()

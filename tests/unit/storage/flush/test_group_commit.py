@@ -11,21 +11,14 @@ from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
+from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
 SIZE = len(batch())
 Given = list[tuple[Callable[[], None], Callable[[OSError | None], None]]]
 
 
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
-
-    def random_below(self, limit: int) -> int:
-        return 0
-
-
-class Machine:
+class GroupCommitHarness:
     """A log manager whose worker threads the test runs.
 
     Attributes:
@@ -46,7 +39,7 @@ class Machine:
 
     def start(self) -> None:
         self.manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=Zeros(), directories=["/a"],
+            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=["/a"],
             config_for=lambda _: self.config,
             run_blocking=lambda work, done: self.others.append((work, done)),
             run_syncs=lambda work, done: self.syncs.append((work, done)),
@@ -64,7 +57,7 @@ class Machine:
         self.operations.clear()
         self.disk.on_operation = lambda what, _: self.operations.append(what)
 
-    def chores(self) -> None:
+    def run_periodic_tasks(self) -> None:
         self.clock.advance_ms(1000)
         self.manager.handle_timer(self.clock.monotonic_ms())
 
@@ -81,7 +74,7 @@ def end_all(given: Given) -> None:
 
 
 def test_an_append_does_not_sync_on_the_event_loop_even_when_it_rolls() -> None:
-    machine = Machine()
+    machine = GroupCommitHarness()
     log = machine.log(batches=1)  # its partition.metadata is synced at once
     for number in range(10):
         machine.watch()
@@ -96,7 +89,7 @@ def test_an_append_does_not_sync_on_the_event_loop_even_when_it_rolls() -> None:
 
 
 def test_a_roll_at_a_checkpointed_recovery_point_syncs_the_indexes_first() -> None:
-    machine = Machine()
+    machine = GroupCommitHarness()
     log = machine.log(batches=3)
     end_all(machine.syncs)
     machine.manager.registry.checkpoints.write_recovery_points()
@@ -107,7 +100,7 @@ def test_a_roll_at_a_checkpointed_recovery_point_syncs_the_indexes_first() -> No
 
 
 def test_a_roll_at_an_uncheckpointed_recovery_point_moves_it_back_instead_of_syncing() -> None:
-    machine = Machine()
+    machine = GroupCommitHarness()
     log = machine.log(batches=3)
     end_all(machine.syncs)
     machine.watch()
@@ -119,10 +112,10 @@ def test_a_roll_at_an_uncheckpointed_recovery_point_moves_it_back_instead_of_syn
 
 
 def test_group_commit_syncs_do_not_queue_behind_background_flushes() -> None:
-    machine = Machine(flush_messages=4)
+    machine = GroupCommitHarness(flush_messages=4)
     log = machine.log(batches=3)
     log.roll()
-    machine.chores()
+    machine.run_periodic_tasks()
     assert len(machine.others) == 1, "the sealed segment"
     log.append([batch()], leader_epoch=0)
     assert len(machine.syncs) == 1
@@ -134,18 +127,18 @@ def test_group_commit_syncs_do_not_queue_behind_background_flushes() -> None:
 
 
 def test_the_scheduler_skips_a_log_that_is_being_synced() -> None:
-    machine = Machine(flush_ms=0)
+    machine = GroupCommitHarness(flush_ms=0)
     machine.log(batches=4)
-    machine.chores()
+    machine.run_periodic_tasks()
     assert machine.others == []
     end_all(machine.syncs)
     assert machine.manager.statistics()["logs"] == 1
 
 
 def test_a_scheduled_flush_releases_what_it_covers() -> None:
-    machine = Machine(flush_messages=3, flush_ms=0)
+    machine = GroupCommitHarness(flush_messages=3, flush_ms=0)
     log = machine.log(batches=2)
-    machine.chores()
+    machine.run_periodic_tasks()
     log.append([batch()], leader_epoch=0)
     assert log.durability.held is not None
     end(machine.others)
@@ -156,7 +149,7 @@ def test_a_scheduled_flush_releases_what_it_covers() -> None:
 
 @pytest.mark.parametrize("flush_messages", [1, 3, 4])
 def test_startup_syncs_what_a_killed_process_wrote(flush_messages: int) -> None:
-    machine = Machine(flush_messages=flush_messages)
+    machine = GroupCommitHarness(flush_messages=flush_messages)
     machine.log(batches=3)
     machine.disk.crash(random.Random(0), keep_all=True)
     machine.start()
@@ -171,10 +164,10 @@ def test_startup_syncs_what_a_killed_process_wrote(flush_messages: int) -> None:
 
 
 def test_shutdown_releases_unfinished_syncs_and_syncs_their_data() -> None:
-    machine = Machine(flush_messages=3)
+    machine = GroupCommitHarness(flush_messages=3)
     log = machine.log(batches=2)
     log.roll()
-    machine.chores()
+    machine.run_periodic_tasks()
     log.append([batch()], leader_epoch=0)
     assert len(machine.others) == len(machine.syncs) == 1
     files = [segment.leased for segment in log.segments]
@@ -186,7 +179,7 @@ def test_shutdown_releases_unfinished_syncs_and_syncs_their_data() -> None:
 
 
 def test_sync_durations_and_counts_are_recorded() -> None:
-    machine = Machine()
+    machine = GroupCommitHarness()
     machine.log(batches=2)
     work, done = machine.syncs.pop()
     machine.disk.on_operation = lambda what, _: machine.clock.advance_ms(5) if what == "sync" else None

@@ -22,15 +22,8 @@ from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates, parse_marker
 from barnabas.system.disk import DiskFile
 from barnabas.system.ordered_work import OrderedWork
+from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch, marker
-
-
-class Zeros:
-    def random_bytes(self, length: int) -> bytes:
-        return bytes(length)
-
-    def random_below(self, limit: int) -> int:
-        return 0
 
 
 class Producers:
@@ -171,7 +164,7 @@ class Manager:
 
     def start(self, threads: int, progress: Callable[[RecoveryProgress], None] | None = None) -> LogManager:
         manager = LogManager(
-            disk=self.disk, clock=self.clock, entropy=Zeros(), directories=("/a", "/b"),
+            disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=("/a", "/b"),
             config_for=lambda _: self.config,
             config=LogManagerConfig(recovery_threads_per_data_dir=threads),
         )  # fmt: skip

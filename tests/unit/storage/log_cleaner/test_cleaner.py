@@ -10,11 +10,11 @@ from barnabas.storage.checkpoints.checkpoint_file import write_offsets
 from barnabas.storage.log_cleaner import selection
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.topic_partition import TopicPartition
-from tests.support.cleaner_setup import BACKOFF_MS, Machine
+from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness
 
 
 def test_the_dirtiest_log_is_cleaned_first_and_then_the_next() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("half", 40)
     machine.manager.registry.checkpoints.cleaner_offsets[TopicPartition("half", 0)] = 15
     machine.log("whole", 40)
@@ -27,7 +27,7 @@ def test_the_dirtiest_log_is_cleaned_first_and_then_the_next() -> None:
 
 
 def test_one_log_per_thread_is_cleaned_and_they_share_the_buffer_and_io_quota() -> None:
-    machine = Machine(threads=2)
+    machine = CleanerHarness(threads=2)
     for topic in "abc":
         machine.log(topic, 40)
     machine.start()
@@ -39,7 +39,7 @@ def test_one_log_per_thread_is_cleaned_and_they_share_the_buffer_and_io_quota() 
 
 
 def test_a_log_that_is_not_dirty_enough_waits_for_more() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40, min_cleanable_dirty_ratio=0.5)
     machine.start()
     machine.work()
@@ -59,7 +59,7 @@ def test_a_log_that_is_not_dirty_enough_waits_for_more() -> None:
 
 
 def test_the_cleaner_offset_is_checkpointed_and_reloaded() -> None:
-    machine = Machine(directories=("/a", "/b"))
+    machine = CleanerHarness(directories=("/a", "/b"))
     log = machine.log("t", 40)
     machine.start()
     machine.work()
@@ -72,7 +72,7 @@ def test_the_cleaner_offset_is_checkpointed_and_reloaded() -> None:
 
 
 def test_a_recreated_log_is_dirty_from_its_start() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.start()
     machine.work()
@@ -83,7 +83,7 @@ def test_a_recreated_log_is_dirty_from_its_start() -> None:
 
 
 def test_a_checkpoint_beyond_the_log_end_is_ignored() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.manager.registry.checkpoints.cleaned_to(
         TopicPartition("t", 0), machine.manager.directories[0], 41
@@ -93,7 +93,7 @@ def test_a_checkpoint_beyond_the_log_end_is_ignored() -> None:
 
 
 def test_checkpoint_entries_of_missing_logs_are_removed_from_the_file() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     assert machine.manager.shutdown()
     write_offsets(machine.disk, "/a/cleaner-offset-checkpoint", {TopicPartition("gone", 0): 7})
@@ -102,7 +102,7 @@ def test_checkpoint_entries_of_missing_logs_are_removed_from_the_file() -> None:
 
 
 def test_a_truncation_lowers_the_cleaner_offset() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40)
     machine.start()
     machine.work()
@@ -114,7 +114,7 @@ def test_a_truncation_lowers_the_cleaner_offset() -> None:
 
 def test_a_log_is_synced_to_its_end_before_it_is_cleaned() -> None:
     """Once a record is removed, the record or marker that justified it must survive a crash."""
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t")
     machine.append(log, 40)
     assert log.recovery_point == 0
@@ -129,7 +129,7 @@ def test_a_log_is_synced_to_its_end_before_it_is_cleaned() -> None:
 
 
 def test_no_cleaning_starts_if_its_sync_fails_or_the_log_is_truncated_first() -> None:
-    machine = Machine(directories=("/a", "/b"))
+    machine = CleanerHarness(directories=("/a", "/b"))
     log, other = machine.log("t"), machine.log("u")
     for one in (log, other):
         machine.append(one, 40)
@@ -145,7 +145,7 @@ def test_no_cleaning_starts_if_its_sync_fails_or_the_log_is_truncated_first() ->
 
 
 def test_a_partition_that_is_not_hosted_is_not_cleaned() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.manager.registry.retention_high_watermark = lambda _: None
     machine.start()
@@ -153,7 +153,7 @@ def test_a_partition_that_is_not_hosted_is_not_cleaned() -> None:
 
 
 def test_a_log_with_only_an_active_segment_is_skipped() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 2)
     machine.start()
     assert machine.tasks == []
@@ -161,7 +161,7 @@ def test_a_log_with_only_an_active_segment_is_skipped() -> None:
 
 
 def test_the_cleaner_triggers_retention_for_its_logs() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("both", 40, cleanup_policy=frozenset({"compact", "delete"}))
     machine.log("compacted", 40)
     machine.start()
@@ -175,7 +175,7 @@ def test_the_cleaner_triggers_retention_for_its_logs() -> None:
 
 @pytest.mark.parametrize("stage", ["before", "during", "swapping"])
 def test_the_deletion_of_a_topic_ends_its_cleaning(stage: str) -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40)
     machine.log("u", 40)
     machine.start()
@@ -197,7 +197,7 @@ def test_the_deletion_of_a_topic_ends_its_cleaning(stage: str) -> None:
 
 
 def test_a_truncation_ends_the_cleaning_and_the_log_is_cleaned_again() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40)
     machine.start()
     work, done = machine.works.pop()
@@ -212,7 +212,7 @@ def test_a_truncation_ends_the_cleaning_and_the_log_is_cleaned_again() -> None:
 
 
 def test_a_moving_log_is_not_cleaned() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40)
     machine.start()
     machine.cleaner.abort(TopicPartition("t", 0))
@@ -232,7 +232,7 @@ def test_a_moving_log_is_not_cleaned() -> None:
 
 
 def test_a_directory_that_fails_ends_its_cleanings() -> None:
-    machine = Machine(directories=("/a", "/b"), threads=2)
+    machine = CleanerHarness(directories=("/a", "/b"), threads=2)
     logs = [machine.log("t", 40), machine.log("u", 40)]
     assert {log.directory.path for log in logs} == {"/a", "/b"}
     machine.start()
@@ -246,7 +246,7 @@ def test_a_directory_that_fails_ends_its_cleanings() -> None:
 
 
 def test_shutdown_aborts_all_cleanings_and_the_logs_reopen() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40)
     machine.start()
     work, done = machine.works.pop()
@@ -264,7 +264,7 @@ def test_shutdown_aborts_all_cleanings_and_the_logs_reopen() -> None:
 
 
 def test_removing_the_compact_policy_aborts_the_cleaning() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 40)
     machine.start()
     log.config = replace(log.config, cleanup_policy=frozenset({"delete"}))
@@ -276,7 +276,7 @@ def test_removing_the_compact_policy_aborts_the_cleaning() -> None:
 
 
 def test_a_changed_config_restarts_running_cleanings() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.start()
     machine.cleaner.reconfigure(machine.config)
@@ -288,7 +288,7 @@ def test_a_changed_config_restarts_running_cleanings() -> None:
 
 
 def test_zero_threads_disable_cleaning() -> None:
-    machine = Machine(threads=0)
+    machine = CleanerHarness(threads=0)
     machine.log("t", 40)
     machine.start()
     machine.sleep(10 * BACKOFF_MS)
@@ -296,7 +296,7 @@ def test_zero_threads_disable_cleaning() -> None:
 
 
 def test_one_scan_serves_many_dirty_logs(monkeypatch: pytest.MonkeyPatch) -> None:
-    machine, measure = Machine(), Mock(wraps=selection.measure)
+    machine, measure = CleanerHarness(), Mock(wraps=selection.measure)
     monkeypatch.setattr(selection, "measure", measure)
     logs = [machine.log(f"t{number}", 10) for number in range(20)]
     machine.start()
@@ -308,7 +308,7 @@ def test_one_scan_serves_many_dirty_logs(monkeypatch: pytest.MonkeyPatch) -> Non
 
 @pytest.mark.parametrize("is_truncated", [False, True])
 def test_many_producers_are_listed_in_steps(is_truncated: bool) -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("t", 10)
     log.producers.producers.update({one: ProducerState(one) for one in range(20_000)})
     machine.cleaner.start()

@@ -8,13 +8,13 @@ from barnabas.storage.compaction.task import (
     FailureKind,
 )
 from barnabas.storage.log_cleaner.trouble import RETRY_DELAYS_MS
-from tests.support.cleaner_setup import BACKOFF_MS, Machine, failure
+from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness, failure
 
 
 def test_a_corrupt_log_is_reported_once_and_skipped_while_others_are_cleaned(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     log = machine.log("bad", 60)
     machine.log("good", 40)
     machine.failures["bad"] = failure(FailureKind.CORRUPT)
@@ -44,7 +44,7 @@ def test_a_corrupt_log_is_reported_once_and_skipped_while_others_are_cleaned(
 def test_a_transient_failure_is_retried_with_backoff_and_logged_once(
     kind: FailureKind, error: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.failures["t"] = failure(kind, error)
     machine.start()
@@ -69,7 +69,7 @@ def test_a_transient_failure_is_retried_with_backoff_and_logged_once(
 
 
 def test_an_error_of_the_disk_takes_its_directory_offline() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.failures["t"] = failure(FailureKind.IO, errno.EIO)
     machine.start()
@@ -78,7 +78,7 @@ def test_an_error_of_the_disk_takes_its_directory_offline() -> None:
 
 
 def test_a_sync_that_fails_takes_the_directory_offline() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.start()
     work, done = machine.works.pop()
@@ -94,7 +94,7 @@ def test_a_sync_that_fails_takes_the_directory_offline() -> None:
 
 
 def test_a_cleaning_is_retried_if_its_worker_cannot_start() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.start()
     _, done = machine.works.pop()
@@ -110,7 +110,7 @@ def test_a_cleaning_is_retried_if_its_worker_cannot_start() -> None:
 
 
 def test_kafkas_cleaner_metrics_are_reported() -> None:
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.start()
     machine.work()
@@ -125,7 +125,7 @@ def test_kafkas_cleaner_metrics_are_reported() -> None:
 
 def test_the_progress_of_a_cleaning_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.failures["t"] = failure(FailureKind.ABORTED)
     machine.start()
@@ -138,7 +138,7 @@ def test_the_progress_of_a_cleaning_is_reported(caplog: pytest.LogCaptureFixture
 
 def test_a_finished_cleaning_logs_a_summary(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    machine = Machine()
+    machine = CleanerHarness()
     machine.log("t", 40)
     machine.start()
     machine.work()

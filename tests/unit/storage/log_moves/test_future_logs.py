@@ -27,7 +27,7 @@ KEY = TopicPartition("t", 0)
 EIO = OSError(5, "input/output error")
 
 
-class Counting:
+class CountingEntropy:
     """Entropy that never returns the same bytes twice."""
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Counting:
         return 0
 
 
-class Machine:
+class MoveHarness:
     """Logs in two directories, with worker threads and timers that the test runs.
 
     Attributes:
@@ -51,7 +51,7 @@ class Machine:
     def __init__(self, **config: Any) -> None:
         self.clock = ManualClock(FIRST_TIMESTAMP)
         self.disk = MemoryDisk(self.clock)
-        self.entropy = Counting()
+        self.entropy = CountingEntropy()
         self.config = LogConfig(**{"segment_bytes": 3 * SIZE, "retention_ms": -1, **config})
         self.assigned: dict[TopicPartition, str] = {}
         self.manager: LogManager
@@ -155,7 +155,7 @@ def records(log: Log) -> bytes:
 
 
 def test_a_moved_log_keeps_its_records_epochs_and_producers() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(4)
     log.append([batch(producer_id=7, producer_epoch=0, base_sequence=0)], leader_epoch=3)
     before = records(log)
@@ -179,7 +179,7 @@ def test_a_moved_log_keeps_its_records_epochs_and_producers() -> None:
 
 
 def test_the_copy_uses_kafkas_directory_names_and_has_identical_files() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(8)
     machine.move(log)
     while machine.due and len(machine.manager.registry.future_logs.moves) and len(machine.due) < 2:
@@ -200,7 +200,7 @@ def test_the_copy_uses_kafkas_directory_names_and_has_identical_files() -> None:
     assert not [name for name in machine.disk.list_dir("/a") if name.endswith("-delete")]
 
 
-def content(machine: Machine, path: str) -> bytes:
+def content(machine: MoveHarness, path: str) -> bytes:
     file = machine.disk.open_readonly(path)
     return file.read_at(0, file.size())
 
@@ -208,7 +208,7 @@ def content(machine: Machine, path: str) -> bytes:
 @pytest.mark.parametrize("seed", range(20))
 def test_a_move_includes_concurrent_changes_to_the_log(seed: int) -> None:
     dice = random.Random(seed)
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(dice.randrange(1, 20))
     machine.move(log)
     for _ in range(500):
@@ -240,7 +240,7 @@ def test_a_move_includes_concurrent_changes_to_the_log(seed: int) -> None:
 
 
 def test_slices_in_flight_and_open_transactions_survive_a_move() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(2)
     log.append(
         [batch(producer_id=9, producer_epoch=0, base_sequence=0, is_transactional=True)], leader_epoch=0
@@ -262,7 +262,7 @@ def test_slices_in_flight_and_open_transactions_survive_a_move() -> None:
 
 
 def test_moving_a_log_to_its_current_directory_cancels_the_move() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
     machine.step()
@@ -279,7 +279,7 @@ def test_moving_a_log_to_its_current_directory_cancels_the_move() -> None:
 
 
 def test_deleting_a_log_deletes_its_copy() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
     machine.step()
@@ -290,7 +290,7 @@ def test_deleting_a_log_deletes_its_copy() -> None:
 
 
 def test_f43_a_source_that_cannot_be_read_goes_offline_and_not_the_target() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
     machine.refuse(("read", "/a"))
@@ -300,7 +300,7 @@ def test_f43_a_source_that_cannot_be_read_goes_offline_and_not_the_target() -> N
 
 
 def test_f43_an_unwritable_target_goes_offline_and_the_log_stays_usable() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
     machine.refuse(("write", "/b"))
@@ -324,9 +324,9 @@ def test_shutdown_empties_a_partial_copy_and_startup_resumes_the_move() -> None:
     assert records(again) == before
 
 
-def interrupted_move() -> tuple[Machine, list]:
+def interrupted_move() -> tuple[MoveHarness, list]:
     """Return a stopped machine with an empty copy in /b, and the records of its log."""
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
     for _ in range(2):
@@ -353,7 +353,7 @@ def test_a_copy_stays_while_its_log_is_offline() -> None:
 
 def operations_of_a_move() -> int:
     """How many operations on the disk a whole move takes."""
-    machine = Machine()
+    machine = MoveHarness()
     log = machine.log(20)
     log.delete_records(2, 20)
     count = 0
@@ -368,14 +368,14 @@ def operations_of_a_move() -> int:
     return count
 
 
-class Gone(BaseException):
+class SimulatedCrash(BaseException):
     """Simulates a kill or a power loss at this point."""
 
 
 @pytest.mark.parametrize("keep_all", [True, False], ids=["killed", "power-lost"])
 def test_a_crash_at_any_step_leaves_one_log_with_all_records(keep_all: bool, slow: bool) -> None:
     for stop_at in range(keep_all, operations_of_a_move() + 1, 1 if slow else 3):
-        machine = Machine()
+        machine = MoveHarness()
         log = machine.log(20)
         log.delete_records(2, 20)
         log.flush()
@@ -386,14 +386,14 @@ def test_a_crash_at_any_step_leaves_one_log_with_all_records(keep_all: bool, slo
         def on_operation(what: str, path: str) -> None:
             nonlocal left
             if left == 0:
-                raise Gone
+                raise SimulatedCrash
             left -= 1
 
         machine.disk.on_operation = on_operation
         try:
             machine.move(log)
             machine.run()
-        except Gone:
+        except SimulatedCrash:
             pass
         machine.disk.on_operation = None
         machine.disk.crash(random.Random(stop_at), keep_all=keep_all)
@@ -413,7 +413,7 @@ def test_a_crash_at_any_step_leaves_one_log_with_all_records(keep_all: bool, slo
 @pytest.mark.parametrize("number", [5, 28, 30], ids=["EIO", "ENOSPC", "EROFS"])
 def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, slow: bool) -> None:
     for fail_at in range(number % 4, operations_of_a_move(), 1 if slow else 4):
-        machine = Machine()
+        machine = MoveHarness()
         log = machine.log(20)
         log.delete_records(2, 20)
         log.flush()
@@ -449,7 +449,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
 
 
 def test_moves_run_one_at_a_time_and_placement_counts_their_copies() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     logs = [machine.manager.registry.get_or_create("t", n, TOPIC_ID, machine.config) for n in range(4)]
     for log in logs:
         machine.append(log, 4)
@@ -468,7 +468,7 @@ def test_moves_run_one_at_a_time_and_placement_counts_their_copies() -> None:
 
 
 def test_a_new_log_is_created_in_its_preferred_directory() -> None:
-    machine = Machine()
+    machine = MoveHarness()
     for number in range(3):
         machine.manager.registry.placement.prefer(TopicPartition("p", number), machine.manager.directories[1])
     made = [

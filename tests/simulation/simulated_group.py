@@ -61,7 +61,7 @@ class RuleBrokenError(AssertionError):
     """An invariant was violated."""
 
 
-class Mind:
+class SimulatedMember:
     """A member's state as the simulation tracks it; subclasses add their own.
 
     Attributes:
@@ -73,7 +73,7 @@ class Mind:
         is_leaving: it shall go at the next occasion.
     """
 
-    def __init__(self, world: World, name: str, instance_id: str | None) -> None:
+    def __init__(self, world: SimulatedGroup, name: str, instance_id: str | None) -> None:
         self.world = world
         self.name = name
         self.instance_id = instance_id
@@ -101,7 +101,7 @@ class Mind:
         return not self.waits and now_ms >= self.heard_ms + SESSION_MS
 
 
-class World:
+class SimulatedGroup:
     """One coordinator, its members, and everything between them.
 
     Args:
@@ -123,7 +123,7 @@ class World:
         )
         self.host = GroupHost(topics, replace(config), seed=seed)
         self.host.appended = self._appended
-        self.members: list[Mind] = []
+        self.members: list[SimulatedMember] = []
         self.acked: dict[TopicPartition, int] = {}
         self.loss = 0
         self.story: list[str] = []
@@ -158,29 +158,29 @@ class World:
                 self._deliver_answers()
         self.host.advance_ms(end_ms - self.now_ms)
 
-    def tell(self, what: str) -> None:
+    def trace(self, what: str) -> None:
         """Add a line to the trace."""
         self.story.append(f"{self.now_ms / 1000:8.3f} {what}")
 
     # Members -----------------------------------------------------------------------------------------
 
-    def add(self, member: Mind) -> None:
+    def add(self, member: SimulatedMember) -> None:
         """Start a member."""
         self.members.append(member)
-        self.tell(f"{member.name} comes")
+        self.trace(f"{member.name} comes")
         life = member.life()
         self._step(member, life, None)
 
-    def remove(self, member: Mind, why: str) -> None:
+    def remove(self, member: SimulatedMember, why: str) -> None:
         """Remove a member without notifying the coordinator."""
         if not member.is_gone:
             member.is_gone = True
             member.owned.clear()
             member.connection.asked.clear()
             self.members.remove(member)
-            self.tell(f"{member.name} {why}")
+            self.trace(f"{member.name} {why}")
 
-    def _step(self, member: Mind, life: Life, answer: Any) -> None:
+    def _step(self, member: SimulatedMember, life: Life, answer: Any) -> None:
         if member.is_gone:
             return
         if self.now_ms < member.paused_until_ms:
@@ -206,7 +206,7 @@ class World:
     def _is_lost(self) -> bool:
         return self.random.randrange(1000) < self.loss
 
-    def _ask(self, member: Mind, life: Life, wish: Ask) -> None:
+    def _ask(self, member: SimulatedMember, life: Life, wish: Ask) -> None:
         connection = member.connection = HostConnection(member.name)
         connection.life = life  # type: ignore[attr-defined]
         if self._is_lost():
@@ -223,7 +223,7 @@ class World:
 
         self.after(self.latency_ms(), arrive)
 
-    def _broken(self, member: Mind, connection: HostConnection, life: Life) -> None:
+    def _broken(self, member: SimulatedMember, connection: HostConnection, life: Life) -> None:
         if member.connection is connection:
             connection.asked.clear()
             self._step(member, life, None)
@@ -245,7 +245,10 @@ class World:
                 arrived_ms = connection.arrived_ms  # type: ignore[attr-defined]
 
                 def hear(
-                    member: Mind = member, life: Life = life, answer: Any = answer, began_ms: int = arrived_ms
+                    member: SimulatedMember = member,
+                    life: Life = life,
+                    answer: Any = answer,
+                    began_ms: int = arrived_ms,
                 ) -> None:
                     member.session_began_ms = began_ms
                     self._step(member, life, answer)
@@ -256,7 +259,7 @@ class World:
 
     def restart(self, *, compacted: bool) -> None:
         """Restart the coordinator cleanly."""
-        self.tell(f"the coordinator restarts{' on a compacted log' if compacted else ''}")
+        self.trace(f"the coordinator restarts{' on a compacted log' if compacted else ''}")
         self.host.restart(compacted=compacted)
         self._deliver_answers()
         self._read_log()
@@ -265,7 +268,7 @@ class World:
         """Crash the coordinator: uncommitted batches may be lost, and every connection breaks."""
         uncommitted = self.host.uncommitted
         keep = self.random.randrange(uncommitted + 1)
-        self.tell(f"the coordinator crashes and keeps {keep} of {uncommitted} uncommitted batches")
+        self.trace(f"the coordinator crashes and keeps {keep} of {uncommitted} uncommitted batches")
         for member in self.members:
             connection = member.connection
             if member.waits:
@@ -281,7 +284,7 @@ class World:
     # Rules -------------------------------------------------------------------------------------------
 
     def _check_owners(self) -> None:
-        owners: dict[TopicPartition, Mind] = {}
+        owners: dict[TopicPartition, SimulatedMember] = {}
         for member in self.members:
             if member.is_lapsed(self.now_ms):
                 continue

@@ -50,7 +50,7 @@ class Producer:
         self.sequences: dict[int, int] = {}
 
 
-class Talk:
+class ScenarioClient:
     """One scenario with one set of protocol versions.
 
     Attributes:
@@ -62,12 +62,12 @@ class Talk:
         self.age = age
         self.topic = name
         self.group = f"group-{name}"
-        self.told: list[tuple[str, Any]] = []
+        self.recorded: list[tuple[str, Any]] = []
         self._line = Wire(port)
         self._port = port
         self._names: dict[int, str] = {}
         made = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=3, replication_factor=1)
-        answer = self.aside(m.CreateTopicsRequest(topics=[made], timeout_ms=10_000), 7)
+        answer = self.ask_unrecorded(m.CreateTopicsRequest(topics=[made], timeout_ms=10_000), 7)
         assert answer.topics[0].error_code == 0, answer
         wait_until(self._is_led, "the topic has leaders", SETTLES_WITHIN_S)
 
@@ -76,13 +76,13 @@ class Talk:
         self._line.close()
 
     @property
-    def adds_itself(self) -> bool:
+    def adds_partitions(self) -> bool:
         """Whether clients of these versions add partitions to transactions themselves."""
         return self.age < NEWEST
 
     # Requests ----------------------------------------------------------------------------------------
 
-    def aside(self, request: m.Message, version: int) -> Any:
+    def ask_unrecorded(self, request: m.Message, version: int) -> Any:
         """Send a request that is not recorded or compared."""
         return self._line.ask(request, version)
 
@@ -108,12 +108,12 @@ class Talk:
         if answer is None:
             self._line.close()
             self._line = Wire(self._port)
-        asked = f"{len(self.told)} {m.BY_KEY[key].name} v{spoken}"
+        asked = f"{len(self.recorded)} {m.BY_KEY[key].name} v{spoken}"
         if isinstance(answer, m.InitProducerIdResponse) and answer.producer_id >= 0:
             self._names.setdefault(answer.producer_id, f"producer {len(self._names)}")
         if isinstance(answer, m.EndTxnResponse) and answer.producer_id >= 0:
             self._names.setdefault(answer.producer_id, f"producer {len(self._names)}")
-        self.told.append((asked, CLOSED if answer is None else self._plain(answer, "")))
+        self.recorded.append((asked, CLOSED if answer is None else self._plain(answer, "")))
         return answer
 
     # Producers ---------------------------------------------------------------------------------------
@@ -189,7 +189,7 @@ class Talk:
 
     def begin(self, producer: Producer, *partitions: int) -> None:
         """Write one record to each partition, adding the partitions first if these versions require it."""
-        if self.adds_itself:
+        if self.adds_partitions:
             self.add(producer, *partitions)
         self.write(producer, *partitions)
 
@@ -217,7 +217,7 @@ class Talk:
 
         def holds() -> bool:
             asked = m.DescribeTransactionsRequest(transactional_ids=[producer.transactional_id])
-            state = self.aside(asked, 0).transaction_states[0].transaction_state
+            state = self.ask_unrecorded(asked, 0).transaction_states[0].transaction_state
             return not str(state).startswith("Prepare")
 
         wait_until(holds, "the markers are written", SETTLES_WITHIN_S)
@@ -268,7 +268,7 @@ class Talk:
 
     # Inspection --------------------------------------------------------------------------------------
 
-    def look(self) -> None:
+    def record_partitions(self) -> None:
         """Record what the partitions hold: batches, bounds, aborted transactions, producers."""
         for number in range(3):
             asked = m.FetchRequestFetchPartition(partition=number, partition_max_bytes=1_000_000)
@@ -279,11 +279,11 @@ class Talk:
                 isolation_level=1,
                 topics=[m.FetchRequestFetchTopic(topic=self.topic, partitions=[asked])],
             )
-            found = self.aside(request, 11).responses[0].partitions[0]
+            found = self.ask_unrecorded(request, 11).responses[0].partitions[0]
             records = bytes(found.records or b"")
-            self.told.append(
+            self.recorded.append(
                 (
-                    f"{len(self.told)} partition {number}",
+                    f"{len(self.recorded)} partition {number}",
                     {
                         "end": found.high_watermark,
                         "stable": found.last_stable_offset,
@@ -304,16 +304,16 @@ class Talk:
                 )
             )
         for partition in self._described():
-            self.told.append(
+            self.recorded.append(
                 (
-                    f"{len(self.told)} producers of {partition.partition_index}",
+                    f"{len(self.recorded)} producers of {partition.partition_index}",
                     self._plain(sorted(partition.active_producers, key=lambda one: one.producer_id), ""),
                 )
             )
 
     def _described(self) -> Any:
         topic = m.DescribeProducersRequestTopicRequest(name=self.topic, partition_indexes=[0, 1, 2])
-        answer = self.aside(m.DescribeProducersRequest(topics=[topic]), 0)
+        answer = self.ask_unrecorded(m.DescribeProducersRequest(topics=[topic]), 0)
         return sorted(answer.topics[0].partitions, key=lambda one: one.partition_index)
 
     def _is_led(self) -> bool:

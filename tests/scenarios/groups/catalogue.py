@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from tests.scenarios.groups.talk import LAST_STEP, Talk
+from tests.scenarios.groups.client import LAST_STEP, ScenarioClient
 
-Play = Callable[[Talk], None]
+Play = Callable[[ScenarioClient], None]
 
 ALL = tuple(range(LAST_STEP + 1))
 STATIC = tuple(range(5, LAST_STEP + 1))
@@ -13,14 +13,14 @@ STATIC = tuple(range(5, LAST_STEP + 1))
 LAST = (LAST_STEP,)
 
 
-class Situation(NamedTuple):
+class Scenario(NamedTuple):
     """A function to play, and the steps to play it in."""
 
     play: Play
     steps: tuple[int, ...]
 
 
-class Situations:
+class Scenarios:
     """Collects functions as scenarios, named after the function.
 
     Args:
@@ -28,7 +28,7 @@ class Situations:
     """
 
     def __init__(self, topic: str) -> None:
-        self.by_name: dict[str, Situation] = {}
+        self.by_name: dict[str, Scenario] = {}
         self._topic = topic
 
     def in_steps(self, steps: Iterable[int]) -> Callable[[Play], Play]:
@@ -37,7 +37,7 @@ class Situations:
         def add(play: Play) -> Play:
             name = f"{self._topic}: {play.__name__.strip('_').replace('_', ' ')}"
             assert name not in self.by_name, name
-            self.by_name[name] = Situation(play, tuple(steps))
+            self.by_name[name] = Scenario(play, tuple(steps))
             return play
 
         return add
@@ -45,4 +45,4 @@ class Situations:
     def add(self, name: str, steps: Iterable[int], play: Play) -> None:
         """Add one that is made of a shorter description."""
         assert name not in self.by_name, name
-        self.by_name[f"{self._topic}: {name}"] = Situation(play, tuple(steps))
+        self.by_name[f"{self._topic}: {name}"] = Scenario(play, tuple(steps))

@@ -27,10 +27,10 @@ from tests.power_loss.history import PartitionHistory, expect
 from tests.power_loss.machine import (
     NEVER,
     ROOT,
-    Machine,
     PowerLossError,
     SimulatedBroker,
     SimulatedConnection,
+    SimulatedMachine,
     simulated_parts,
 )
 from tests.power_loss.topics import Administrator, TopicHistory
@@ -43,7 +43,7 @@ STOP_AGAIN_EVERY = 12
 OFFSETS_TOPIC = "plain"
 
 
-class World:
+class PowerLossRun:
     """Everything of one seed.
 
     Attributes:
@@ -58,7 +58,7 @@ class World:
         self.seed = seed
         self.random = random.Random(seed)
         self._stops = random.Random(f"stops {seed}")  # separate, so other seeds are unaffected
-        self.machine = Machine(self.random)
+        self.machine = SimulatedMachine(self.random)
         self.internal_durable = self.random.randrange(2) == 0
         self.settings = self._make_settings()
         self.topics: list[TopicHistory] = []
@@ -125,7 +125,7 @@ class World:
         expect(producer_id not in self.producer_ids, f"producer id {producer_id} was given twice")
         self.producer_ids.add(producer_id)
 
-    def tell(self, what: str) -> None:
+    def trace(self, what: str) -> None:
         """Note what happens."""
         self.story.append(f"{self.machine.clock.monotonic_ms():7d} {self.machine.operations:5d} {what}")
 
@@ -156,7 +156,7 @@ class World:
                     self._stop()
                     stopped = True
             except PowerLossError as loss:
-                self.tell(str(loss))
+                self.trace(str(loss))
             self._crash(stopped=stopped)
         self._start()
         self.checker.check_at_the_end()
@@ -167,7 +167,7 @@ class World:
         return self.machine.operations + 1 + self.random.randrange(span)
 
     def _start(self) -> None:
-        self.tell("start")
+        self.trace("start")
         self.checker.before_start()
         broker = SimulatedBroker(self.settings, self.machine)
         self.machine.broker = broker
@@ -184,7 +184,7 @@ class World:
 
     def _start_again(self, found: dict[str, Any]) -> None:
         """Kill the broker immediately and restart it: recovery must give the same result."""
-        self.tell("killed and started again")
+        self.trace("killed and started again")
         self.machine.kill()
         self.checker.before_start()
         broker = self.machine.broker = SimulatedBroker(self.settings, self.machine)
@@ -198,7 +198,7 @@ class World:
 
     def _stop_again(self) -> None:
         """Shut down immediately and restart: the next startup must finish this one's work."""
-        self.tell("stopped at once and started again")
+        self.trace("stopped at once and started again")
         expect(self.broker.stop_at_once(), "the stop was not clean")
         self.checker.before_start()
         broker = self.machine.broker = SimulatedBroker(self.settings, self.machine)
@@ -206,18 +206,18 @@ class World:
         self.checker.check_recovered()
 
     def _stop(self) -> None:
-        self.tell("stop")
+        self.trace("stop")
         self.machine.preempt = None
         expect(self.broker.stop_cleanly(), "the stop was not clean")
         self._break_connections()
-        self.tell("stopped")
+        self.trace("stopped")
 
     def _crash(self, *, stopped: bool) -> None:
         """Record the logs' contents, lose power, and break all connections."""
         self._break_connections()
         keep_all = not stopped and not self.random.randrange(4)
-        self.tell(f"crash{' of the process only' if keep_all else ''}{' after the stop' if stopped else ''}")
-        self.checker.take_stock(all_kept=keep_all or stopped)
+        self.trace(f"crash{' of the process only' if keep_all else ''}{' after the stop' if stopped else ''}")
+        self.checker.record_written(all_kept=keep_all or stopped)
         self.machine.lose_power(keep_all=keep_all)
 
     def _create_first_topics(self) -> None:
@@ -292,7 +292,7 @@ class World:
             # it.
             self._answers.append(lambda: self._resume(client, action, response))
 
-        self.tell(f"{client.name} asks {type(asked.request).__name__}")
+        self.trace(f"{client.name} asks {type(asked.request).__name__}")
         connection.ask(
             self.broker.dispatcher, asked.request, asked.version, next(self.machine.correlation_ids), answered
         )

@@ -28,7 +28,7 @@ _CLOCKS = frozenset(("log_append_time_ms", "session_id", "finalized_features_epo
 """Fields that are compared only as set or unset."""
 
 
-class Asker:
+class RecordingClient:
     """A client that records the responses of one broker.
 
     Attributes:
@@ -62,7 +62,7 @@ class Asker:
             plain = _unworded(plain)
         self.answers.append((situation, plain))
 
-    def tell(self, situation: str, version: int, request: m.Message) -> None:
+    def send_one_way(self, situation: str, version: int, request: m.Message) -> None:
         """Send a request that expects no response, then record whether the connection still works."""
         api = type(request).__name__.removesuffix("Request")
         self.wire.send(request, version, expect_response=False)

@@ -7,10 +7,10 @@ from typing import Any
 
 from barnabas.config.settings import load_settings
 from barnabas.protocol import messages as m
-from tests.power_loss.machine import ROOT, Machine, SimulatedBroker, SimulatedConnection
+from tests.power_loss.machine import ROOT, SimulatedBroker, SimulatedConnection, SimulatedMachine
 
 
-class SimulatedLife:
+class SimulatedNode:
     """Start, stop or kill a broker and send it requests; use within `simulated_parts(life.machine)`.
 
     Args:
@@ -18,7 +18,7 @@ class SimulatedLife:
     """
 
     def __init__(self, settings: dict[str, str] | None = None) -> None:
-        self.machine = Machine(Random(1))
+        self.machine = SimulatedMachine(Random(1))
         self.machine.segment_bytes = self.machine.metadata_segment_bytes = 100_000
         self.machine.metadata_snapshot_bytes = 1_000_000
         values = {

@@ -57,19 +57,19 @@ def settings_of(arguments: Sequence[str]) -> Settings:
     )
 
 
-def say(event: str, **fields: object) -> None:
+def report(event: str, **fields: object) -> None:
     """Report an event."""
     sys.stdout.write(json.dumps({"event": event, "at": time.time(), **fields}) + "\n")
     sys.stdout.flush()
 
 
-def say_committed(offsets: Mapping[int, int], error: object = None) -> None:
+def report_committed(offsets: Mapping[int, int], error: object = None) -> None:
     """Report the outcome of a commit."""
     told = {str(partition): offset for partition, offset in offsets.items()}
     if error is None:
-        say("committed", offsets=told)
+        report("committed", offsets=told)
     else:
-        say("commit-failed", offsets=told, error=str(error))
+        report("commit-failed", offsets=told, error=str(error))
 
 
 class Commands:

@@ -15,7 +15,7 @@ from barnabas.protocol.api_keys import ApiKey
 from tests.scenarios.core_apis.requests import batch, produce
 from tests.scenarios.exchange import Exchange
 from tests.scenarios.fetch.logs import NOW_EPOCH
-from tests.support.asker import UNKNOWN_ID, Asker
+from tests.support.recording_client import UNKNOWN_ID, RecordingClient
 
 VERSIONS = range(4, 19)
 FIRST_WITH_SESSIONS = 7
@@ -61,7 +61,7 @@ def all_of(topic: str, partitions: Iterable[int], offset: int = 0, max_bytes: in
     return [p(topic, partition, offset, max_bytes) for partition in partitions]
 
 
-class Talk(Asker):
+class ScenarioClient(RecordingClient):
     """A connection to one broker, and its recorded exchanges.
 
     Attributes:
@@ -148,7 +148,7 @@ class Talk(Asker):
         asked: str = "",
         *,
         timed: bool = False,
-        meanwhile: Callable[["Talk"], None] | None = None,
+        meanwhile: Callable[["ScenarioClient"], None] | None = None,
     ) -> m.FetchResponse | None:
         """Send a request and record the exchange; None if the broker closed the connection.
 
@@ -181,7 +181,7 @@ class Talk(Asker):
         version: int,
         *parts: Part,
         timed: bool = False,
-        meanwhile: Callable[["Talk"], None] | None = None,
+        meanwhile: Callable[["ScenarioClient"], None] | None = None,
         **fields: Any,
     ) -> m.FetchResponse | None:
         """Fetch without a session, unless the fields name one."""
@@ -189,8 +189,8 @@ class Talk(Asker):
         return self.send(version, request, timed=timed, meanwhile=meanwhile)
 
     @contextlib.contextmanager
-    def _meanwhile(self, act: Callable[["Talk"], None]) -> Iterator[None]:
-        other = Talk(self.port)
+    def _meanwhile(self, act: Callable[["ScenarioClient"], None]) -> Iterator[None]:
+        other = ScenarioClient(self.port)
         timer = threading.Timer(MEANWHILE_S, act, (other,))
         timer.start()
         try:
@@ -212,7 +212,7 @@ class Talk(Asker):
         version: int,
         *parts: Part,
         timed: bool = False,
-        meanwhile: Callable[["Talk"], None] | None = None,
+        meanwhile: Callable[["ScenarioClient"], None] | None = None,
         **fields: Any,
     ) -> m.FetchResponse | None:
         """Continue the session, with what changed in it; its epoch moves on."""

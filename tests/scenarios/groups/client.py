@@ -15,7 +15,7 @@ from barnabas.protocol.api_keys import ApiKey
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.scenarios.exchange import Exchange
-from tests.support.asker import UNKNOWN_ID
+from tests.support.recording_client import UNKNOWN_ID
 
 LAST_STEP = 9
 """JoinGroup has the most versions of all."""
@@ -62,7 +62,7 @@ def assignment(version: int = 1, **topics: list[int]) -> bytes:
     return version.to_bytes(2, "big") + told.encode(version)
 
 
-class Talk:
+class ScenarioClient:
     """All connections of one scenario, and their recorded exchanges.
 
     Attributes:
@@ -96,7 +96,7 @@ class Talk:
     # Requests ----------------------------------------------------------------------------------------
 
     def send(self, who: str, request: m.Message, version: int | None = None) -> None:
-        """Send a request on a member's connection; `hear` receives the response."""
+        """Send a request on a member's connection; `receive` receives the response."""
         key = request.api_key
         assert key is not None
         spoken = self.v(key) if version is None else version
@@ -109,7 +109,7 @@ class Talk:
             Exchange(f"{len(self.exchanges)} {who}: {name} v{spoken}", key, spoken, line.sent, None)
         )
 
-    def hear(self, who: str) -> Any:
+    def receive(self, who: str) -> Any:
         """Return the response to a member's last request; None if the broker closed the connection."""
         place = self._open.pop(who)
         answer = self._line(who).receive_or_none()
@@ -125,7 +125,7 @@ class Talk:
     def ask(self, who: str, request: m.Message, version: int | None = None) -> Any:
         """Send a request and return its response."""
         self.send(who, request, version)
-        return self.hear(who)
+        return self.receive(who)
 
     def expect_waiting(self, *names: str) -> None:
         """Assert that none of these members gets a response for a while."""
@@ -134,7 +134,7 @@ class Talk:
             left_s = max(0.0, deadline - time.monotonic())
             assert not self._line(who).is_readable(left_s), f"{who} does not have to wait"
 
-    def aside(self, request: m.Message, version: int) -> Any:
+    def ask_unrecorded(self, request: m.Message, version: int) -> Any:
         """Send a request that is not recorded or compared."""
         return self._line(" aside").ask(request, version)
 
@@ -161,7 +161,7 @@ class Talk:
 
         def holds() -> bool:
             asked = m.DescribeGroupsRequest(groups=[self.group])
-            found = self.aside(asked, 5).groups[0]
+            found = self.ask_unrecorded(asked, 5).groups[0]
             return found.group_state == state and members in (None, len(found.members))
 
         self.until(holds, f"{state} with {members} members")
@@ -170,7 +170,7 @@ class Talk:
         """Wait until ListGroups reports this state for the group, whatever its type."""
 
         def holds() -> bool:
-            listed = self.aside(m.ListGroupsRequest(), 4).groups
+            listed = self.ask_unrecorded(m.ListGroupsRequest(), 4).groups
             return (self.group, state) in [(group.group_id, group.group_state) for group in listed]
 
         self.until(holds, state)
@@ -179,7 +179,7 @@ class Talk:
 
     def learn_topics(self) -> None:
         """Learn the ids of all topics that there are."""
-        for topic in self.aside(m.MetadataRequest(topics=None), 12).topics:
+        for topic in self.ask_unrecorded(m.MetadataRequest(topics=None), 12).topics:
             self.topic_ids[topic.name] = bytes(topic.topic_id)
             self.known[bytes(topic.topic_id).hex()] = f"id of {topic.name}"
 
@@ -189,12 +189,12 @@ class Talk:
         topic = m.CreateTopicsRequestCreatableTopic(
             name=full, num_partitions=partitions, replication_factor=1
         )
-        made = self.aside(m.CreateTopicsRequest(topics=[topic], timeout_ms=10_000), 7)
+        made = self.ask_unrecorded(m.CreateTopicsRequest(topics=[topic], timeout_ms=10_000), 7)
         assert made.topics[0].error_code == 0, made
 
         def is_led() -> bool:
             asked = m.MetadataRequestMetadataRequestTopic(name=full)
-            found = self.aside(m.MetadataRequest(topics=[asked]), 12).topics[0]
+            found = self.ask_unrecorded(m.MetadataRequest(topics=[asked]), 12).topics[0]
             return len(found.partitions) == partitions and all(p.leader_id >= 0 for p in found.partitions)
 
         self.until(is_led, f"{full} has leaders")
@@ -209,29 +209,30 @@ class Talk:
             name="consumer.session.timeout.ms", value="50000"
         )
         change = m.IncrementalAlterConfigsRequestAlterConfigsResource(configs=[config], **resource)
-        self.aside(m.IncrementalAlterConfigsRequest(resources=[change]), 1)
+        self.ask_unrecorded(m.IncrementalAlterConfigsRequest(resources=[change]), 1)
         wanted = m.DescribeConfigsRequestDescribeConfigsResource(configuration_keys=[config.name], **resource)
         request = m.DescribeConfigsRequest(resources=[wanted])
         self.until(
-            lambda: self.aside(request, 4).results[0].configs[0].value == config.value, "the next change"
+            lambda: self.ask_unrecorded(request, 4).results[0].configs[0].value == config.value,
+            "the next change",
         )
 
     def add_partitions(self, topic: str, count: int) -> None:
         """Raise the number of a topic's partitions."""
         asked = m.CreatePartitionsRequestCreatePartitionsTopic(name=topic, count=count, assignments=None)
-        answer = self.aside(m.CreatePartitionsRequest(topics=[asked], timeout_ms=10_000), 2)
+        answer = self.ask_unrecorded(m.CreatePartitionsRequest(topics=[asked], timeout_ms=10_000), 2)
         assert answer.results[0].error_code == 0, answer
 
     def delete_topic(self, topic: str) -> None:
         """Delete a topic and wait until it is gone from the metadata."""
-        answer = self.aside(m.DeleteTopicsRequest(topic_names=[topic], timeout_ms=10_000), 5)
+        answer = self.ask_unrecorded(m.DeleteTopicsRequest(topic_names=[topic], timeout_ms=10_000), 5)
         assert answer.responses[0].error_code == 0, answer
 
         def is_gone() -> bool:
             asked = m.MetadataRequest(
                 topics=[m.MetadataRequestMetadataRequestTopic(name=topic)], allow_auto_topic_creation=False
             )
-            return bool(self.aside(asked, 9).topics[0].error_code == 3)
+            return bool(self.ask_unrecorded(asked, 9).topics[0].error_code == 3)
 
         self.until(is_gone, f"{topic} is gone")
         self._wait_for_coordinator()
@@ -247,7 +248,7 @@ class Talk:
         resource = m.IncrementalAlterConfigsRequestAlterConfigsResource(
             resource_type=32, resource_name=self.group, configs=altered
         )
-        answer = self.aside(m.IncrementalAlterConfigsRequest(resources=[resource]), 1)
+        answer = self.ask_unrecorded(m.IncrementalAlterConfigsRequest(resources=[resource]), 1)
         assert answer.responses[0].error_code == 0, answer
         self._wait_for_coordinator()
 
@@ -289,7 +290,7 @@ class Talk:
     def join(self, who: str, **fields: Any) -> Any:
         """Send JoinGroup and return its response."""
         self.enter(who, **fields)
-        return self.hear(who)
+        return self.receive(who)
 
     def sync_request(self, who: str, generation: int, **fields: Any) -> m.SyncGroupRequest:
         """Make a SyncGroup.
@@ -356,7 +357,7 @@ class Talk:
             for other in names[: number - 1]:
                 self.send(other, self.join_request(other, **fields))
             for other in names[:number]:
-                answer = self.hear(other)
+                answer = self.receive(other)
         generation = int(answer.generation_id)
         given = {who: assignment(six=list(range(n, 6, len(names)))) for n, who in enumerate(names)}
         self.sync(names[0], generation, given=given)

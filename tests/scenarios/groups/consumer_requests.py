@@ -3,7 +3,7 @@
 from typing import Any
 
 from barnabas.protocol import messages as m
-from tests.scenarios.groups.talk import Talk
+from tests.scenarios.groups.client import ScenarioClient
 
 BOTH = (0, 1)
 """The steps with distinct heartbeat versions: in version 1 the member generates its own id."""
@@ -14,30 +14,32 @@ ROUNDS_MAX = 8
 Owned = dict[str, list[int]]
 
 
-def owned_of(talk: Talk, owned: Owned) -> list[m.ConsumerGroupHeartbeatRequestTopicPartitions]:
+def owned_of(client: ScenarioClient, owned: Owned) -> list[m.ConsumerGroupHeartbeatRequestTopicPartitions]:
     """Partitions in the form that a heartbeat reports them."""
     return [
         m.ConsumerGroupHeartbeatRequestTopicPartitions(
-            topic_id=talk.topic_ids[name], partitions=list(numbers)
+            topic_id=client.topic_ids[name], partitions=list(numbers)
         )
         for name, numbers in owned.items()
     ]
 
 
-def beat_request(talk: Talk, who: str, epoch: int, **fields: Any) -> m.ConsumerGroupHeartbeatRequest:
+def beat_request(
+    client: ScenarioClient, who: str, epoch: int, **fields: Any
+) -> m.ConsumerGroupHeartbeatRequest:
     """A heartbeat of a member as it is.
 
     Args:
         fields: of the request, by name; `owned` as {topic: partitions}, `topics` for the names.
     """
     request = m.ConsumerGroupHeartbeatRequest(
-        group_id=talk.group,
-        member_id=fields.pop("member", talk.ids.get(who, "" if talk.step == 0 else f"m-{who}")),
+        group_id=client.group,
+        member_id=fields.pop("member", client.ids.get(who, "" if client.step == 0 else f"m-{who}")),
         member_epoch=epoch,
     )
     if "owned" in fields:
         owned = fields.pop("owned")
-        request.topic_partitions = None if owned is None else owned_of(talk, owned)
+        request.topic_partitions = None if owned is None else owned_of(client, owned)
     if "topics" in fields:
         request.subscribed_topic_names = fields.pop("topics")
     for name, value in fields.items():
@@ -45,34 +47,34 @@ def beat_request(talk: Talk, who: str, epoch: int, **fields: Any) -> m.ConsumerG
     return request
 
 
-def beat(talk: Talk, who: str, epoch: int, **fields: Any) -> Any:
+def beat(client: ScenarioClient, who: str, epoch: int, **fields: Any) -> Any:
     """Send a heartbeat and return its response."""
-    return talk.ask(who, beat_request(talk, who, epoch, **fields))
+    return client.ask(who, beat_request(client, who, epoch, **fields))
 
 
-def enter(talk: Talk, who: str, *topics: str, **fields: Any) -> Any:
+def enter(client: ScenarioClient, who: str, *topics: str, **fields: Any) -> Any:
     """A member's first heartbeat."""
     first = {"topics": list(topics) or ["six"], "owned": {}, "rebalance_timeout_ms": REBALANCE_MS}
-    return beat(talk, who, 0, **first | fields)
+    return beat(client, who, 0, **first | fields)
 
 
-def full(talk: Talk, who: str, epoch: int, owned: Owned, *topics: str, **fields: Any) -> Any:
+def full(client: ScenarioClient, who: str, epoch: int, owned: Owned, *topics: str, **fields: Any) -> Any:
     """A full heartbeat, with every field set."""
     told = {"topics": list(topics) or ["six"], "owned": owned, "rebalance_timeout_ms": REBALANCE_MS}
-    return beat(talk, who, epoch, **told | fields)
+    return beat(client, who, epoch, **told | fields)
 
 
-def assigned(talk: Talk, answer: Any) -> Owned | None:
+def assigned(client: ScenarioClient, answer: Any) -> Owned | None:
     """A response's assignment by topic name, or None if it has none."""
     if answer.assignment is None:
         return None
-    names = {topic_id: name for name, topic_id in talk.topic_ids.items()}
+    names = {topic_id: name for name, topic_id in client.topic_ids.items()}
     return {
         names[bytes(topic.topic_id)]: list(topic.partitions) for topic in answer.assignment.topic_partitions
     }
 
 
-def settle(talk: Talk, epochs: dict[str, int]) -> dict[str, int]:
+def settle(client: ScenarioClient, epochs: dict[str, int]) -> dict[str, int]:
     """Heartbeat in rounds, acknowledging each assignment, until nothing changes.
 
     Returns:
@@ -82,8 +84,8 @@ def settle(talk: Talk, epochs: dict[str, int]) -> dict[str, int]:
     for _ in range(ROUNDS_MAX):
         moved = False
         for who, epoch in list(epochs.items()):
-            answer = beat(talk, who, epoch, owned=owned[who])
-            given = assigned(talk, answer)
+            answer = beat(client, who, epoch, owned=owned[who])
+            given = assigned(client, answer)
             moved |= answer.member_epoch != epoch or (given is not None and given != owned[who])
             epochs[who] = answer.member_epoch
             if given is not None:
@@ -93,20 +95,20 @@ def settle(talk: Talk, epochs: dict[str, int]) -> dict[str, int]:
     raise AssertionError(f"the group does not settle: {epochs}, {owned}")
 
 
-def form(talk: Talk, *names: str) -> dict[str, int]:
+def form(client: ScenarioClient, *names: str) -> dict[str, int]:
     """Let members enter one after the other and settle; return their epochs."""
-    epochs = {who: enter(talk, who).member_epoch for who in names}
-    return settle(talk, epochs)
+    epochs = {who: enter(client, who).member_epoch for who in names}
+    return settle(client, epochs)
 
 
-def leave(talk: Talk, who: str, epoch: int = -1, **fields: Any) -> Any:
+def leave(client: ScenarioClient, who: str, epoch: int = -1, **fields: Any) -> Any:
     """A member's last heartbeat; -2 of a static one that comes back."""
-    return beat(talk, who, epoch, **fields)
+    return beat(client, who, epoch, **fields)
 
 
-def describe(talk: Talk, *groups: str, operations: bool = False) -> Any:
+def describe(client: ScenarioClient, *groups: str, operations: bool = False) -> Any:
     """ConsumerGroupDescribe of the scenario's group unless others are named."""
     request = m.ConsumerGroupDescribeRequest(
-        group_ids=list(groups) or [talk.group], include_authorized_operations=operations
+        group_ids=list(groups) or [client.group], include_authorized_operations=operations
     )
-    return talk.ask("x", request)
+    return client.ask("x", request)
