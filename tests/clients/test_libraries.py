@@ -26,7 +26,7 @@ def clone(tmp_path_factory):
 
 
 def project(clone, tmp_path_factory, language):
-    """Return a copy of an example that knows the library only through the guide's command."""
+    """Return a copy of an example with the library installed only by the guide's command."""
     folder = tmp_path_factory.mktemp(language) / "project"
     shutil.copytree(clone.path / "examples" / language, folder)
     if language == "go":

@@ -188,7 +188,7 @@ def json_pair(generator):
 
 
 def json_value(generator, schema):
-    """Return a value that often fits, and often only just."""
+    """Return a value that is often valid, and often at a boundary."""
     if branches := schema.get("anyOf") or schema.get("oneOf"):
         return json_value(generator, generator.choice(branches))
     kind = schema.get("type", ["string", "number", "null"])

@@ -56,7 +56,7 @@ def replay(log):
 
 
 def compacted(log):
-    """What the log cleaner leaves once the tombstones have expired."""
+    """Return the records that remain after compaction, once tombstones have expired."""
     last = {key: at for at, (key, _) in enumerate(log)}
     return [(key, value) for at, (key, value) in enumerate(log) if last[key] == at and value is not None]
 

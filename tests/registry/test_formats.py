@@ -292,7 +292,7 @@ def test_json_that_fits_the_writer_fits_an_accepted_reader(rounds):
 
 
 def nestings(inner, note):
-    """Schemas that hold `inner` in each kind of place, with an annotation wherever one can stand."""
+    """Return schemas with `inner` in each possible position, annotated wherever that is allowed."""
     said = {"description": note, "x-owner": note, "examples": [note]}
     event = said | {"properties": {"kind": {"const": "a"}, "body": inner}, "required": ["kind"]}
     other = said | {"properties": {"kind": {"const": "b"}}, "required": ["kind"]}
@@ -321,7 +321,7 @@ def test_annotations_and_added_properties_are_compatible_wherever_they_are():
 
 
 def nested_json(generator, depth):
-    """A small schema of the keywords that look at the same value."""
+    """Return a small schema made of keywords that apply to the same value."""
     if not depth:
         return generator.choice(
             [INT, STRING, PART, closed(a=INT), closed(a=INT, b=STRING), {"required": ["b"]}, {}]

@@ -76,7 +76,7 @@ def test_web_pages_and_oversized_requests_change_nothing(kafka):
 
 @pytest.mark.parametrize("others", [1, 2])
 def test_a_writer_that_missed_records_loses_and_leaves_nothing_in_the_log(kafka, monkeypatch, others):
-    """One missed batch makes its batch a duplicate; two make its epoch too old."""
+    """After one missed batch, its write is a duplicate; after two, its epoch is fenced."""
     append, rivals = store._append, [100 * others + at for at in range(others)]
     ids = []
 

@@ -1,4 +1,4 @@
-"""The failure report: what comes first, and that it says what each client received."""
+"""The failure report: its order, and its account of what each client received."""
 
 import re
 

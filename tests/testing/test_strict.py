@@ -1,4 +1,4 @@
-"""Strict mode: where Apache Kafka waits or fails, so do we. tests/golden compares the recorded scenarios."""
+"""Strict mode waits or fails where Apache Kafka does. tests/golden compares the recorded scenarios."""
 
 import pytest
 from click.testing import CliRunner

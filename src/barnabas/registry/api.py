@@ -1,4 +1,4 @@
-"""The REST API, without HTTP: routes, the checks of parameters and bodies, and the responses."""
+"""The REST API, without HTTP: routes, request validation and responses."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -17,11 +17,11 @@ _UNSUPPORTED_PARAMETERS: Final = {
     "dryRun", "findTags", "includeSchemas", "lifecycle", "recursive", "referenceFormat", "resourceType",
     "ruleType",
 }  # fmt: skip
-"""Confluent documents these. Like Confluent, the registry ignores parameters that mean nothing there."""
+"""Confluent's parameters that are rejected here. Unknown parameters are ignored, as in Confluent."""
 
 _SCHEMA_FIELDS: Final = {"schema", "schemaType", "references", "metadata", "ruleSet", "id", "version"}
 _ECHOED_FIELDS: Final = {"subject", "guid", "ts", "deleted"}
-"""A response of one registry can be posted to another."""
+"""Ignored in requests, so that one registry's response can be posted to another."""
 
 _CONFIG_FIELDS: Final = {"compatibility": str} | SETTINGS
 _RULE_MODES: Final = {
@@ -34,7 +34,7 @@ _FORMATS: Final = {"resolved": AVRO, "serialized": PROTOBUF}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """The variable parts of the path, the query and the body."""
+    """A request's path variables, query parameters and body."""
 
     names: Mapping[str, str]
     query: Mapping[str, list[str]]
@@ -95,7 +95,7 @@ class Request:
             raise RegistryError(Code.UNPROCESSABLE, str(error)) from None
 
     def schema(self, latest: Schema | None = None) -> Schema:
-        """A body with only metadata or rules means the `latest` schema with those."""
+        """Return the body's schema. If the body has only metadata or rules, add those to `latest`."""
         _refuse_others("field", self.body, _SCHEMA_FIELDS | _ECHOED_FIELDS)
         try:
             extras = {name: self.body[name] for name in ("metadata", "ruleSet") if self.body.get(name)}
@@ -135,7 +135,7 @@ def _natural(text: str) -> int | None:
 
 
 def _refuse_others(what: str, given: Mapping[str, Any], known: Iterable[str]) -> None:
-    """Clients send the features that they know as null or false, which asks for nothing."""
+    """Reject unknown names, unless null or false: clients send unused features that way."""
     for name in sorted(given.keys() - known):
         if given[name] and given[name] != ["false"]:
             raise RegistryError(Code.UNPROCESSABLE, f"The {what} {name} is not supported")
@@ -157,7 +157,7 @@ def _shown_version(context: Context, request: Request, version: Version) -> dict
 
 
 def _schema_by_id(context: Context, request: Request) -> dict[str, Any]:
-    """With a `subject` that has the id, describe that version."""
+    """Return the schema, or its version under the `subject` parameter if there is one."""
     state, subject = context.state, _plain_subject(request.text("subject"))
     schema = state.schema(request.id)
     uses = [one for one in state.versions(subject, deleted=True) if one.id == request.id]

@@ -21,7 +21,7 @@ Decision = tuple[Any, list[Change]]
 
 
 class Effort(IntEnum):
-    """How much work a request turns out to need. Each kind has its own threads."""
+    """The cost class of a request. Each has its own thread pool."""
 
     LOOK_UP = 0
     PARSE = 1
@@ -38,11 +38,11 @@ class NeedsEffortError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
-    """What a decision needs.
+    """The state and limits that a request runs with.
 
     Attributes:
         check_time: raises RegistryError once the request has taken too long.
-        effort: the most that this run may take.
+        effort: the highest cost class allowed in this run.
     """
 
     state: State
@@ -60,7 +60,7 @@ class Context:
 
 
 class Candidate:
-    """A schema from a request. It is parsed only when its text settles nothing."""
+    """A schema from a request. It is parsed only if comparing texts is not enough."""
 
     def __init__(self, context: Context, subject: str, given: Schema, *, normalize: bool) -> None:
         self._context = context
@@ -88,7 +88,7 @@ class Candidate:
     def find(self, versions: list[Version]) -> Version | None:
         """Return the newest version with the same content. Metadata and rules count only if given.
 
-        A generated Avro class has its references inline, and still means the version that has references.
+        A generated Avro class inlines its references, and still matches the version that lists them.
         """
         mine, references = self.given, set(self.given.references)
         similar = [
@@ -111,7 +111,7 @@ class Candidate:
         )
 
     def means(self, other: Schema) -> bool:
-        """Whether a stored schema differs only in how it is written, as by another registry."""
+        """Whether a stored schema is equivalent, such as one that another registry formatted."""
         context, mine = self._context, self.given
         if other.text == mine.text and other.references == mine.references:
             return True
@@ -129,7 +129,7 @@ class Candidate:
         return theirs[0] in wanted
 
     def check(self, versions: list[Version]) -> None:
-        """Refuse a defect, unless the schema is stored already or the latest version has it too."""
+        """Reject a schema with a defect, unless it is already stored or the latest version shares it."""
         context, is_strict = self._context, self._config.get("validateNewSchemas", True)
         if self.stored().guid in context.state.ids:
             return
@@ -141,7 +141,7 @@ class Candidate:
             raise InvalidSchemaError(min(defects).reason)
 
     def problems(self, versions: list[Version]) -> list[str]:
-        """Return why it cannot follow these versions at the subject's compatibility level."""
+        """Return its incompatibilities with these versions at the subject's compatibility level."""
         level = self._config["compatibilityLevel"]
         if group := self._config.get("compatibilityGroup"):
             mine = self.given.properties().get(group)
@@ -247,7 +247,7 @@ def _next_version(state: State, subject: str) -> int:
 
 
 def _registered(version: Version) -> dict[str, Any]:
-    """Without the schema: Python's client would cache its text where it needs a Protobuf descriptor."""
+    """Omit the schema from the response: Python's client would cache the text as a Protobuf descriptor."""
     return {"id": version.id, "version": version.version, "guid": version.guid or version.schema.guid}
 
 
@@ -303,7 +303,7 @@ def _purge(state: State, versions: list[Version]) -> list[Change]:
     for schema_id, schema in {one.id: one.schema for one in versions if one.id not in state.retired}.items():
         try:
             changes.append(Retire(schema_id, state.bundle(schema).guid))
-        except InvalidSchemaError:  # another registry let its references go
+        except InvalidSchemaError:  # another registry deleted its references
             changes.append(Retire(schema_id, ""))
     return changes + [Purge(one.subject, one.version) for one in versions]
 

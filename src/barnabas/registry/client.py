@@ -19,16 +19,16 @@ from barnabas.registry.model import AVRO, JSON, PROTOBUF, Bundle, Schema, member
 _SUFFIXES = {".avsc": AVRO, ".json": JSON, ".proto": PROTOBUF}
 _BUNDLES_MAX = 128
 _RETRY_AFTER_S = 5.0
-"""After a connection has failed, requests fail at once for this long, so that records keep flowing."""
+"""After a connection failure, requests fail immediately for this long, so that consumers do not stall."""
 
 
 class RegistryClient:
-    """Follows no redirects, so the credentials go nowhere else.
+    """A REST client. It follows no redirects, so credentials reach no other host.
 
     Args:
         url: http or https, with USER:PASSWORD@ for basic authentication.
     Raises:
-        ValueError: it is no such URL.
+        ValueError: the URL is invalid.
     """
 
     def __init__(self, url: str, timeout_s: float = 30.0) -> None:
@@ -91,9 +91,9 @@ class RegistryClient:
     def encoder(
         self, subject: str, schema: Schema | None = None, message: str | None = None, style: Style = EXACT
     ) -> Callable[..., bytes]:
-        """Return a function that encodes JSON text with a schema that it registers, or else the latest.
+        """Return an encoder of JSON text. It uses the given schema, which is registered, or the latest.
 
-        The function also takes another `message`.
+        Each call of the encoder can override `message`.
         """
         schema_id = (
             self._get(f"{_versions(subject)}/latest")[0] if schema is None else self.register(subject, schema)

@@ -3,7 +3,7 @@
 from enum import IntEnum
 
 _MESSAGE_CHARS_MAX = 4000
-"""Messages quote their input."""
+"""Messages are truncated, because they quote their input."""
 
 
 class Code(IntEnum):
@@ -43,7 +43,7 @@ class Code(IntEnum):
 
 
 class RegistryError(Exception):
-    """A refusal with a message for the user."""
+    """A REST error, with a message for the user."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(
@@ -66,4 +66,4 @@ class DataError(ValueError):
 
 
 class AmbiguousMessageError(DataError):
-    """A Protobuf record is one message or another, depending on which client wrote it."""
+    """A Protobuf record's message type depends on which client wrote it."""

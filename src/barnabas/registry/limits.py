@@ -5,33 +5,33 @@ from typing import Final
 from barnabas.registry.errors import InvalidSchemaError
 
 SCHEMA_BYTES_MAX: Final = 1 << 20
-"""Of a schema's text, and again of its references, metadata and rule set together."""
+"""The limit of a schema's text, and separately of its references, metadata and rule set together."""
 
 REQUEST_BYTES_MAX: Final = 4 << 20
-"""A schema grows when it is quoted in JSON."""
+"""Above the schema limit, because quoting in JSON makes a schema larger."""
 
 RESPONSE_BYTES_MAX: Final = 32 << 20
 NESTING_MAX: Final = 100
 """Levels of JSON. The libraries recurse several frames for each."""
 
 ITEMS_MAX: Final = 10_000
-"""In one JSON array or object. The Avro parser takes quadratic time in the fields of a record."""
+"""Items in one JSON array or object. The Avro parser takes quadratic time in the fields of a record."""
 
 REFERENCE_DEPTH_MAX: Final = 32
 REFERENCES_MAX: Final = 200
-"""Direct and indirect."""
+"""References of one schema, direct and indirect."""
 
 BUNDLE_BYTES_MAX: Final = 2 << 20
-"""A schema with all that it references."""
+"""The total size of a schema and all that it references."""
 
 SUBJECT_CHARS_MAX: Final = 1000
 VERSIONS_MAX: Final = 10_000
-"""Of one subject, so that one batch can delete it."""
+"""Versions of one subject, so that one batch can delete it."""
 
 STATE_BYTES_MAX: Final = 256 << 20
 ID_MAX: Final = 2**31 - 1
 STEPS_MAX: Final = 500_000
-"""Of one comparison or validation: a second or two. Shared types can make their cost exponential."""
+"""Steps of one comparison or validation: a second or two. Shared types can make the cost exponential."""
 
 
 class Budget:

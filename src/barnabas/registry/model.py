@@ -54,7 +54,7 @@ class Reference(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Schema:
-    """All that an id stands for.
+    """The content that a schema id identifies.
 
     Attributes:
         metadata, rule_set: JSON text, which takes far less memory than its objects; empty for none.
@@ -128,7 +128,7 @@ def _guid(parts: object) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Version:
-    """A schema's place under a subject.
+    """A schema registered under a subject.
 
     Attributes:
         guid: the one that another registry gave it, which records may carry in a header; else empty.
@@ -156,7 +156,7 @@ class Bundle:
 
     @cached_property
     def guid(self) -> str:
-        """Differs if a referenced version was deleted and registered again with other content."""
+        """A hash that includes the referenced schemas, since a version can be deleted and replaced."""
         return _guid([one.guid for one in (self.schema, *self.imports.values())])
 
     @property

@@ -15,7 +15,7 @@ from barnabas.registry.model import LEVELS, Schema, Version, member
 TOPIC: Final = "_schemas"
 
 SETTINGS: Final[dict[str, type]] = {"normalize": bool, "compatibilityGroup": str, "validateNewSchemas": bool}
-"""Of a config, besides its level."""
+"""A config's settings other than the compatibility level."""
 
 Record = tuple[bytes, bytes | None]
 
@@ -157,7 +157,7 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None, timestamp_ms: int
 
 
 def sequence(key_bytes: bytes) -> int | None:
-    """Return the offset that Redpanda, which puts it in each key, expected a decodable record to get."""
+    """Return the expected offset that Redpanda stores in each key, if any. The key must be valid."""
     found = json.loads(key_bytes).get("seq")
     return found if type(found) is int else None
 

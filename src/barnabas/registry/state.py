@@ -1,4 +1,4 @@
-"""What the records of `_schemas` add up to, and lookups in it.
+"""The state replayed from the `_schemas` topic, and its lookups.
 
 One thread at a time applies changes while others read without a lock. A subject's versions are therefore
 replaced rather than changed, and readers copy any other collection before they iterate.
@@ -29,7 +29,7 @@ Place = tuple[str, int]
 """A subject and a version number."""
 
 _SPELLINGS_MAX: Final = 1000
-"""Of one key, so that one batch can remove them. Redpanda has another for each change."""
+"""Encodings tracked per key, so that one batch can delete them all. Redpanda uses a new one per change."""
 
 Key = TypeVar("Key")
 
@@ -96,7 +96,7 @@ class State:
             del self._other_keys[own]
 
     def batch(self, changes: Sequence[Change]) -> list[Record]:
-        """Return the records that store changes, so that they also hold after compaction.
+        """Encode changes as records that have the same effect after compaction.
 
         A tombstone is repeated for each spelling of its key in the log, or the record would come back. The
         highest id is reserved if another registry has deleted its schema. Confluent may have cleared
@@ -113,9 +113,9 @@ class State:
         return batch
 
     def apply(self, change: Change) -> None:
-        """Raises ValueError for a change that would give an id to a second schema.
+        """Apply a change. Raises ValueError if it would give an id to a second schema.
 
-        Confluent lets the versions with one id differ in all but their text, such as in their metadata.
+        In Confluent, versions with the same id share only their text; their metadata may differ.
         """
         match change:
             case Version():
@@ -147,7 +147,7 @@ class State:
                 self.id_max = max(self.id_max, change.id)
 
     def grows_by(self, change: Change) -> bool:
-        """Whether a change adds an entry that no deletion needs."""
+        """Whether a change adds state, other than what a deletion requires."""
         match change:
             case Version():
                 return not change.deleted

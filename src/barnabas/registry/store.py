@@ -34,7 +34,7 @@ from barnabas.security.resources import Operation
 TIMEOUT_S: Final = 15.0
 _BATCH_BYTES_MAX: Final = 16 << 20
 _FIRST_PRODUCER_ID: Final = 1 << 62
-"""Far above the ids that a controller hands out."""
+"""Far above the ids that a controller allocates."""
 
 _EPOCHS: Final = 1 << 14
 _LOST_RACE: Final = (ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER)
@@ -204,7 +204,7 @@ def _holding(lock: threading.Lock, wait_s: float) -> Iterator[None]:
 
 
 def _check_room(state: State, changes: Sequence[Change]) -> None:
-    """A full registry still allows what is needed to delete from it."""
+    """Reject changes that exceed the memory limit, except those that deletions require."""
     if state.size_bytes + sum(map(size_bytes, changes)) > STATE_BYTES_MAX and any(
         state.grows_by(one) for one in changes
     ):

@@ -1,4 +1,4 @@
-"""Checks of what tests pass in, so that a mistake fails at once and names the argument."""
+"""Argument validation, so that a mistake fails immediately and names the argument."""
 
 from __future__ import annotations
 

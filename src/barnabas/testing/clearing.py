@@ -76,7 +76,7 @@ def _abort_transactions(client: Cluster) -> list[str]:
 
 
 def _delete_group(client: Cluster, name: str) -> str | None:
-    """Remove the members, which a test may have abandoned, and then the group. Say so if one came back."""
+    """Remove a group's members, then delete it. Return an error message if a member rejoined."""
     try:
         group = groups.describe_group(client, name)
         for member in group.members:

@@ -153,7 +153,7 @@ class Control:
             self._trial.add(kafka)
         result = {"broker": handle, "warnings": kafka._warnings}
         for name in ("brokers", *_CLIENT_SETTINGS, *_OPTIONAL_ADDRESSES):
-            with suppress(RuntimeError):  # it was not asked for
+            with suppress(RuntimeError):  # it is not enabled
                 result[name] = getattr(kafka, name)
         return self._to_json(result, started)
 

@@ -1,7 +1,7 @@
 """`pytest --kafka-explore`: reruns each passing test once for each fault of its `fault_plan`.
 
 All runs of a test happen within its one pytest item, and a fault that breaks it fails its report. So exit
-codes, JUnit files and xdist need nothing of their own.
+codes, JUnit files and xdist need no special handling.
 """
 
 from __future__ import annotations
@@ -67,11 +67,11 @@ class Injector:
         self.seen: Seen = {}
         self.is_hit = False
         self.arguments: set[str] = set()
-        """The fixtures that the last test could call by name."""
+        """The broker fixtures that were arguments of the last test."""
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
-        """Count and inject from the test's first line on, which is where the reported line belongs."""
+        """Count requests and inject from the start of the test body, as the reported line would."""
         fixtures, function = self._fixtures_of(item), getattr(item, "function", None)
         names = inspect.signature(function).parameters if function else ()
         given = getattr(item, "funcargs", {})

@@ -44,7 +44,7 @@ _PLACE: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+")
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One call of a `Faults` method that hits once.
+    """A call of a `Faults` method that affects one request.
 
     Attributes:
         fixture: the pytest fixture that gets it; all brokers and clusters in use if empty.
@@ -58,7 +58,7 @@ class Fault:
     after: int
 
     def __str__(self) -> str:
-        """The line that installs it."""
+        """The line of Python that installs it."""
         target = self.fixture if self.broker is None else f"{self.fixture}.brokers[{self.broker}]"
         texts = [*(f'"{one}"' for one in self.arguments), *(f"{k}={v}" for k, v in self._match.items())]
         return f"{target}.faults.{self.method}({', '.join(texts)})"

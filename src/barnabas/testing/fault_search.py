@@ -49,7 +49,7 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """Of one run.
+    """The result of one run.
 
     Attributes:
         failure: one line, or None if it passed.

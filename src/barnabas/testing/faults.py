@@ -1,4 +1,4 @@
-"""Fault injection as tests use it."""
+"""The public API of fault injection."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Match(TypedDict, total=False):
     """Which requests a rule applies to. Counts are per broker.
 
     Attributes:
-        topic, client_id, group: only requests that have this one.
+        topic, client_id, group: match only requests with this value.
         after: let this many matching requests pass first.
         times: stop after this many hits; unlimited by default.
         probability, seed: hit this share of the requests; the same seed makes the same choices.

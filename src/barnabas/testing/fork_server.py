@@ -39,7 +39,7 @@ from barnabas.web.metrics_process import MetricsError, MetricsProcess
 from barnabas.web.startup import start_web
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
-"""These belong to the application. Config providers may read all others."""
+"""Environment variables hidden from brokers, being the application's. Config providers may read the rest."""
 
 _PRELOADED_PACKAGES: Final = ("handlers", "controller", "server", "coordinator", "cluster", "diagnostics")
 _PRELOADED_APIS: Final = (18, 3, 19, 0, 1, 2, 22, 10, 11, 14, 12, 13, 8, 9, 68, 56, 58, 60, 62, 63, 67)
@@ -49,7 +49,7 @@ _PARENT_CHECK_S: Final = 0.25
 
 
 def _adopt(fd: int) -> socket.socket:
-    """The test process made the socket, and under gevent or eventlet it made it non-blocking."""
+    """Wrap an inherited socket in blocking mode: gevent and eventlet create non-blocking ones."""
     adopted = socket.socket(fileno=fd)
     adopted.setblocking(True)
     return adopted
@@ -70,7 +70,7 @@ def _clean_descriptors() -> None:
 
 
 def _preload() -> Iterator[object]:
-    """Do, one small step at a time, what each node would otherwise do on first use."""
+    """Do the imports and setup that each node would otherwise repeat, yielding between steps."""
     root = import_module("barnabas").__path__[0]
     for package in _PRELOADED_PACKAGES:
         for module in pkgutil.walk_packages([f"{root}/{package}"], f"barnabas.{package}."):
@@ -83,7 +83,7 @@ def _preload() -> Iterator[object]:
 
 
 def _obey(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
-    """Carry out "stop", or fence the broker with the given id. Exit when the test drops this node."""
+    """Run the test's commands: "stop", or a broker id to fence. Exit when the channel closes."""
     with suppress(OSError):
         for message in map(json.loads, channel):
             if message == "stop":

@@ -75,7 +75,7 @@ class FaultBroker(Broker):
 
     @property
     def recent(self) -> RecentTraffic:
-        """What the report of a failed test is made from."""
+        """The traffic recorded for failure reports."""
         return self._dispatcher.recent
 
     def _restart(self) -> None:
@@ -222,7 +222,7 @@ class FaultDispatcher(Dispatcher):
         self._rules, self._last_id = previous._rules, previous._last_id
 
     def faults_command(self, reactor: Reactor, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Carry out the one command in `arguments`, if any, and return the state.
+        """Run the command in `arguments`, if any, and return the state.
 
         Rules that this command removes are listed one last time, with their final hits.
         """
@@ -381,7 +381,7 @@ class FaultDispatcher(Dispatcher):
     def _failed_fetch(
         self, request: messages.FetchRequest, version: int, rule: FaultRule
     ) -> messages.FetchResponse:
-        """Clients act on the errors of partitions. Other topics return no records, and the session ends."""
+        """Return per-partition errors, which clients act on, and no records; close the session."""
         services, response, error = self.services, messages.FetchResponse(), rule.errors[ApiKey.FETCH]
         if "FETCH_SESSION" in error.name:
             return messages.FetchResponse(error_code=error)

@@ -18,13 +18,13 @@ from barnabas.testing.traffic import Used as Used  # noqa: PLC0414
 
 _LINES_MAX: Final = 30
 _PARTITIONS_MAX: Final = 8
-"""For each topic, so that one wide topic does not fill its section."""
+"""Partitions shown per topic, so that one topic does not fill its section."""
 
 Offsets = Mapping[tuple[str, int], int]
 
 
 def missing_topic(name: str, client: Cluster) -> str | None:
-    """Say so if a topic does not exist."""
+    """Return an error message if a topic does not exist."""
     return None if any(topic.name == name for topic in client.topics()) else f"there is no topic {name!r}"
 
 
@@ -53,7 +53,7 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """The start offset trails by one acknowledgement, so only the lag shows that a partition is finished."""
+    """Return a share group's positions. The start offset trails, so zero lag counts as the log end."""
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
     return {
@@ -74,7 +74,7 @@ def _group(client: Cluster, name: str) -> tuple[groups.GroupInfo, Offsets, list[
 
 
 def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | None:
-    """Say what a group has yet to commit. Lag would also count transaction markers and aborted records."""
+    """Describe a group's uncommitted records. Lag would also count markers and aborted records."""
     try:
         _, offsets, own_topics = _group(client, group)
         for topic in topics or own_topics:
@@ -88,13 +88,13 @@ def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | No
 
 
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
-    """First what only this test used, then what it shares with earlier tests, each most recent first."""
+    """Sort names that only this test used before those shared with earlier tests, most recent first."""
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
     return sorted(names, key=lambda name: ranks.get(f"{kind} {name}", (2, 0)))
 
 
 def _partition_lines(topic: str, lines: Mapping[str, bool]) -> Iterator[str]:
-    """Yield a topic's lines, or if they are many, those that map to True first."""
+    """Yield a topic's lines. If there are too many, prefer those that map to True."""
     shown = set(sorted(lines, key=lambda line: not lines[line])[:_PARTITIONS_MAX])
     yield from (line for line in lines if line in shown)
     if left := len(lines) - len(shown):
@@ -158,7 +158,7 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _why(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Only `fetch` says what the client got. `explained` describes the log now, without faults or ACLs."""
+    """Explain a consumer's position. `explained` describes the log now, ignoring faults and ACLs."""
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}
     error = f"{outcome['error']} {steps.get('range', '')}".strip() if outcome["error_code"] else None

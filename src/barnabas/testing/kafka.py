@@ -95,7 +95,7 @@ def _broker_settings(name: str, given: object, reserved: Collection[str]) -> dic
 
 
 class _Kafka:
-    """What a broker and a cluster have in common. Helpers raise ClientError when the broker refuses."""
+    """The base of `KafkaBroker` and `KafkaCluster`. Methods raise ClientError for broker errors."""
 
     _size = 1
 
@@ -139,7 +139,7 @@ class _Kafka:
         return arguments.integer("node.id", int(given) if given.isdecimal() else given)
 
     def _read_own_configs(self, given: object) -> dict[int, dict[str, Any]]:
-        """Ids may be text, because the keys of JSON and TOML are."""
+        """Validate `broker_config`. Ids may be strings, as keys are in JSON and TOML."""
         if not isinstance(given, Mapping | None):
             arguments.wrong_type("broker_config", "a dict of node ids and settings", given)
         ids = {str(one): one for one in range(self._first_id, self._first_id + self._size)}
@@ -239,7 +239,7 @@ class _Kafka:
                 node.restart()
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
-        """Return the settings that no node applies."""
+        """Start the processes; return the settings that have no effect, with reasons."""
         raise NotImplementedError
 
     def _start_brokers(
@@ -385,7 +385,7 @@ class _Kafka:
                     return obstacle(client)
             except _OutageError as error:
                 return error
-            except BrokerError as error:  # its leader has not heard of a new topic yet
+            except BrokerError as error:  # the leader does not know a new topic yet
                 if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     raise
                 return error
@@ -607,7 +607,7 @@ class KafkaCluster(_Kafka):
         return {key: reason for key, reason in ignored.items() if key in unused}
 
     def _settle(self, *changed: Node) -> None:
-        """Wait until every running broker knows that these have come or gone."""
+        """Wait until every running broker's metadata shows that these nodes have started or stopped."""
         assert self._controller._process is not None
         for node in changed:
             if not node.is_running:

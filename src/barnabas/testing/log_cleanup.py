@@ -35,7 +35,7 @@ def pending_cleanup(services: Services) -> Iterator[str]:
 
 
 def _roll_if_old(log: Log, now_ms: int) -> None:
-    """Compaction skips the active segment, and a test has no next append that would roll it."""
+    """Roll an active segment that is due, so that it can be compacted without another append."""
     active = log.segments.active
     if active.size and now_ms - active.read_first_timestamp() > log.config.roll_ms:
         log.roll()

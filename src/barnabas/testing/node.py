@@ -30,7 +30,7 @@ def _working_directory() -> str:
 
 
 def _reserve_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
-    """On Linux a bound socket that does not listen keeps the port ours while the broker is down."""
+    """Reserve a port with a bound socket. On Linux this holds it while the broker is down."""
     holder = cleanup.enter_context(socket.socket())
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
@@ -222,7 +222,7 @@ class Node:
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Carry out pending removals and copy the counts, which must outlive the process."""
+        """Apply pending removals and copy the counts, which must outlive the process."""
         with self._lock:
             if self._requests is not None and self.is_running:
                 self._requests.update(self._ask("faults")["requests"])

@@ -89,7 +89,7 @@ def _socket_pair() -> tuple[socket.socket, socket.socket]:
 
 
 def _receive(channel: socket.socket) -> Any:
-    """Read one message. The other side never sends a second one unasked."""
+    """Read one message. The peer sends at most one per request."""
     with channel.makefile("rb") as reader:
         message = json.loads(reader.readline() or '{"error": "the process exited during startup"}')
     if "error" in message:
@@ -133,7 +133,7 @@ class _ForkServer:
             atexit.register(self.close)
             try:
                 self._root = _receive(channel)["root"]
-            except StartupError as error:  # the libraries keep its standard error from their users
+            except StartupError as error:  # the client libraries hide its standard error
                 raise StartupError(f"{error}; `barnabas run true` shows why") from None
         return self._channel
 

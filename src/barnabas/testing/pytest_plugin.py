@@ -59,7 +59,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
-    """The closest marker wins; `config` is merged key by key."""
+    """Merge the test's markers. The closest wins, and `config` is merged key by key."""
     options: dict[str, Any] = {"config": {}}
     for marker in request.node.iter_markers("barnabas"):
         if marker.args:
@@ -70,7 +70,7 @@ def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 
 def _in_use(config: pytest.Config) -> dict[str, Any]:
-    """Not in `config.stash`, which would keep pytest 6 from starting wherever this package is installed."""
+    """Return the active fixtures by name. Using `config.stash` would keep pytest 6 from starting."""
     in_use: dict[str, Any] = vars(config).setdefault("_barnabas_fixtures", {})
     return in_use
 
@@ -129,7 +129,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
-    """The test's own fixtures need a working broker to close their clients, and must not outlive a reset."""
+    """Recover the session broker before other fixtures close their clients; reset it afterwards."""
     if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
         shared.recover()
     yield

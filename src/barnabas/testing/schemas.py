@@ -1,6 +1,6 @@
 """`kafka.schemas`: registers schemas on a test broker, and writes and reads its records as Python values.
 
-It uses the `_schemas` topic directly, so like the other helpers it needs no login and meets no fault rule.
+It uses the `_schemas` topic directly, so it needs no login and bypasses fault rules.
 """
 
 from __future__ import annotations
@@ -56,8 +56,8 @@ class Schemas:
 
         Args:
             schema: its text, its JSON as a dict, or the `Path` of an .avsc, .proto or .json file.
-            schema_type: AVRO, PROTOBUF or JSON; by default told from the suffix or the content.
-            references: name -> the subject whose latest version it means.
+            schema_type: AVRO, PROTOBUF or JSON; by default inferred from the suffix or the content.
+            references: name -> a subject, whose latest version is used.
         """
         given = _schema(schema)
         pairs = arguments.pairs("references", references)

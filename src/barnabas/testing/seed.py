@@ -37,7 +37,7 @@ class Record:
 
     @classmethod
     def of(cls, given: object, where: str = "") -> Record:
-        """Read a value, or a dict of fields. `where` goes before the field's name in errors."""
+        """Parse a value or a dict of fields. `where` prefixes field names in errors."""
         given = given if isinstance(given, Mapping) else {"value": given}
         get = arguments.fields(where.rstrip("."), given, cls.__slots__).get
         partition, time_ms = get("partition"), get("timestamp_ms")
@@ -76,7 +76,7 @@ class Topic:
 
     @classmethod
     def of(cls, given: object, where: str = "") -> Topic:
-        """Read a dict of fields. `where` goes before the field's name in errors."""
+        """Parse a dict of fields. `where` prefixes field names in errors."""
         get = arguments.fields(where.rstrip("."), given, cls.__slots__).get
         records = arguments.items(f"{where}records", get("records", ()))
         return cls(
@@ -185,7 +185,7 @@ def command_topics(
     topics: dict[str, dict[str, Any]] = {}
     entries = environ.get("KAFKA_CREATE_TOPICS", "").strip().strip("\"'")
     separator = environ.get("KAFKA_CREATE_TOPICS_SEPARATOR", "").replace("$'\\n'", "\n") or ","
-    # A comma within a cleanup policy separates nothing.
+    # A comma within a cleanup policy is not a separator.
     for entry in re.split(
         rf"(?!(?<=:compact),delete\b|(?<=:delete),compact\b){re.escape(separator)}", entries
     ):

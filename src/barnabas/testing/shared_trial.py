@@ -1,7 +1,7 @@
 """Extends a run of `barnabas run --explore` or `--fault` to the brokers that its command starts itself.
 
 The run names a directory in an environment variable. Each `barnabas test-server` below it reads the fault
-there, and appends what its brokers saw. It holds a shared lock until it exits, which is after its caller has.
+there, and appends what its brokers saw. It holds a shared lock until it exits, after its caller.
 """
 
 from __future__ import annotations

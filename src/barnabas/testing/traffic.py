@@ -1,4 +1,4 @@
-"""Looks into requests and responses: for the filters of fault rules, and for the report of a failed test."""
+"""Inspects requests and responses, for the filters of fault rules and for failure reports."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Value = TypeVar("Value")
 
 _KEPT_MAX: Final = 50
 _TRACKED_MAX: Final = 10_000
-"""Names and readers. Far more than a report shows, because it needs their history."""
+"""Names and readers tracked: far more than a report shows, because it needs their history."""
 
 _RANGES_MAX: Final = 5
 _ROUTINE: Final = (ErrorCode.NONE, ErrorCode.MEMBER_ID_REQUIRED)
@@ -98,11 +98,11 @@ class Used:
 
 @dataclass(slots=True, kw_only=True)
 class _Reader:
-    """One connection's fetches of one partition. Client ids are no identity: many consumers share one.
+    """One connection's fetches of one partition. Many consumers can share a client id.
 
     Attributes:
         query: its last fetch, for `explain`.
-        continues: it began where another connection with its client id had got to.
+        continues: it began at the position of an earlier connection with its client id.
         position: where it will fetch next unless it seeks.
         received: the latest [start, end) ranges of offsets that it was sent.
         problem: what it got instead of the last response, such as an error's name.
@@ -121,7 +121,7 @@ class _Reader:
     is_deleted: bool = False
 
     def receive(self, partition: Any) -> bool:
-        """Take its part of a Fetch response, and return whether that had records or an error."""
+        """Record its partition of a Fetch response; return whether that had records or an error."""
         self.problem = ErrorCode(partition.error_code).name if partition.error_code else None
         start = end = self.query["offset"]
         try:
@@ -186,7 +186,7 @@ class RecentTraffic:
         }
 
     def _check_topic(self, name: str, image: MetadataImage) -> None:
-        """Set aside the readers of a deleted topic, so that they are not explained by its successor."""
+        """Detach the readers of a deleted topic, so that a new topic of that name does not explain them."""
         topic, known = image.topics.get(name), self._topic_ids.pop(name, None)
         if topic is not None:
             self._topic_ids[name] = topic.topic_id

@@ -1,11 +1,10 @@
-"""The broker's side of the metrics process: it holds the port, starts the process, and starts it again.
+"""Starts and supervises the child process that serves metrics, the console and the schema registry.
 
-The listening socket belongs to the broker's process, which hands it down. So a port that is taken fails the
-start with a clear word, a scrape during a restart waits instead of being refused, and the port stays.
+The broker owns the listening sockets, and the child inherits them. So a port in use fails startup with a
+clear error, a scrape during a restart waits instead of being refused, and the port never changes.
 
-The child watches a pipe whose other end only the broker has: when the broker is gone, however it went, the
-kernel closes it and the child ends. PR_SET_PDEATHSIG was rejected: it follows the thread that made the child,
-not the process. posix_spawn instead of subprocess, whose import takes longer than a broker's whole start.
+The child exits when a pipe from the broker closes, however the broker ended. PR_SET_PDEATHSIG would follow
+the spawning thread, not the process. posix_spawn is used because subprocess is slow to import.
 """
 
 import errno
@@ -24,22 +23,22 @@ from barnabas.system.child_process import spawn_module
 from barnabas.system.extras import install_hint
 
 CHECK_INTERVAL_MS = 1_000
-"""How often it is looked whether the child is still there."""
+"""How often the broker checks that the child is running."""
 
 RESTART_DELAYS_MS = (1_000, 2_000, 5_000, 15_000, 60_000)
-"""From a death to the next start; the last one for all further deaths."""
+"""Backoff before each restart. The last value repeats."""
 
 STABLE_AFTER_MS = 60_000
-"""A child that lived so long starts the delays anew."""
+"""A child that has run this long resets the backoff."""
 
 STOP_WAIT_S = 0.3
 """How long a child may take to end before it is killed."""
 
 LISTEN_FD = 3
-"""Where the child finds the listening socket."""
+"""The child's descriptor of the metrics socket."""
 
 CONSOLE_FD, TARGET_FD = 4, 5
-"""Where it finds the console's listening socket and its `Target` as JSON."""
+"""The child's descriptors of the console's socket and of its `Target` as JSON."""
 
 REGISTRY_FD, REGISTRY_TARGET_FD = 6, 7
 """The same for the schema registry."""
@@ -57,25 +56,25 @@ CallLater = Callable[[int, Callable[[], None]], object]
 
 
 class MetricsError(Exception):
-    """Metrics cannot be served; the text is one line for the user."""
+    """Metrics cannot be served. The message is one line for the user."""
 
 
 class MetricsProcess:
-    """The process that serves metrics, as the broker has it. All calls come from the loop's thread.
+    """The broker's handle to the child. All calls come from the event loop thread.
 
     Attributes:
-        host, port: where it listens; the port is the real one when 0 was asked for.
+        host, port: where it listens; the actual port if 0 was requested.
         console, registry: where the console and the schema registry listen, if they do.
         pid: of the child; 0 while there is none.
     """
 
     def __init__(self, address: tuple[str, int] | None, broker_socket: str, call_later: CallLater) -> None:
-        """Take the port; nothing runs before `start`.
+        """Bind the port. Nothing runs before `start`.
 
         Args:
             address: for metrics; None serves only what `add_console` adds.
-            broker_socket: path at which the broker can be asked.
-            call_later: runs a call on the loop after so many milliseconds.
+            broker_socket: the path of the admin socket.
+            call_later: schedules a call on the event loop, in milliseconds.
         Raises:
             MetricsError: packages are missing, or the address cannot be bound.
         """
@@ -104,7 +103,7 @@ class MetricsProcess:
         self._pass_target(REGISTRY_TARGET_FD, target)
 
     def _pass_target(self, fd: int, target: Mapping[str, object]) -> None:
-        """Through a file, because a trust store can exceed the size limit of an argument."""
+        """Pass a target in a file, because a trust store can exceed the size limit of an argument."""
         file = tempfile.TemporaryFile(buffering=0, dir=os.path.dirname(self._broker_socket))  # noqa: SIM115
         self._inherited[fd] = file
         file.write(json.dumps(target).encode())
@@ -117,12 +116,12 @@ class MetricsProcess:
         return host, port
 
     def start(self) -> None:
-        """Start the child and mind it from now on."""
+        """Start and supervise the child."""
         self._spawn()
         self._call_later(CHECK_INTERVAL_MS, self._supervise)
 
     def stop(self) -> None:
-        """End the child and give the port back; stopping twice is harmless. Takes STOP_WAIT_S at most."""
+        """End the child and release the ports, within STOP_WAIT_S. Idempotent."""
         if self._is_stopped:
             return
         self._is_stopped = True
@@ -140,7 +139,7 @@ class MetricsProcess:
             self.pid = 0
 
     def _supervise(self) -> None:
-        """Look after the child; a dead one is followed by another after a while."""
+        """Check the child, and schedule a restart if it has exited."""
         if self._is_stopped:
             return
         if not self._has_exited():
@@ -163,7 +162,7 @@ class MetricsProcess:
         if self.pid:
             try:
                 ended, _ = os.waitpid(self.pid, os.WNOHANG)
-            except ChildProcessError:  # somebody else in this process waits for all children
+            except ChildProcessError:  # other code in this process has reaped it
                 ended = self.pid
             if ended:
                 self.pid = 0
@@ -175,7 +174,7 @@ class MetricsProcess:
             self._alive_fd = -1
 
     def _spawn(self) -> None:
-        """Start the child; a failure counts as its death."""
+        """Start the child. A failure is handled like an exit."""
         self._started_s = time.monotonic()
         try:
             reading, self._alive_fd = os.pipe()

@@ -1,4 +1,4 @@
-"""The schema registry over HTTP: who may send what, and which threads run it.
+"""The schema registry's HTTP layer: authentication, limits and thread pools.
 
 Like the console, it has no credentials of its own. Each request logs in to the broker as its sender, so the
 ACLs of the `_schemas` topic decide. It is a bare ASGI application because it must start quickly.
@@ -29,14 +29,14 @@ from barnabas.security.sasl.exchange import OAUTHBEARER
 from barnabas.web.console.access import Target, UserCluster
 
 CONNECTIONS_MAX: Final = 500
-"""Every serializer keeps one open."""
+"""High, because every serializer keeps a connection open."""
 
 _BUFFERED_BYTES_MAX: Final = 128 << 20
-"""Of all bodies in transit. One piece always passes, so that large bodies cannot keep small ones out."""
+"""The total of all bodies in transit. A body of up to _PIECE_BYTES is always admitted."""
 
 _PIECE_BYTES: Final = 64 << 10
 _THREADS_MAX: Final = {"id": 4, Effort.LOOK_UP: 4, Effort.PARSE: 2, Effort.CHANGE: 2}
-"""Lookups have their own, and those by id too, since they are served while the topic is unavailable."""
+"""Pool sizes. Lookups by id have their own pool, since they are served while the topic is unavailable."""
 
 SWITCH_INTERVAL_S: Final = 0.0002
 """A lookup waits this long for each computing thread, after each of its dozens of system calls."""
@@ -88,7 +88,7 @@ class RegistryApp:
             self._hold(held, 0)
 
     async def _run(self, respond: Callable[[Effort], bytes], effort: Effort, path: str) -> bytes:
-        """Move a request on to other threads when it needs more work, so that it delays no lookup."""
+        """Run a request, moving it to another pool if it needs more effort, so that it delays no lookup."""
         while True:
             kind = "id" if effort == Effort.LOOK_UP and path.startswith("/schemas/ids/") else effort
             try:
@@ -104,7 +104,7 @@ class RegistryApp:
             raise RegistryError(Code.BUSY, "Too many large requests or responses are in transit; try again")
 
     def _check_headers(self, method: str, headers: dict[str, str]) -> None:
-        """A browser sends Origin with every request that could change something, and no page is ours."""
+        """Check Host and Content-Type. Reject Origin, which browsers send with every unsafe request."""
         if "origin" in headers:
             raise RegistryError(Code.FORBIDDEN, "Requests from web pages are not allowed")
         if self._checks_host and not self._target.allows_host(headers.get("host", "")):
@@ -200,7 +200,7 @@ class RegistryApp:
         )
 
     def _read(self, cluster: Cluster, call: api.Call) -> State:
-        """What an id means never changes, so a known id is served even while the topic is unavailable."""
+        """Return the current state. Ids are immutable, so a known one is served without the topic."""
         if "id" not in call.request.names or call.request.id not in self._store.state.schemas:
             return self._store.read(cluster)
         patient, cluster.retry = cluster.retry, Retry(0)
@@ -227,7 +227,7 @@ def _as_registry_error(error: Exception) -> RegistryError:
 
 
 async def _send(send: Callable[[Message], Awaitable[None]], status: int, content: bytes) -> None:
-    """In pieces, so that the call lasts until a slow reader has taken them."""
+    """Send a response in chunks, so that the call lasts until a slow client has read it."""
     headers = {
         "content-type": _MEDIA_TYPE,
         "content-length": str(len(content)),

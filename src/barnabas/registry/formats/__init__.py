@@ -1,7 +1,7 @@
 """What the three schema formats have in common, and a bounded cache of parsed schemas.
 
-Parsing is lenient, because a stored schema must stay usable whoever accepted it. What is wrong with a schema
-that can still be understood is listed in its `defects`, and only registration looks at those.
+Parsing is lenient, because a stored schema must stay usable whichever registry accepted it. Non-fatal
+problems are listed in the schema's `defects`, which only registration checks.
 
 Each format's module has `parse(bundle)`, and `outline(text)`: a cheap extract that is equal for schemas with
 equal `identity`, so that a search need not parse the versions that cannot match.
@@ -27,11 +27,11 @@ _MODULES: Final = {AVRO: "avro_schema", JSON: "json_schema", PROTOBUF: "protobuf
 _PROBLEMS_MAX: Final = 20
 _VERDICTS_MAX: Final = 100
 _CACHE_BYTES_MAX: Final = 16 << 20
-"""Of schema text. Its parsed form takes some twenty times as much."""
+"""Counts schema text. The parsed form takes about twenty times as much."""
 
 _ENTRY_BYTES: Final = 4000
 _DIGESTS_MAX: Final = 100_000
-"""Some 250 bytes each."""
+"""Cached digests, about 250 bytes each."""
 
 
 class Style(NamedTuple):
@@ -63,7 +63,7 @@ class Parsed(ABC):
 
     Attributes:
         text: what the registry stores.
-        canonical: the same with one spelling for everything.
+        canonical: the text in canonical form.
         normalized: what the registry stores under `normalize`.
     """
 
@@ -74,11 +74,11 @@ class Parsed(ABC):
         self._readable: set[str] = set()
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """Return a text that is equal for schemas with one meaning, then any others that it also matches."""
+        """Return a text that equivalent schemas share, followed by alternative forms that also match."""
         return [self.normalized if normalize else self.canonical]
 
     def problems(self, writer: "Parsed") -> list[str]:
-        """Return why this schema cannot read what another one of its format has written."""
+        """Return the reasons why this schema cannot read data written with `writer`."""
         if writer.guid in self._readable:
             return []
         try:
@@ -93,12 +93,12 @@ class Parsed(ABC):
     def _problems(self, writer: "Parsed") -> Iterable[str]: ...
 
     def formatted(self) -> str:
-        """Return the other form that the `format` parameter asks for."""
+        """Return the alternative form that the `format` query parameter selects."""
         return self.text
 
     @abstractmethod
     def decode(self, payload: bytes, style: Style = EXACT) -> str:
-        """Return what follows the schema id of a record as JSON text, or raise DataError."""
+        """Decode the bytes after a record's schema id to JSON text, or raise DataError."""
 
     def message_name(self, payload: bytes, style: Style = EXACT) -> str | None:
         """Return the `message` that `encode` needs for a record that can be decoded."""
@@ -111,7 +111,7 @@ class Parsed(ABC):
 
 
 def missing_packages() -> str:
-    """Return what to install for the formats, or nothing."""
+    """Return an installation hint if a format's library is missing, or else an empty string."""
     if all(find_spec(name) for name in ("avro", "grpc_tools", "jsonschema")):
         return ""
     return install_hint("registry")
@@ -126,7 +126,7 @@ def _module(schema: Schema) -> ModuleType:
 class Parser:
     """Parses schemas and keeps the recently used ones. Safe to use from many threads.
 
-    Each method calls `before_work` unless it has the result already. All raise RegistryError.
+    Each method calls `before_work` on a cache miss. All raise RegistryError.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,8 @@
 """Avro's binary encoding to and from plain JSON, on the library's decoder and encoder of primitives.
 
-A union has a wrapper only where its value would be written to another branch. Bytes are ISO 8859-1 strings as
-in Avro's own JSON, and decimals, dates and times are readable strings. The library's datum reader is not used
-because nothing bounds its work.
+A union's value is wrapped only if it would otherwise be written to another branch. Bytes are ISO 8859-1
+strings as in Avro's own JSON, and decimals, dates and times are readable strings. The library's datum reader
+is not used because nothing bounds its work.
 
 Confluent's serializers write a value whose whole schema is `bytes` without its length.
 """
@@ -37,7 +37,7 @@ _UNITS_US: Final = {"date": 86_400_000_000} | {
 }
 _BITS: Final = {"int": 31, "long": 63}
 _LATE_BRANCHES: Final = {int: ("double", "float")} | dict.fromkeys((float, Decimal), ("float", "int", "long"))
-"""By the type of a JSON number, the branches that could change it, and so are tried last."""
+"""Number type -> the union branches that could lose precision, and so are tried last."""
 
 _DIGITS_MAX: Final = 1000
 _TEXT_CHARS_PER_STEP: Final = 20
@@ -129,7 +129,7 @@ def _float(value: float, kind: str) -> float | str:
 
 
 def _moment(number: int, name: object) -> int | str:
-    """Return ISO 8601 for a date or time; the number if it is none, or out of range."""
+    """Format a date or time as ISO 8601. Return other numbers and out-of-range values unchanged."""
     if not isinstance(name, str) or name not in _UNITS_US:
         return number
     try:
@@ -177,7 +177,7 @@ def is_default(schema: Any, value: object, budget: Budget) -> bool:
 
 
 class _Writer:
-    """A default gives a logical type in its underlying form, and a union without a wrapper."""
+    """Encodes JSON values. In a default, logical types have their underlying form and unions no wrapper."""
 
     def __init__(self, budget: Budget, *, is_default: bool = False) -> None:
         self._budget, self._is_default = budget, is_default
@@ -233,7 +233,7 @@ class _Writer:
     def _tries(self, schema: Any, value: Any) -> list[tuple[int, Any]]:
         """Return the branches to try, in order, each with its content.
 
-        Avro's own {"type name": value} comes after the plain readings, and {"@type name": value} before.
+        {"@type name": value} is tried first, then the plain value, then Avro's own {"type name": value}.
         """
         branches = schema.schemas
         late = _LATE_BRANCHES.get(type(value), ())

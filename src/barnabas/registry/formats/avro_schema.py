@@ -1,7 +1,7 @@
 """Avro schemas: parsing with references, and a canonical form that loses nothing.
 
-Java's parser takes more than the library's: comments, a name before its definition, and a definition that is
-repeated. So all named types are first collected, and then written out where each is first used.
+Java's parser accepts more than the library's: comments, forward references and repeated definitions. So all
+named types are first collected, and then written out where each is first used.
 """
 
 import json
@@ -45,7 +45,7 @@ class _Types:
         self._budget = Budget("writing out its names")
 
     def add(self, node: Any, space: str = "") -> Any:
-        """Return a type with full names and no needless objects. Unlike Avro's own, it keeps defaults."""
+        """Collect a type and return its canonical form. Unlike Avro's own, this form keeps defaults."""
         if isinstance(node, list):
             return [self.add(one, space) for one in node]
         if isinstance(node, str):
@@ -168,7 +168,7 @@ class AvroSchema(Parsed):
         )
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """References count by what they define, so a schema that holds them inline is the same."""
+        """Compare with references resolved, so that a schema that inlines them is equal."""
         del normalize
         return [json_text.dump(json.loads(self._resolved), sort=True) if self._resolved else self.canonical]
 
@@ -202,7 +202,7 @@ def outline(text: str) -> str:
 
 
 def _defects(schema: Any, definition: dict[str, Any], budget: Budget) -> Iterator[Defect]:
-    """Yield what Java's parser refuses in a named type."""
+    """Yield the defects for which Java's parser rejects a named type."""
     fields = schema.fields if schema.type == "record" else ()
     aliases = (one.rpartition(".")[2] for one in definition.get("aliases") or ())
     for name in (schema.name, *aliases, *getattr(schema, "symbols", ()), *(one.name for one in fields)):
@@ -258,7 +258,7 @@ def _with_children(node: dict[str, Any], change: Callable[[Any], Any]) -> dict[s
 
 
 def _for_library(node: Any) -> Any:
-    """Hide what the library warns about or refuses, and what it would drop: logical types' properties."""
+    """Hide what the library would warn about or reject, and logical type properties, which it drops."""
     if not isinstance(node, dict):
         return [_for_library(one) for one in node] if isinstance(node, list) else node
     logical = {avro_data.LOGICAL: (node.get("logicalType"), node.get("scale", 0), node.get("precision"))}

@@ -27,7 +27,7 @@ _UNEVALUATED: Final = ("unevaluatedItems", "unevaluatedProperties")
 _PROBLEMS_MAX: Final = 20
 
 Names = frozenset[str] | None
-"""The only properties that the writer's value can have, if a schema around the present one says so."""
+"""The only properties that the writer's value can have, if an enclosing schema restricts them."""
 
 
 def problems(reader: Node, writer: Node) -> list[str]:
@@ -65,7 +65,7 @@ class _Comparison:
         self._sameness: dict[tuple[int, int], tuple[bool, Node, Node]] = {}
 
     def compare(self, reader: Node, writer: Node, path: str, names: Names = None) -> list[str]:
-        """A pair that is met again inside itself is assumed to pass, so that recursive schemas end."""
+        """Return the incompatibilities. A pair that recurs is assumed to pass, so that recursion ends."""
         self._budget.spend(10 + len(path) // 1000)
         path = path[-200:]
         pair = id(reader.schema), id(writer.schema), names
@@ -85,7 +85,7 @@ class _Comparison:
         return found
 
     def _is_same(self, one: Node, other: Node) -> bool:
-        """Whether two schemas make the same assertions, and so does all that they refer to."""
+        """Whether two schemas, and all that they reference, make the same assertions."""
         pending, parents = [(one, other)], {_pair(one, other): (0, 0)}
         for left, right in pending:
             known = self._sameness.get(pair := _pair(left, right))
@@ -104,7 +104,7 @@ class _Comparison:
         return True
 
     def _inner_pairs(self, one: Node, other: Node) -> list[tuple[Node, Node]] | None:
-        """Return the subschemas that must be the same for two schemas to be, or None if they differ."""
+        """Return the pairs of subschemas left to compare, or None if the schemas already differ."""
         if one.schema is False or other.schema is False:
             return [] if one.schema is other.schema else None
         mine, theirs = _asserted(one), _asserted(other)
@@ -128,7 +128,7 @@ class _Comparison:
         return targets + [(one.child(_as_schema(a)), other.child(_as_schema(b))) for a, b in pairs]
 
     def _combined(self, reader: Node, writer: Node, path: str, names: Names) -> list[str]:
-        """Take `$ref`, allOf, anyOf and oneOf apart."""
+        """Compare schemas that may use `$ref`, allOf, anyOf or oneOf."""
         mine, theirs = reader.schema, writer.schema
         if theirs.keys() == {"$ref"}:
             return self.compare(
@@ -404,7 +404,7 @@ def _choice_keyword(schema: dict[str, Any]) -> str:
 
 
 def _conjuncts(node: Node) -> list[Node]:
-    """Return the schemas that must all hold, if there is more to it than one choice or plain keywords."""
+    """Split a schema into parts that must all hold; none if it is a single choice or plain keywords."""
     schema = node.schema
     used = [key for key in _COMBINATORS if key in schema]
     if not used or (used[0] in _CHOICES and len(schema) == 1):
@@ -423,7 +423,7 @@ def _others(node: Node) -> Node:
 
 
 def _item_schemas(node: Node) -> tuple[list[Node], Node]:
-    """Return the schemas of the first items and of the rest, in the spelling of any draft."""
+    """Return the schemas of the first items and of the rest, in the syntax of any draft."""
     is_old = isinstance(node.schema.get("items"), list)
     first, rest = ("items", "additionalItems") if is_old else ("prefixItems", "items")
     others = node.get(rest if rest in node.schema else "unevaluatedItems")

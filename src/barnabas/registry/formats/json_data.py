@@ -40,7 +40,7 @@ def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
         return classes[base]
 
     def evolve(self: Any, **changes: Any) -> Any:
-        """Pay for each subschema, and follow a reference into its own draft."""
+        """Charge the budget for each subschema, and validate it by the draft that it declares."""
         budget.spend(5)
         given = {one.alias: getattr(self, one.name) for one in attrs.fields(type(self)) if one.init} | changes
         base = validators.validator_for(given["schema"], default=None)
@@ -63,7 +63,7 @@ def _multiple_of(validator: Any, step: Any, value: Any, _: Any) -> Iterator[Any]
 
 
 def _unique_items(validator: Any, is_unique: Any, value: Any, _: Any) -> Iterator[Any]:
-    """The library compares all pairs of objects."""
+    """Replace the library's check, which takes quadratic time for objects."""
     if is_unique and validator.is_type(value, "array"):
         distinct = {json_text.dump(one, sort=True) for one in value}
         if len(distinct) != len(value):

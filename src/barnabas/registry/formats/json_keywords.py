@@ -1,6 +1,6 @@
 """The keywords of JSON Schema: which hold subschemas, which constrain a value, and what each may hold.
 
-The drafts' meta-schemas are not used. They refuse slips that do no harm and that Confluent accepts, such as
+The drafts' meta-schemas are not used. They reject harmless mistakes that Confluent accepts, such as
 an empty `required` in draft 4 or anything in a definition that is never used.
 """
 
@@ -36,7 +36,7 @@ ASSERTIONS: Final = frozenset((*ONE, *MANY, *BY_NAME, *REFERENCES, *_NUMBERS, *_
     "pattern",
     "uniqueItems",
 }
-"""Any other keyword is an annotation, or a place for definitions."""
+"""Any other keyword is an annotation or holds definitions."""
 
 _TEXTS: Final = (
     *REFERENCES,
@@ -71,7 +71,7 @@ class Node(NamedTuple):
         return self.child(self.schema.get(keyword, True))
 
     def target(self, keyword: str = "$ref") -> "Node":
-        """What cannot be found, such as a URL that another registry fetched, equals only itself."""
+        """Resolve a reference. An unresolvable one, such as a URL, equals only the same reference."""
         try:
             resolved = self.resolver.lookup(self.schema[keyword])
         except Unresolvable:
@@ -80,7 +80,7 @@ class Node(NamedTuple):
 
 
 def children(schema: dict[str, Any], *tables: str) -> list[dict[str, Any]]:
-    """Return the subschemas that apply to a value, and those in some more tables such as `$defs`."""
+    """Return the subschemas that apply to a value, and those in `tables` such as `$defs`."""
     found = []
     for key, value in schema.items():
         if key in ONE or key in MANY:
@@ -96,7 +96,7 @@ def is_recent(draft: Any) -> bool:
 
 
 def repair(schema: dict[str, Any], draft: Any) -> Iterator[str]:
-    """Remove the keywords of one subschema that hold nonsense, and yield a defect for those that matter.
+    """Remove a subschema's keywords that have invalid values, and yield a defect for those that matter.
 
     Args:
         draft: the validator class.
@@ -136,7 +136,7 @@ def _repair_id(schema: dict[str, Any], name: str, draft: Any) -> Iterator[str]:
 
 
 def _expected(key: str, value: Any, *, is_draft_4: bool) -> str | None:
-    """Return what a keyword must hold, if it holds something else."""
+    """Describe the expected value of a keyword, or return None if its value is valid."""
     if key == "type":
         names = [value] if isinstance(value, str) else value
         fits, wanted = _are_names(names) and TYPES.issuperset(names), f"among {', '.join(sorted(TYPES))}"

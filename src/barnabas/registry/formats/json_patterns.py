@@ -23,7 +23,7 @@ _CLASSES: Final = {
 }  # fmt: skip
 _ESCAPES: Final = {r"\e": r"\x1b", r"\z": r"\Z", r"\Z": "$"}
 _CACHED_CHARS_MAX: Final = 2000
-"""`re` keeps 512 patterns, whatever their size."""
+"""A longer pattern purges the cache of `re`, which keeps 512 patterns whatever their size."""
 
 _UNTRANSLATED: Final = (r"\h", r"\H", r"\R", r"\X", r"\V", r"\G")
 
@@ -33,7 +33,7 @@ class _UntranslatableError(Exception):
 
 
 def defect(pattern: str) -> str | None:
-    """Return why a pattern is no regular expression. Matches nothing, so it is safe for a peer's text."""
+    """Return a pattern's syntax error, if any. It is never run, so untrusted patterns are safe."""
     try:
         re.compile(_translated(pattern, None), re.ASCII)
         if len(pattern) > _CACHED_CHARS_MAX:
@@ -53,7 +53,7 @@ def searcher(pattern: str) -> Callable[[str], object] | None:
 
 
 def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str:
-    """Without `members`, only the syntax matters, and what `re` lacks gets a stand-in."""
+    """Translate for `re`. Without `members`, unsupported parts get placeholders, for syntax checks."""
 
     def stand_in(text: str) -> str:
         if members is not None:
@@ -96,7 +96,7 @@ def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str
 
 
 def _plain_syntax(text: str) -> str:
-    """Java allows a lookbehind of any length, flags in any place, and a repeated anchor."""
+    """Simplify what only Java allows: variable-length lookbehind, flags anywhere, repeated anchors."""
     if text in ("(?<=", "(?<!"):
         return "(?:"
     if text[:2] == "(?":

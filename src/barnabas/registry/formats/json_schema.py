@@ -32,7 +32,7 @@ from barnabas.registry.model import Bundle
 
 _META_SCHEMAS = frozenset(id(DRAFTS[name].contents) for name in DRAFTS)
 _URI = re.compile(r'"(?:\$?id|\$ref)":("(?:[^"\\]++|\\.)*+")')
-"""Each is joined with the ids around it, which can take far more memory than the schema."""
+"""Finds URIs. Each is resolved against the enclosing ids, which can take far more memory than the schema."""
 
 
 class JsonSchema(Parsed):
@@ -78,7 +78,7 @@ class JsonSchema(Parsed):
                 self._repair(one, draft)
 
     def _defects_in_use(self) -> Iterator[str]:
-        """Up to draft 7, a definition counts only if a `$ref` leads to it. A `$ref` may lead anywhere."""
+        """Yield the defects of reachable subschemas. Up to draft 7, unreferenced definitions are ignored."""
         seen: set[int] = set()
         pending, tables = [self.root], DEFINITIONS if json_keywords.is_recent(self._draft) else ()
         for node in pending:
@@ -130,7 +130,7 @@ def _draft(document: Any) -> Any:
 
 
 def _is_in_a_draft(resolver: Any) -> bool:
-    """The meta-schemas are shared, so they must not be repaired."""
+    """Whether a resolver points into a meta-schema. Those are shared, so they must not be repaired."""
     try:
         return id(resolver.lookup("#").contents) in _META_SCHEMAS
     except Unresolvable:

@@ -30,10 +30,10 @@ def messages_by_name(files: Iterable[Any]) -> Messages:
 
 
 class Side:
-    """The messages of a schema, with what editions express as features given as labels and types.
+    """The messages of a schema, with the features of editions converted to labels and types.
 
     Args:
-        files: the schema's own comes last.
+        files: descriptors, with the schema's own last.
     """
 
     def __init__(self, files: Iterable[Any]) -> None:
@@ -42,7 +42,7 @@ class Side:
         self.homes = {name: file for file in copies for name in messages_by_name([file])}
 
     def local_name(self, name: str) -> str:
-        """Return a message's name without its package. All map entries have the same."""
+        """Return a message's name without its package, or an empty name for a map entry."""
         package = self.homes[name].package
         return "" if self.messages[name].options.map_entry else name[len(package) + 1 :].lstrip(".")
 
@@ -111,7 +111,7 @@ def _kind(field: Any) -> str:
 
 
 def _fields(mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]) -> Iterator[tuple[int, str]]:
-    """`labelled` are the fields that have a label on both sides. Confluent lets no such number change it."""
+    """Yield incompatible fields. As in Confluent, those `labelled` on both sides must keep their label."""
     for number, field in mine.items():
         source = theirs.get(number)
         if field.label == Field.LABEL_REQUIRED and (source is None or source.label != Field.LABEL_REQUIRED):
@@ -146,7 +146,7 @@ def _oneofs(reader: Any, writer: Any) -> Iterator[tuple[int, str]]:
         }
         for message in (reader, writer)
     )
-    # A oneof lives on under its name, or where one of its members went.
+    # A oneof is matched by name, or else by one of its members.
     successors = {oneof: oneof for oneof in mine.values() if oneof is not None}
     successors |= {oneof: found for number, oneof in theirs.items() if oneof and (found := mine.get(number))}
     first: dict[str, int] = {}

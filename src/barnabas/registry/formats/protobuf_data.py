@@ -76,7 +76,7 @@ class Codec:
         return message_factory.GetMessageClass(self._pool.FindMessageTypeByName(name))
 
     def _fitting(self, name: str | None, data: bytes) -> Any:
-        """Return the message if it has all the fields in the data, or else None."""
+        """Parse the data as a message type; return None if the type lacks any of its fields."""
         with suppress(ProtobufError):
             if name is not None:
                 message = self._class(name).FromString(data)
@@ -183,7 +183,7 @@ def _split(payload: bytes) -> tuple[list[int], bytes]:
 
 
 def _bounded_json(document: object, chars_max: int) -> str:
-    """A few bytes of a record can stand for a very long name."""
+    """Serialize within a size limit: a few bytes of a record can expand to a very long name."""
     pieces = []
     for piece in json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).iterencode(document):
         if (chars_max := chars_max - len(piece)) < 0:

@@ -40,7 +40,7 @@ class ProtobufSchema(Parsed):
         )
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """A descriptor does not say how its maps were written, so it matches a text in either form."""
+        """A descriptor matches a text with `map<>` fields and one with declared entry messages."""
         texts = [self._sorted if normalize else self.canonical]
         if self._is_descriptor and not normalize:
             messages = self._side.messages.items()
@@ -95,7 +95,7 @@ def _descriptor(encoded: str) -> Any:
 
 
 def _as_text(given: str, imports: dict[str, str]) -> str:
-    """Python, JavaScript and .NET send descriptors, but other clients expect to be given text."""
+    """Convert a descriptor, as Python, JavaScript and .NET send, to the text that other clients expect."""
     if not _BASE64.fullmatch(given.strip()):
         return given
     file = _descriptor(given)

@@ -22,7 +22,7 @@ _ESSENTIAL: Final = ("default", "json_name", "features", "allow_alias", "message
 """The options that change what is valid, or what a record means."""
 
 _REMOVED: Final = ("php_generic_services",)
-"""protoc no longer has these."""
+"""Options that protoc no longer supports."""
 
 
 class Leniency(IntEnum):
@@ -30,7 +30,7 @@ class Leniency(IntEnum):
 
     NONE = 0
     CUSTOM = 1
-    """Except Confluent's own, whose tags tell clients what to encrypt."""
+    """Custom options, except Confluent's own, whose tags mark the fields to encrypt."""
 
     ALL = 2
 
@@ -52,14 +52,14 @@ def outline(text: str) -> str:
 
 
 class Source:
-    """The text of one file as protoc gets it.
+    """One file's text, edited for protoc.
 
     Args:
         available: the files that can be imported.
         built_in: by file, a pattern for the names that it defines.
     Attributes:
         map_entries: the paths, within the file, of the messages that have `option map_entry = true`.
-        omitted: the options that were left out, each after the names around it.
+        omitted: the options that were left out, each prefixed with its scope.
         missing: the imports that were left out because there is no such file.
     """
 
@@ -144,7 +144,7 @@ class Source:
         return False
 
     def _bracket_cuts(self, opening: int, closing: int, scope: list[str]) -> Iterator[tuple[int, int]]:
-        """Each option goes with the comma before it, or with the one after it if it is the first."""
+        """Yield the bracketed options to remove, each with its preceding comma, or the next if first."""
         cuts, has_kept, at = [], False, opening
         while at < closing:
             end = self._end(at + 1, ",]")

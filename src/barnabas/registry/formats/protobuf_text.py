@@ -159,7 +159,7 @@ class Printer:
         yield from self._extensions(message)
 
     def _field(self, field: Any, own: Any = None, *, has_label: bool = True) -> Iterator[str]:
-        """`own` is the nested type that a map or group field declares."""
+        """Print a field. `own` is the nested type that a map or group field declares."""
         first = []
         if field.HasField("default_value"):
             value = field.default_value
@@ -192,7 +192,7 @@ class Printer:
         )
 
     def _reserved(self, owner: Any, beyond: int, highest: int) -> Iterator[str]:
-        """A message's ranges end one beyond their last number, and an enum's at it."""
+        """Print reserved ranges and names. Range ends are exclusive in messages, inclusive in enums."""
         yield from (
             f"reserved {_range(one.start, one.end - beyond, highest)};" for one in owner.reserved_range
         )

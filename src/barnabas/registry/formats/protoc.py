@@ -86,7 +86,7 @@ class Compiled(NamedTuple):
 
 
 def compile_text(text: str, imports: Mapping[str, str]) -> Compiled:
-    """Compile a text as it is, or else with as few options left out as will do.
+    """Compile a text unchanged, or else with as few options removed as possible.
 
     Raises:
         ValueError: it does not compile.
@@ -119,7 +119,7 @@ def compile_text(text: str, imports: Mapping[str, str]) -> Compiled:
 
 
 def _mark_entries(file: Any, source: Source) -> frozenset[str]:
-    """Make a map of each declared entry that is what `map<>` would have declared, and return their names."""
+    """Mark the declared messages that equal a `map<>` entry as map entries; return their names."""
     found, declared = set(), set(source.map_entries)
     pending: list[tuple[tuple[str, ...], Any]] = (
         [((one.name,), one) for one in file.message_type] if declared else []

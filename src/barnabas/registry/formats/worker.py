@@ -21,10 +21,10 @@ _LOCAL_BYTES_MAX: Final = 8 << 10
 """Smaller schemas take a few milliseconds, far less than starting a child."""
 
 _IDLE_MAX: Final = 2
-"""Each has a cache of its own."""
+"""Idle children kept. Each has its own cache."""
 
 _NICENESS: Final = 5
-"""Lookups come first when both want the same processor."""
+"""Gives lookups priority over the children."""
 
 _PROGRAM: Final = f"import sys; sys.path[:] = sys.argv[1:]; import {__name__} as worker; worker.serve()"
 
@@ -49,7 +49,7 @@ class WorkerParser(Parser):
         return _Summarized(self, bundle)
 
     def call(self, function: Callable[..., Any], *bundles: Bundle) -> Any:
-        """Return a function's result for the parsed schemas. If no child can run, this process does."""
+        """Call a function on the parsed schemas in a child, or in this process if no child can run."""
         if max(one.size_bytes for one in bundles) > _LOCAL_BYTES_MAX:
             with suppress(OSError, EOFError, pickle.UnpicklingError):
                 code, result = self._in_child((function, bundles))
@@ -118,4 +118,4 @@ def serve() -> None:
                 reply = error.code, str(error)
             pickle.dump(reply, sys.stdout.buffer)
             sys.stdout.buffer.flush()
-    os._exit(0)  # freeing the cache, or flushing to a closed pipe, serves nobody
+    os._exit(0)  # skip freeing the cache and flushing to a closed pipe
