@@ -23,7 +23,7 @@ from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FI
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
-from tests.cluster.simulator import CONTROLLER, LAG_MS
+from tests.cluster.simulator import CONTROLLER, LAG_MS, SESSION_MS
 from tests.cluster.stage import TOPIC, Stage
 
 
@@ -251,6 +251,40 @@ def test_r16_an_exhausted_throttle_holds_back_only_listed_replicas_outside_the_i
     throttle.count(TOPIC, 0, 1000)
     source.image.config.return_value = {f"{prefix}.replicas": listed}
     assert [throttle.holds_back(outsider.replica(1), node_id) for node_id in (2, 3)] == held
+
+
+def produce_sequence(stage, node_id, sequence):
+    batch = build_batch([b"v"], producer_id=7, producer_epoch=0, base_sequence=sequence)
+    return stage.result(node_id, requests.produce(stage.topic_id, 0, batch)).error_code
+
+
+def test_r25_a_replaced_leader_does_not_call_the_new_leaders_batches_a_gap(stage):
+    assert [produce_sequence(stage, 1, one) for one in (0, 2)] == [E.NONE, E.OUT_OF_ORDER_SEQUENCE_NUMBER]
+    with stage.isolated(1):
+        stage.wait_for_isr(2, 3)
+        leader = stage.state.leader
+        assert produce_sequence(stage, leader, 1) == E.NONE
+        assert produce_sequence(stage, 1, 2) == E.NOT_LEADER_OR_FOLLOWER
+        assert produce_sequence(stage, leader, 2) == E.NONE
+
+
+def test_r25_a_real_gap_is_reported_once_the_controller_is_reachable_again(stage):
+    assert produce_sequence(stage, 1, 0) == E.NONE
+    stage.kill(CONTROLLER)
+    stage.run_for(2 * SESSION_MS)
+    assert [produce_sequence(stage, 1, one) for one in (1, 3)] == [E.NONE, E.NOT_LEADER_OR_FOLLOWER]
+    stage.start(CONTROLLER)
+    stage.run_for(2 * SESSION_MS)
+    assert produce_sequence(stage, stage.state.leader, 3) == E.OUT_OF_ORDER_SEQUENCE_NUMBER
+
+
+def test_r25_the_only_replica_reports_a_gap_without_the_controller():
+    with Stage() as stage:
+        stage.create(replicas=((1,),))
+        assert produce_sequence(stage, 1, 0) == E.NONE
+        stage.kill(CONTROLLER)
+        stage.run_for(2 * SESSION_MS)
+        assert produce_sequence(stage, 1, 2) == E.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
 def test_the_parked_fetches_of_followers_are_listed_while_a_throttle_is_set(stage):

@@ -69,6 +69,7 @@ class Membership:
         self._unreported_failure: Timer | None = None
         self._next: Timer | None = None  # None while a heartbeat is in flight
         self._is_due = False
+        self._unfenced_until_ms = 0
 
     @property
     def is_in_image(self) -> bool:
@@ -80,6 +81,10 @@ class Membership:
     def is_fenced(self) -> bool:
         """Whether this broker is fenced, or its registration is not in the image yet."""
         return not self.is_in_image or self._observer.image.brokers[self._node_id].fenced
+
+    def may_be_fenced(self) -> bool:
+        """Return whether the controller may have given this broker's partitions to others, unknown to it."""
+        return self._quorum.clock.monotonic_ms() >= self._unfenced_until_ms
 
     def previous_session_has_ended(self) -> bool:
         """Return whether no process is active under this node id. If one is, set `obstacle`."""
@@ -215,10 +220,15 @@ class Membership:
             offline_log_dirs=self._offline_dirs,
             cordoned_log_dirs=self._cordoned_dirs if can_cordon else None,
         )
-        timeout_ms = self._settings.integer("broker.session.timeout.ms") // 2
-        self._quorum.send(
-            "heartbeat", request, lambda response: self._received(request, response), timeout_ms
-        )
+        session_ms = self._settings.integer("broker.session.timeout.ms")
+        session_end_ms = self._quorum.clock.monotonic_ms() + session_ms
+
+        def received(response: Any) -> None:
+            if response is not None and not response.error_code:
+                self._unfenced_until_ms = 0 if response.is_fenced else session_end_ms
+            self._received(request, response)
+
+        self._quorum.send("heartbeat", request, received, session_ms // 2)
 
     def _received(self, request: m.BrokerHeartbeatRequest, response: Any) -> None:
         code = ErrorCode.REQUEST_TIMED_OUT if response is None else response.error_code

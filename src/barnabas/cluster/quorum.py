@@ -40,7 +40,7 @@ class Quorum:
         self.connector = connector
         self.address = bootstrap[0]
         self.voters: dict[int, Address] = {}
-        self._clock = clock
+        self.clock = clock
         self._bootstrap = bootstrap
         self._node_id = node_id
         self._timeout_ms = timeout_ms
@@ -70,10 +70,10 @@ class Quorum:
         self, purpose: str, request: Message, on_response: OnResponse, timeout_ms: int | None = None
     ) -> None:
         """Send until the active controller responds; `on_response` gets None once the timeout has passed."""
-        deadline_ms = self._clock.monotonic_ms() + (timeout_ms or self._timeout_ms)
+        deadline_ms = self.clock.monotonic_ms() + (timeout_ms or self._timeout_ms)
 
         def attempt() -> None:
-            left_ms = deadline_ms - self._clock.monotonic_ms()
+            left_ms = deadline_ms - self.clock.monotonic_ms()
             if left_ms > 0:
                 self.channel(purpose).send(self.address, request, received, left_ms)
             else:

@@ -47,7 +47,9 @@ class Replication:
         )
         self.isr_changes.check_lag()
         replicas.partitions.adopts_logs = False
-        replicas.appends.reports_old_duplicates = not settings.is_strict
+        if not settings.is_strict:
+            replicas.appends.reports_old_duplicates = True
+            replicas.appends.may_be_fenced = controller.membership.may_be_fenced
         controller.assignments.is_offline = self._is_offline
         replicas.partitions.on_changed = self._partition_changed
 

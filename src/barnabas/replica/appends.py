@@ -36,9 +36,10 @@ class Appends:
     Attributes:
         reports_old_duplicates: whether a retry of a batch before a producer's last five gets
             DUPLICATE_SEQUENCE_NUMBER, which clients take as success (ADR 15).
+        may_be_fenced: whether other brokers may have become leaders and stored batches that are missing here.
     """
 
-    __slots__ = ("_clock", "_partitions", "_produces", "_wake", "reports_old_duplicates")
+    __slots__ = ("_clock", "_partitions", "_produces", "_wake", "may_be_fenced", "reports_old_duplicates")
 
     def __init__(
         self,
@@ -52,6 +53,7 @@ class Appends:
         self._clock = clock
         self._wake = wake
         self.reports_old_duplicates = False
+        self.may_be_fenced: Callable[[], bool] = lambda: False
 
     def append(
         self,
@@ -203,6 +205,13 @@ class Appends:
             result.error_code = (
                 ErrorCode.DUPLICATE_SEQUENCE_NUMBER if is_committed else ErrorCode.REQUEST_TIMED_OUT
             )
+        elif (
+            error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+            and partition is not None
+            and partition.replica_set.followers
+            and self.may_be_fenced()
+        ):
+            result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER  # librdkafka would stop for good (R25)
         if isinstance(error, RecordsRejectedError):
             result.record_errors = error.record_errors
         if error.code is ErrorCode.NOT_LEADER_OR_FOLLOWER:
