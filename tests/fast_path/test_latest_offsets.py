@@ -5,8 +5,10 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.api import api_02_list_offsets
 from barnabas.protocol import messages as m
+from barnabas.replica import list_offsets
 from tests.fast_path.stage import running
 from tests.fast_path.steady import Steady
+from tests.support.calls import calls_of
 
 
 def request_for(names, indexes, epoch=-1, **fields):
@@ -22,14 +24,16 @@ def request_for(names, indexes, epoch=-1, **fields):
 
 @pytest.fixture(scope="module")
 def client():
-    """Partition 0 is plain, 1 is led elsewhere, 2 is offline, and 3 has an unsettled high watermark."""
+    """Partition 0 is plain, 1 led elsewhere, 2 offline, 3 newly elected, and 4 has an open transaction."""
     with running() as broker:
-        steady, three = Steady(broker, 4), (1, 2, 3)
+        steady, three = Steady(broker, 5), (1, 2, 3)
         broker.assign(broker.partition("t", 3), 1, three, three)
         steady.produce()
         broker.assign(broker.partition("t", 3), 1, three, three)
         broker.assign(broker.partition("t", 1), 2, three, three)
         broker.replicas.take_offline(broker.partition("t", 2), "a test")
+        opening = steady.batch(producer_id=7, producer_epoch=0, base_sequence=0, is_transactional=True)
+        broker.partition("t", 4).append_as_leader(opening, acks=1, now_ms=broker.services.clock.wall_ms())
         yield steady.client
 
 
@@ -37,9 +41,9 @@ def client():
 def test_the_response_is_that_of_the_general_path(client, version, monkeypatch):
     requests = [
         request_for(["t", "é" * 100, ""], range(-1, 200), replica_id=-1),
-        request_for(["t"], range(4), replica_id=-2),
-        request_for(["t"], range(4), replica_id=-1, isolation_level=int(version > 1)),
-        request_for(["t"], range(4), 1 if version > 3 else -1, replica_id=-1),
+        request_for(["t"], range(5), replica_id=-2),
+        request_for(["t"], range(5), replica_id=-1, isolation_level=int(version > 1)),
+        request_for(["t"], range(5), 1 if version > 3 else -1, replica_id=-1),
         request_for(["t"], [0, 1, 0], replica_id=-1),
         request_for(["t", "t"], [0], replica_id=-1),
         request_for(["t"], [], replica_id=-1),
@@ -52,9 +56,22 @@ def test_the_response_is_that_of_the_general_path(client, version, monkeypatch):
     assert [(one.error_code, one.offset) for one in found[0].topics[0].partitions[1:5]] == [
         (0, 2), (ErrorCode.NOT_LEADER_OR_FOLLOWER, -1), (ErrorCode.KAFKA_STORAGE_ERROR, -1), (unsettled, -1),
     ]  # fmt: skip
+    assert found[2].topics[0].partitions[4].offset == (2 if version > 1 else 3)
 
 
 def test_a_request_served_in_chunks_returns_every_partition_in_order(client):
-    partitions = client.ask(request_for(["t"], range(6000), replica_id=-1), 7).topics[0].partitions
-    assert [one.partition_index for one in partitions] == list(range(6000))
+    partitions = client.ask(request_for(["t"], range(20_000), replica_id=-1), 7).topics[0].partitions
+    assert [one.partition_index for one in partitions] == list(range(20_000))
     assert partitions[0].offset == 2
+
+
+def test_ten_thousand_partitions_are_encoded_once(client, monkeypatch):
+    encoded = calls_of(monkeypatch, api_02_list_offsets, "_encode_latest")
+    client.ask(request_for(["t"], range(10_000), replica_id=-1), 7)
+    assert len(encoded) == 1
+
+
+def test_only_unusual_partitions_take_the_general_lookup(client, monkeypatch):
+    looked_up = calls_of(monkeypatch, list_offsets, "latest_offset")
+    client.ask(request_for(["t"], range(5), replica_id=-1), 7)
+    assert [partition.partition for partition, *_ in looked_up] == [1, 3]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from barnabas.base.errors import ApiError
 from barnabas.base.limits import (
     FETCH_PARTITIONS_MAX,
+    INLINE_ENTRIES_MAX,
     REQUEST_BYTES_MAX,
     REQUEST_ENTRIES_MAX,
 )
@@ -52,9 +53,11 @@ def _chunked(size: int, request: str, response: str = "", **options: Any) -> Bou
 
 
 def _lists_latest_offsets(request: "messages.ListOffsetsRequest") -> bool:
-    """Each takes a microsecond or two, unlike a search by time."""
+    """Each takes about a microsecond, unlike a search by time."""
     entries = sum(1 + len(topic.partitions) for topic in request.topics)
-    return entries <= 5000 and {one.timestamp for topic in request.topics for one in topic.partitions} == {-1}
+    if entries > INLINE_ENTRIES_MAX:
+        return False
+    return {one.timestamp for topic in request.topics for one in topic.partitions} == {-1}
 
 
 _NAMES_MAX = 100_000

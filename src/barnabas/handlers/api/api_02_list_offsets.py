@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from itertools import starmap
 from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -21,7 +22,7 @@ from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.protocol.varint import encode_uvarint
 from barnabas.replica.hosted_partitions import HostedPartitions
-from barnabas.replica.list_offsets import latest_offset
+from barnabas.replica.list_offsets import latest_offsets
 from barnabas.replica.offset_requests import ListOffsetsParams, ListOffsetsPartition, ListOffsetsResult
 from barnabas.storage.offset_lookup import (
     EARLIEST_LOCAL_TIMESTAMP,
@@ -116,24 +117,17 @@ def _encode_latest(
     """
     is_flexible, has_epochs = params.version >= _FIRST_FLEXIBLE, params.version >= _FIRST_WITH_LEADER_EPOCH
     no_tags = b"\0" * is_flexible
-    pack, kept = Struct(">ihqqi" + "x" * is_flexible).pack, slice(None if has_epochs else -4)
+    pack = Struct(">ihqqi" + "x" * is_flexible).pack
 
     def length(count: int, size_bytes: int) -> bytes:
         return encode_uvarint(count + 1) if is_flexible else count.to_bytes(size_bytes, "big")
 
     parts = [bytes(4 if params.version >= _FIRST_WITH_THROTTLE_TIME else 0), length(len(request.topics), 4)]
     for topic in request.topics:
-        name, encoded = topic.name, topic.name.encode()
-        parts += length(len(encoded), 2), encoded, length(len(topic.partitions), 4)
-        for asked in topic.partitions:
-            index = asked.partition_index
-            try:
-                code, offset, epoch = latest_offset(
-                    hosted.get(name, index), params, asked.current_leader_epoch
-                )
-            except ApiError as error:
-                code, offset, epoch = error.code, -1, -1
-            parts.append(pack(index, code, -1, offset, epoch)[kept])
+        name = topic.name.encode()
+        parts += length(len(name), 2), name, length(len(topic.partitions), 4)
+        results = starmap(pack, latest_offsets(hosted, params, topic))
+        parts += results if has_epochs else [result[:-4] for result in results]
         parts.append(no_tags)
     return b"".join(parts) + no_tags
 
