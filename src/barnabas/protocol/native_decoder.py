@@ -1,4 +1,4 @@
-"""Plans by which the C extension decodes Produce, Fetch and OffsetCommit messages (`native/messages.c`).
+"""Plans by which the C extension decodes messages with many partitions (`native/messages.c`).
 
 A plan is derived from the catalogue, like the generated decoder that is its reference and its fallback.
 """
@@ -14,7 +14,14 @@ from barnabas.protocol.codec_runtime import Codec
 from barnabas.protocol.schema import FieldSpec, StructSpec
 from barnabas.protocol.structures import UNSET
 
-MESSAGES = ("FetchRequest", "FetchResponse", "ListOffsetsRequest", "OffsetCommitRequest", "ProduceRequest")
+MESSAGES = (
+    "FetchRequest",
+    "FetchResponse",
+    "ListOffsetsRequest",
+    "OffsetCommitRequest",
+    "ProduceRequest",
+    "TxnOffsetCommitRequest",
+)
 
 _KINDS = {"int8": 1, "int16": 2, "int32": 4, "int64": 8, "uuid": 16, "string": ord("s"), "records": ord("r")}
 _ARRAY, _NULLABLE_ARRAY, _STRUCT, _CONSTANT, _CALL, _NO_TAGS, _ONE_TAG = b"[?{=(tT"

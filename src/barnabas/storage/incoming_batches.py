@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -23,6 +24,9 @@ from barnabas.storage.producer_state.states import EndTransactionMarker, parse_m
 from barnabas.system.disk import Buffer
 
 _unpack_crc = Struct(f">{CRC_POSITION}xI").unpack_from
+
+_parse_own_marker = lru_cache(maxsize=1)(parse_marker)
+"""A coordinator appends the same marker to one partition after another."""
 
 
 @dataclass(slots=True, eq=False)
@@ -82,7 +86,7 @@ def stamp_batch(
         base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count,
     )  # fmt: skip
     written = (PREFIX.pack(offset, length, leader_epoch), memoryview(parts[0])[PREFIX.size :], *parts[1:])
-    marker = parse_marker(b"".join(parts)) if attributes & CONTROL_BIT and producer_id >= 0 else None
+    marker = _parse_own_marker(b"".join(parts)) if attributes & CONTROL_BIT and producer_id >= 0 else None
     return head, written, marker
 
 

@@ -7,7 +7,12 @@ import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.transactions.state import ISSUED_EPOCH_MAX, PRODUCER_EPOCH_MAX, TransactionState
+from barnabas.protocol.record_batch import TIMESTAMP_TYPE_BIT, parse_header
+from barnabas.replica import partition
 from barnabas.replica.fetch import FetchIsolation, FetchPartition
+from barnabas.storage.log_config import TimestampType
+from barnabas.storage.producer_state import states
+from tests.support.calls import calls_of
 from tests.support.replica_setup import TOPIC, TOPIC_ID
 from tests.support.transaction_setup import (
     FIRST_PRODUCER_ID,
@@ -177,6 +182,26 @@ def test_every_partition_gets_its_marker_and_the_transaction_is_complete(
     )
     assert transactions.state() is (S.COMPLETE_COMMIT if commit else S.COMPLETE_ABORT)
     assert transactions.metadata().partitions == frozenset()
+
+
+def test_a_marker_is_neither_validated_nor_parsed_for_each_partition(monkeypatch) -> None:
+    transactions = Transactions()
+    who = transactions.begun(P0, P1)
+    validated = calls_of(monkeypatch, partition, "validate_produced_records")
+    parsed = calls_of(monkeypatch, states, "parse_records")
+    transactions.end(who)
+    assert transactions.markers(0) == transactions.markers(1) == [(who.producer_id, 1, "COMMIT")]
+    assert not validated
+    assert len(parsed) <= 1
+
+
+def test_a_marker_gets_log_append_time_only_where_the_topic_uses_it() -> None:
+    transactions = Transactions()
+    logs = [transactions.broker.partition(number).log for number in (0, 1)]
+    logs[1].config = replace(logs[1].config, message_timestamp_type=TimestampType.LOG_APPEND_TIME)
+    transactions.end(transactions.begun(P0, P1))
+    headers = [parse_header(log.segments.active.leased.file.read_at(0, log.size)) for log in logs]
+    assert [bool(header.attributes & TIMESTAMP_TYPE_BIT) for header in headers] == [False, True]
 
 
 def test_the_next_transaction_begins_at_once() -> None:

@@ -97,9 +97,11 @@ def _partition_result(
     return messages.OffsetCommitResponseOffsetCommitResponsePartition(partition_index=index, error_code=error)
 
 
+@lru_cache(maxsize=1024)
 def _transactional_result(
     index: int, error: ErrorCode = _NONE
 ) -> messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition:
+    """As `_partition_result`."""
     return messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition(
         partition_index=index, error_code=error
     )

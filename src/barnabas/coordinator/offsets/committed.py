@@ -6,6 +6,7 @@ fetched, expired and deleted together, and looked up by topic name.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 
 from barnabas.protocol import messages
@@ -111,14 +112,14 @@ class PendingOffsets:
     __slots__ = ("_by_producer", "_producers")
 
     def __init__(self) -> None:
-        self._by_producer: dict[int, OffsetTable] = {}
+        self._by_producer: dict[int, OffsetTable] = defaultdict(OffsetTable)
         self._producers: dict[str, dict[tuple[str, int], set[int]]] = {}
 
     def add(
         self, producer_id: int, group_id: str, topic: str, partition: int, offset: CommittedOffset
     ) -> None:
         """Add a pending offset to a producer's transaction."""
-        self._by_producer.setdefault(producer_id, OffsetTable()).put(group_id, topic, partition, offset)
+        self._by_producer[producer_id].put(group_id, topic, partition, offset)
         group = self._producers.setdefault(group_id, {})
         group.setdefault((topic, partition), set()).add(producer_id)
 

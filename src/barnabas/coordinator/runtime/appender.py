@@ -185,7 +185,7 @@ class Appender:
         self._replicas.append(
             acks=-1,
             timeout_ms=self._config.commit_timeout_ms,
-            partitions=[_append_request(partition, batch, self._config.codec)],
+            partitions=[append_request(partition, batch, self._config.codec)],
             respond=respond,
             origin=AppendOrigin.COORDINATOR,
         )
@@ -230,8 +230,8 @@ class Appender:
         return failed
 
 
-def _append_request(partition: Partition, batch: bytes, codec: Codec) -> AppendPartition:
-    """Return the append of a batch built here. It skips validation unless a topic config could affect it."""
+def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:
+    """Return the append of a coordinator's batch. It skips validation unless a topic config affects it."""
     request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
     rules = partition.validation_rules()
     if (

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.coordinator.runtime.appender import TransactionEnd
+from barnabas.coordinator.runtime.appender import TransactionEnd, append_request
 from barnabas.coordinator.transactions.changes import FIRST_WITH_EPOCH_BUMPS
 from barnabas.coordinator.transactions.remote import Send, marker_codes, markers_request
 from barnabas.coordinator.transactions.state import PRODUCER_EPOCH_MAX, TopicPartition
@@ -196,17 +196,18 @@ class MarkerWriter:
         )
 
         def respond(outcome: AppendOutcome) -> None:
-            told(
-                {
-                    partition: ErrorCode(result.error_code)
-                    for partition, result in zip(partitions, outcome.results, strict=True)
-                }
-            )
+            told(dict(zip(partitions, [result.error_code for result in outcome.results], strict=True)))
 
+        hosted = self._replicas.partitions.by_name
         self._replicas.append(
             acks=-1,
             timeout_ms=MARKER_TIMEOUT_MS,
-            partitions=[AppendPartition(topic, NULL_UUID, number, batch) for topic, number in partitions],
+            partitions=[
+                append_request(hosted[topic, number], batch)
+                if (topic, number) in hosted
+                else AppendPartition(topic, NULL_UUID, number, batch)
+                for topic, number in partitions
+            ],
             respond=respond,
             origin=AppendOrigin.COORDINATOR,
         )
