@@ -103,7 +103,10 @@ class ClassicMember:
 
     def metadata(self, protocol_name: str) -> bytes:
         """Return the member's metadata for a protocol; empty if it does not support the protocol."""
-        return next((metadata for name, metadata in self.protocols if name == protocol_name), b"")
+        for name, metadata in self.protocols:
+            if name == protocol_name:
+                return metadata
+        return b""
 
 
 class ClassicGroup:

@@ -26,7 +26,7 @@ OwnedPartitions = Mapping[bytes, Collection[int]]
 """The partitions that a client reports as owned, by topic id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)  # one per request, so not frozen
 class Goal:
     """The target that a member is reconciled towards.
 

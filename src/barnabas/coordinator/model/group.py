@@ -30,7 +30,7 @@ class GroupType(Enum):
     SHARE = "Share"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)  # one per request, so not frozen
 class GroupClient:
     """The client that sent a request.
 

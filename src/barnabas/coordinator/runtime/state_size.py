@@ -163,7 +163,9 @@ def _entries(struct: Any) -> int:
     count = 0
     for name in struct.__slots__:
         field = getattr(struct, name, None)
-        if isinstance(field, list | tuple) and field:
+        if not field:
+            continue
+        if isinstance(field, (list, tuple)):
             count += len(field) + (sum(map(_entries, field)) if isinstance(field[0], Struct) else 0)
         elif isinstance(field, Struct):
             count += _entries(field)

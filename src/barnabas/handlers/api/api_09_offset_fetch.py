@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import Any, cast
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
@@ -135,24 +136,11 @@ def _only_group(request: messages.OffsetFetchRequest) -> Group:
 
 
 def _single_group_response(group: GroupResponse) -> messages.OffsetFetchResponse:
+    """Convert to the layout before v8. Its partitions have the same fields, so they need no copies."""
+    topic_class = messages.OffsetFetchResponseOffsetFetchResponseTopic
     return messages.OffsetFetchResponse(
         error_code=group.error_code,
-        topics=[
-            messages.OffsetFetchResponseOffsetFetchResponseTopic(
-                name=topic.name,
-                partitions=[
-                    messages.OffsetFetchResponseOffsetFetchResponsePartition(
-                        partition_index=partition.partition_index,
-                        committed_offset=partition.committed_offset,
-                        committed_leader_epoch=partition.committed_leader_epoch,
-                        metadata=partition.metadata,
-                        error_code=partition.error_code,
-                    )
-                    for partition in topic.partitions
-                ],
-            )
-            for topic in group.topics
-        ],
+        topics=[topic_class(name=one.name, partitions=cast("Any", one.partitions)) for one in group.topics],
     )
 
 
