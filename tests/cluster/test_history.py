@@ -48,7 +48,7 @@ def check(batches, refusals, partition=0, forgotten=()):
 
 
 @pytest.mark.parametrize("refusal", [GAP, Refusal(0, PRODUCER, 0, 5)])
-def test_a_bump_after_a_gap_in_any_partition_excuses_the_resent_records(refusal):
+def test_an_epoch_bump_after_a_gap_in_any_partition_excuses_resent_duplicates(refusal):
     assert check(RESENT, [refusal]).excused == {(0, 4, b"plain:2"), (0, 5, b"plain:3")}
 
 
@@ -65,7 +65,7 @@ def test_a_bump_after_a_gap_in_any_partition_excuses_the_resent_records(refusal)
     ],
 )
 @pytest.mark.parametrize("partition", [0, 3], ids=["local", "tiered"])
-def test_other_refusals_excuse_nothing(refusals, partition):
+def test_other_sequence_errors_excuse_no_duplicates(refusals, partition):
     with pytest.raises(ViolationError, match="duplicated"):
         check(RESENT, [one._replace(partition=one.partition or partition) for one in refusals], partition)
 
@@ -79,7 +79,7 @@ def test_other_refusals_excuse_nothing(refusals, partition):
         pytest.param((PRODUCER, 1, 0, [3, 5, 4]), "reordered", id="reordered"),
     ],
 )
-def test_a_gap_excuses_nothing_else(last, violation):
+def test_a_sequence_gap_excuses_no_other_violation(last, violation):
     with pytest.raises(ViolationError, match=violation):
         check([*RESENT[:2], last], [Refusal(1, PRODUCER, 0, 9)])
 

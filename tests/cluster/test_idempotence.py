@@ -85,7 +85,7 @@ def test_no_more_batches_overlap_than_every_replica_remembers(producer_id, repli
 
 
 @pytest.mark.parametrize("kind", [JavaProducer, LibrdkafkaProducer])
-def test_a_producer_gets_through_leaders_that_freeze_one_after_the_other(kind):
+def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
     with Stage() as stage, ExitStack() as hanging:
         stage.create()
         acknowledged = set()

@@ -167,7 +167,7 @@ def test_r22_a_directory_that_is_left_out_is_not_recreated_elsewhere(stage):
     stage.start(4, log_dirs="/two,/one")
 
 
-def test_r22_a_clean_shutdown_marker_does_not_vouch_for_a_missing_log(stage):
+def test_r22_a_clean_shutdown_marker_does_not_excuse_a_missing_log(stage):
     stage.stop(3)
     stage.stop(2)
     assert stage.state.eligible_leader_replicas == (2,)

@@ -140,7 +140,7 @@ def test_kafkas_tools_reassign_elect_and_describe_the_quorum(cluster, tmp_path):
         "is a broker listener",
     ],
 )
-def test_a_refusal_names_its_cause_and_changes_nothing(cluster, tmp_path, cause):
+def test_a_refused_startup_names_its_cause_and_changes_nothing(cluster, tmp_path, cause):
     node_id = {"duplicate node id": 1, "is a controller": 101}.get(cause, 9)
     other = {
         "quorum is unreachable": f"127.0.0.1:{cluster.reserve_port()}",

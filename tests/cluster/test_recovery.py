@@ -226,7 +226,7 @@ def test_r21_a_reassignment_that_replaces_the_leader_is_no_consent(stage):
 
 
 @pytest.mark.parametrize("is_stored", [True, False])
-def test_r21_spent_consent_does_not_return_when_the_metadata_is_replayed(stage, is_stored, monkeypatch):
+def test_r21_used_consent_does_not_return_when_the_metadata_is_replayed(stage, is_stored, monkeypatch):
     if not is_stored:
         monkeypatch.setattr(LossConsent, "_is_responsible", lambda *_: False)
     elect_uncleanly(stage)

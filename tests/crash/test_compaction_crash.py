@@ -317,7 +317,7 @@ def test_after_power_loss_each_key_has_its_newest_value(seed: int) -> None:
     run(seed)
 
 
-def test_the_seeds_do_compact() -> None:
+def test_the_seeded_runs_reach_compaction() -> None:
     assert sum(run(seed) for seed in range(10)) > 10
 
 

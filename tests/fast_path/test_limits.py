@@ -34,7 +34,7 @@ def test_a_waiting_produce_counts_as_its_frame_and_its_partitions():
         assert 21_000 < sum(held) < 23_000
 
 
-def test_no_format_has_a_length():
+def test_no_c_format_string_uses_a_length():
     """Built with the headers of Python 3.13, a `#` format fails on Python 3.11 and 3.12."""
     for path in Path(native.__file__).parent.glob("*.[ch]"):
         assert not re.search(r'"[^"\n]*[syz]#[^"\n]*"', path.read_text()), path

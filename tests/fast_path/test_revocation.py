@@ -59,7 +59,7 @@ def test_a_directory_that_has_just_failed(steady):
     assert steady.produce() == [(ErrorCode.KAFKA_STORAGE_ERROR, -1)]
 
 
-def test_a_configuration(steady):
+def test_a_config_change(steady):
     steady.broker.configure("t", "cleanup.policy", "compact")
     assert steady.produce() == [(ErrorCode.INVALID_RECORD, -1)]
 
@@ -71,7 +71,7 @@ def test_a_roll(steady):
     assert [segment.next_offset() for segment in log.segments] == [2, 3]
 
 
-def test_an_append_by_python(steady):
+def test_an_append_on_the_python_path(steady):
     producer = {"producer_id": 5, "producer_epoch": 0}
     now_ms = steady.broker.services.clock.wall_ms()
     for batch in (

@@ -39,7 +39,7 @@ def test_topics_from_creation_to_deletion(run: Run, topic: str) -> None:
     run("topics", "delete", topic, "--if-exists")
 
 
-def test_topics_grow(run: Run, topic: str) -> None:
+def test_partitions_are_added(run: Run, topic: str) -> None:
     checked = run("topics", "alter", topic, "--partitions", "5", "--validate-only").stdout.decode()
     assert checked == f"{topic} could be given 5 partitions\n"
     assert run("topics", "alter", topic, "-p", "5").stdout.decode() == f"{topic} has 5 partitions\n"
@@ -136,7 +136,7 @@ def test_lines_come_back_in_order_for_each_key(run: Run, topic: str, codec: str)
         ]
 
 
-def test_json_lines_carry_everything_from_topic_to_topic(run: Run, topic: str) -> None:
+def test_json_lines_copy_every_record_field_between_topics(run: Run, topic: str) -> None:
     records = [
         {"key": None, "value": None, "headers": [], "timestamp_ms": 1_700_000_000_000},
         {

@@ -191,7 +191,9 @@ def test_a_stable_group_is_described_with_its_members(broker: Broker, tool: Tool
     assert "inactive" in kept.out + kept.err
 
 
-def test_a_group_that_waits_for_a_member_prepares_a_rebalance(tool: Tool, members: Members) -> None:
+def test_a_group_that_waits_for_a_member_is_shown_as_preparing_rebalance(
+    tool: Tool, members: Members
+) -> None:
     one = members.add("waiting", "one")
     members.share(one)
     # The first member is not polled, so it does not rejoin, and the group waits for it.
@@ -219,7 +221,7 @@ def test_a_group_of_the_consumer_protocol(tool: Tool, members: Members) -> None:
     assert "modern" not in tool(GROUPS, "--list", "--type", "classic").out
 
 
-def test_a_group_that_nobody_knows(tool: Tool, times: list[int]) -> None:
+def test_an_unknown_group(tool: Tool, times: list[int]) -> None:
     for what in ("--offsets", "--members", "--state"):
         # The tool ends with 0 all the same.
         said = tool(GROUPS, "--describe", "--group", "nobody's", what)
@@ -267,7 +269,7 @@ def test_offsets_are_reset(
     assert offsets_of(described, "CURRENT-OFFSET") == wanted
 
 
-def test_one_partition_is_reset_and_offsets_travel_in_a_file(
+def test_one_partition_is_reset_and_offsets_are_exported_and_imported(
     broker: Broker, tool: Tool, times: list[int], tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     commit(broker, "partly", [5, 5, 5])
@@ -294,7 +296,7 @@ def test_offsets_and_groups_are_deleted(broker: Broker, tool: Tool, times: list[
     assert "left" not in tool(GROUPS, "--list").out
 
 
-def test_offsets_of_a_subscribed_topic_stay(tool: Tool, members: Members) -> None:
+def test_offsets_of_a_subscribed_topic_cannot_be_deleted(tool: Tool, members: Members) -> None:
     one = members.add("busy", "one")
     members.share(one)
     one.commit(offsets=[TopicPartition(TOPIC, 0, 3)], asynchronous=False)
@@ -317,7 +319,7 @@ def test_all_kinds_of_groups_are_listed(broker: Broker, tool: Tool, members: Mem
     assert not re.search(r"^old ", only, re.MULTILINE)
 
 
-def test_the_console_consumer_reads_on_where_its_group_was(tool: Tool, times: list[int]) -> None:
+def test_the_console_consumer_resumes_at_its_groups_offsets(tool: Tool, times: list[int]) -> None:
     console = (
         ".consumer.ConsoleConsumer", "--topic", TOPIC, "--group", "console", "--from-beginning",
         "--timeout-ms", "20000",

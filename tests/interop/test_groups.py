@@ -217,7 +217,7 @@ def test_a_static_member_restarts_without_a_rebalance(kind: str, patient: Broker
 
 
 @pytest.mark.parametrize("kind", slow_unless(PROMPT, [name for name in KINDS if not name.startswith("java")]))
-def test_a_new_groups_first_record_is_there_within_a_second(
+def test_a_new_groups_first_record_arrives_within_a_second(
     kind: str, bootstrap: str, make_topic: Callable[..., str], tmp_path: Path
 ) -> None:
     topic = make_topic("first-record", PARTITIONS)

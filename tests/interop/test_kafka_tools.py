@@ -80,7 +80,7 @@ def test_topics_are_described_and_listed(tool: Tool, topic: str) -> None:
     assert "does not exist" in tool(".TopicCommand", "--describe", "--topic", "missing", status=1).err
 
 
-def test_topics_grow(tool: Tool, topic: str) -> None:
+def test_partitions_are_added(tool: Tool, topic: str) -> None:
     tool(".TopicCommand", "--alter", "--topic", topic, "--partitions", "4")
     assert "PartitionCount: 4" in tool(".TopicCommand", "--describe", "--topic", topic).out
     refused = tool(".TopicCommand", "--alter", "--topic", topic, "--partitions", "2", status=1)

@@ -135,7 +135,7 @@ def test_random_bytes(broker: BarnabasBroker, rng: random.Random, slow: bool) ->
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_frames_cut_at_every_length(broker: BarnabasBroker) -> None:
+def test_frames_truncated_at_every_length(broker: BarnabasBroker) -> None:
     for frame in [*served_frames(), frame_of(fetch_request("t", 0), 12)]:
         for length in range(len(frame)):
             throw(broker, frame[:length]).close()
@@ -143,13 +143,13 @@ def test_frames_cut_at_every_length(broker: BarnabasBroker) -> None:
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 @pytest.mark.parametrize("length", [-1, -(2**31), FRAME_BYTES_MAX + 1, 2**31 - 1, 0, 1, 7])
-def test_lengths_that_no_request_has_close_the_connection(broker: BarnabasBroker, length: int) -> None:
+def test_invalid_frame_lengths_close_the_connection(broker: BarnabasBroker, length: int) -> None:
     with throw(broker, length.to_bytes(4, "big", signed=True) + bytes(64), timeout_s=5) as wire:
         assert wire.hung_up()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_half_frames_held_open_cost_what_was_sent(broker: BarnabasBroker) -> None:
+def test_incomplete_frames_cost_only_the_bytes_sent(broker: BarnabasBroker) -> None:
     before = broker.rss_bytes()
     held = [
         throw(broker, FRAME_BYTES_MAX.to_bytes(4, "big") + bytes((0, 0, 0, 9)) + b"x" * (i % 50))
@@ -173,7 +173,7 @@ def test_thousands_of_connections(broker: BarnabasBroker, slow: bool) -> None:
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_connections_that_come_and_go(broker: BarnabasBroker, slow: bool) -> None:
+def test_many_short_connections(broker: BarnabasBroker, slow: bool) -> None:
     for number in range(10_000 if slow else 1_000):
         sock = socket.create_connection(("127.0.0.1", broker.port))
         if number % 2:
@@ -183,7 +183,7 @@ def test_connections_that_come_and_go(broker: BarnabasBroker, slow: bool) -> Non
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_garbage_behind_a_right_header(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_garbage_after_a_valid_header(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
     for key in (*range(96), -1, 127, 32_767):
         for version in range(-1, 20) if key in ROUTES else (0, 1):
             for _ in range(10 if slow else 1):
@@ -247,7 +247,7 @@ def test_readers_that_never_read(broker: BarnabasBroker) -> None:
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_thousands_of_requests_at_once_are_answered_in_order(broker: BarnabasBroker, slow: bool) -> None:
+def test_thousands_of_pipelined_requests_get_responses_in_order(broker: BarnabasBroker, slow: bool) -> None:
     count = 20_000 if slow else 4_000
     with Wire(broker.port) as wire:
         asked = b"".join(frame_of(m.ApiVersionsRequest(), 0, number) for number in range(count))
@@ -265,7 +265,7 @@ def test_thousands_of_requests_at_once_are_answered_in_order(broker: BarnabasBro
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_requests_without_end_from_somebody_who_never_reads(broker: BarnabasBroker) -> None:
+def test_endless_requests_from_a_client_that_never_reads(broker: BarnabasBroker) -> None:
     before = broker.rss_bytes()
     asked = frame_of(m.MetadataRequest(topics=None), 9) * 200
     with Wire(broker.port) as wire:
@@ -277,7 +277,7 @@ def test_requests_without_end_from_somebody_who_never_reads(broker: BarnabasBrok
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_fetches_that_wait_for_ever_and_their_clients_leave(broker: BarnabasBroker) -> None:
+def test_clients_disconnect_from_fetches_that_wait_indefinitely(broker: BarnabasBroker) -> None:
     with Wire(broker.port) as wire:
         wire.make_topic("empty")
     asked = fetch_request("empty", 0)
@@ -289,7 +289,7 @@ def test_fetches_that_wait_for_ever_and_their_clients_leave(broker: BarnabasBrok
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_a_frame_of_the_largest_size_that_means_nothing(broker: BarnabasBroker) -> None:
+def test_a_garbage_frame_of_the_maximum_size(broker: BarnabasBroker) -> None:
     """A false batch length, and a frame full of partitions: the frame's size bounds work and memory."""
     request = produce_request("nowhere", bytes(20 << 20))
     with throw(broker, frame_of(request, 9)) as wire:
@@ -325,7 +325,7 @@ def session_fetch(rng: random.Random, session: tuple[int, int], partitions: int)
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_f35_sessions_that_make_no_sense(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_f35_invalid_session_ids_and_epochs(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
     """Random ids and epochs, duplicate partitions, unknown forgotten partitions, and far too many."""
     odd = (0, 1, -1, 2, 7, 2**31 - 1, -(2**31))
     known = {0, 42, 70, 71, 106}

@@ -10,7 +10,7 @@ from harness.kafka_tools import TOPICS, dump_log, shared_tools
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]
 
 
-def test_a_topic_made_with_its_own_tool_is_described_by_it(kafka: ApacheKafka) -> None:
+def test_kafkas_tool_creates_and_describes_a_topic(kafka: ApacheKafka) -> None:
     tools, server = shared_tools(), ("--bootstrap-server", kafka.bootstrap)
     made = tools.run(TOPICS, *server, "--create", "--topic", "oracle", "--partitions", "3")
     assert made.status == 0, made

@@ -86,7 +86,7 @@ def cases(kind, *rows):
         (proto("\nint32 a = 1 [(x)\n= 1];\nint32 b = 1;"), "line 4:"),
     ),
 )
-def test_a_schema_registers_if_confluent_takes_it(kind, schema, refusal):
+def test_a_schema_registers_if_confluent_accepts_it(kind, schema, refusal):
     api = Memory()
     assert api.add("s", schema, schemaType=kind) == (42201 if refusal else 1)
     if refusal:
@@ -99,7 +99,7 @@ def test_a_schema_registers_if_confluent_takes_it(kind, schema, refusal):
         fastavro.parse_schema(json.loads(served), _ignore_default_error=True)
 
 
-def test_options_that_protoc_cannot_read_still_make_a_version_and_tags_stay():
+def test_a_change_of_unresolvable_options_creates_a_version_and_tags_are_kept():
     api = Memory()
     texts = [
         f"{proto(f'string a = 1 {PII}; int32 b = 2 [(low) = {low}];')} package a.confluent;" for low in (1, 2)
@@ -109,7 +109,7 @@ def test_options_that_protoc_cannot_read_still_make_a_version_and_tags_stay():
     assert b"PII" in parse("PROTOBUF", texts[0]).file.SerializeToString()
 
 
-def test_a_declared_entry_is_a_map():
+def test_a_declared_map_entry_message_is_treated_as_a_map():
     api, java = Memory(), parse("PROTOBUF", JAVA_MAP)
     assert java.decode(java.encode('{"tags": {"a": 1}}')) == '{"tags":{"a":1}}'
     spellings = (JAVA_MAP, proto(MAP), java.formatted())
@@ -122,7 +122,7 @@ def test_a_declared_entry_is_a_map():
     )
 
 
-def test_an_entry_stays_declared_only_where_java_counts_it():
+def test_a_map_entry_stays_declared_only_where_it_affects_javas_message_indexes():
     api, implied = Memory(), proto(f"{MAP} message Paid {{}}")
     declared = proto(f"repeated TagsEntry tags = 1; {ENTRY} message Paid {{}}")
     descriptor = parse("PROTOBUF", implied).formatted()
@@ -180,7 +180,7 @@ def test_a_generated_avro_class_finds_the_version_with_references():
         ("PROTOBUF", JAVA_MAP, proto(f"{MAP} int32 b = 2;"), proto("Absent a = 1;")),
     ],
 )
-def test_a_stored_schema_is_found_and_evolves_with_its_defects(kind, old, new, worse):
+def test_a_stored_schema_with_defects_is_found_and_can_evolve(kind, old, new, worse):
     api = Memory([stored("s", 1, 7, old, schemaType=kind)])
     respelled = f"{old}\n" if kind == "PROTOBUF" else json.dumps(old, indent=1, sort_keys=True)
     assert api("POST", "/subjects/s", {"schema": respelled, "schemaType": kind})["id"] == 7

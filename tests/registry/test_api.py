@@ -84,14 +84,14 @@ def test_lookups(api):
         ("PUT", "/subjects", {}, 405, "PUT /subjects"),
     ],
 )
-def test_a_refusal_has_its_code_and_changes_nothing(api, method, url, body, code, words):
+def test_a_rejected_request_returns_its_error_code_and_changes_nothing(api, method, url, body, code, words):
     assert api(method, url, body) == code
     assert words in api.message
     assert len(api.log) == 2
 
 
 @pytest.mark.parametrize("level", LEVELS)
-def test_each_level_checks_its_directions_and_versions(level):
+def test_each_compatibility_level_checks_its_directions_and_versions(level):
     history = [record(a="int", old="int"), record(a="int", old=("int", 0), new=("int", 0))]
     refused_by = [
         (record(a="string", old="int"), set(LEVELS) - {"NONE"}),
@@ -138,7 +138,7 @@ def test_an_id_stays_with_its_schema_after_deletion_and_compaction(api):
     assert [later.add("u", V2, id=1), later.add("u", V1, id=4), later.add("u", V1, id=1)] == [42205, 42205, 1]
 
 
-def test_references_pin_what_they_name(api):
+def test_a_referenced_version_cannot_be_deleted(api):
     assert api.add("user", USER) == api.add("user", USER, references=[reference("R", "s", 9)]) == 42201
     assert api.add("user", USER, references=[reference("R", "s", -1)]) == 3
     assert api("GET", "/schemas/ids/3")["references"] == [reference("R", "s", 2)]
@@ -162,7 +162,7 @@ def test_modes(api):
     assert api.add("u", record()) == 101
 
 
-def test_normalization_shares_an_id_between_spellings():
+def test_normalization_gives_equivalent_schemas_one_id():
     api = Memory()
     spellings = [
         {"type": "record", "name": "a.R", "fields": [{"name": "x", "type": "int"}]},
@@ -185,7 +185,7 @@ def test_metadata_and_rules_are_stored_inherited_and_found():
     assert api("GET", "/subjects/s/metadata?key=major&value=1")["version"] == 1
 
 
-def test_responses_have_what_confluents_clients_read(api):
+def test_responses_have_the_fields_that_confluents_clients_read(api):
     assert api("GET", "/subjects/s/versions/1?name=R&format=other") == api("GET", "/subjects/s/versions/1")
     assert api("GET", "/schemas/ids/2?subject=s").items() >= {"subject": "s", "version": 2, "ts": 1}.items()
     owned = api("POST", "/subjects/s/versions", {"metadata": {"properties": {"owner": "a"}}})
@@ -223,7 +223,7 @@ def test_limits():
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_no_history_gives_an_id_two_meanings_or_changes_under_compaction(seed):
+def test_random_operations_never_reuse_an_id_and_survive_compaction(seed):
     generator, api, meanings = random.Random(seed), Memory(), {}
     api("PUT", "/config", {"compatibility": "NONE"})
     for _ in range(300):
@@ -254,7 +254,7 @@ def test_no_history_gives_an_id_two_meanings_or_changes_under_compaction(seed):
     assert len(meanings) > 2
 
 
-def test_a_record_cannot_take_an_id_from_its_schema(api):
+def test_a_record_cannot_reassign_an_id_to_another_schema(api):
     key, value = api.log[0]
     with pytest.raises(ValueError, match="id 2 belongs"):
         api.state.apply(records.decode(key, value.replace(b'"id":1', b'"id":2')))

@@ -370,7 +370,7 @@ def test_a_change_among_combined_json_schemas_is_accepted_only_if_values_still_f
     assert accepted > rounds / 10
 
 
-def test_avro_as_json_means_the_same_to_another_library():
+def test_avro_json_conversion_agrees_with_another_library():
     order = parse("AVRO", ORDER)
     data = order.encode(json.dumps(ORDER_JSON))
     theirs = fastavro.schemaless_reader(io.BytesIO(data), ORDER)
@@ -403,7 +403,7 @@ def test_avro_as_json_means_the_same_to_another_library():
         ({"at": "2026-01-31T10:00:00.1234Z"}, "more precise"),
     ],
 )
-def test_json_that_does_not_fit_avro_is_refused_by_its_path(change, words):
+def test_json_that_does_not_fit_avro_is_rejected_with_its_path(change, words):
     with pytest.raises(DataError, match=words):
         parse("AVRO", ORDER).encode(json.dumps(ORDER_JSON | change))
 
@@ -490,7 +490,7 @@ def test_exponential_work_is_refused(monkeypatch):
         choices(INT).encode('"x"')
 
 
-def test_long_names_are_not_multiplied():
+def test_long_names_do_not_multiply_the_output_size():
     long = "n" * 200_000
     for kind, schema in (
         ("AVRO", record(f"{long}.R", **{f"f{at}": "R" for at in range(5000)})),
@@ -580,7 +580,7 @@ def test_mutated_schemas_and_records_give_only_clear_errors(rounds):
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_text_that_is_edited_before_parsing_may_be_any_text(rounds):
+def test_preprocessing_handles_arbitrary_text(rounds):
     generator, verdicts = random.Random(4), set()
     words = [
         "option",

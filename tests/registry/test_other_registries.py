@@ -25,7 +25,7 @@ def content(api):
 
 @pytest.mark.parametrize("spelling", ["reordered", "old", "numbered"])
 @pytest.mark.parametrize("seed", range(3))
-def test_every_operation_has_the_same_effect_on_keys_in_another_spelling(spelling, seed):
+def test_every_operation_has_the_same_effect_on_other_registries_key_formats(spelling, seed):
     generator, own = random.Random(seed), Memory()
     for subject in "st":
         assert [own.add(subject, one) for one in (A, B, C)] == [1, 2, 3]
@@ -93,7 +93,7 @@ def test_a_guid_from_another_registry_stays_valid():
     assert api("GET", f"/schemas/guids/{guid}") == 40403
 
 
-def test_an_id_that_another_registry_deleted_is_not_given_again():
+def test_an_id_that_another_registry_deleted_is_not_reused():
     gone = stored("t", 1, 9, B)
     api = Memory([stored("s", 1, 1, A), gone, (gone[0], None)])
     api("PUT", "/config", {"compatibility": "FULL"})

@@ -46,7 +46,7 @@ def run(kafka, line, text="", url=None):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_json_goes_in_and_comes_out(kafka, tmp_path, name):
+def test_produce_encodes_json_and_consume_decodes_it(kafka, tmp_path, name):
     (tmp_path / name).write_text(FILES[name], encoding="utf-16", newline="\r\n")
     assert (
         run(kafka, f"produce {name} --value-schema {tmp_path / name}", '{"id": 1, "name": "é"}\n\n').exit_code
@@ -108,7 +108,7 @@ def test_a_decoded_line_whose_value_is_set_to_null_is_a_tombstone(kafka, name, s
     assert kafka.records(name)[-1].value is None
 
 
-def test_a_message_behind_a_map_needs_to_be_told_how_its_index_counts(kafka):
+def test_a_message_nested_after_a_map_needs_an_index_convention(kafka):
     nested = "map<string, string> labels = 1; message Paid { int32 a = 1; } message Refunded { int32 b = 1; }"
     kafka.schemas.register("nested-value", proto(nested))
     assert (

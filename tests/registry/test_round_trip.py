@@ -107,7 +107,7 @@ def test_every_avro_record_is_written_back_with_the_same_bytes(rounds):
         (record(x="bytes"), b"\4ab", '{"x":"ab"}'),
     ],
 )
-def test_avro_names_a_branch_only_where_it_must(schema, data, printed):
+def test_avro_names_a_union_branch_only_if_it_is_ambiguous(schema, data, printed):
     parsed = parse("AVRO", schema)
     assert (parsed.decode(data), parsed.encode(printed)) == (printed, data)
 
@@ -175,7 +175,7 @@ def test_protobuf_adds_to_its_json_only_what_would_be_lost():
         parsed.encode(parsed.decode(b"\0\x08\x01\x78\x01").replace('"1"', '"2"'))
 
 
-def test_an_index_that_clients_count_differently_is_never_guessed():
+def test_an_ambiguous_message_index_is_never_guessed():
     parsed, warnings = parse("PROTOBUF", EVENTS), []
     counted, skipped = Style(map_entries="counted"), Style(map_entries="skipped")
     either = b"\4\0\2\x08\x01"

@@ -264,7 +264,7 @@ def test_a_token_or_a_password_of_any_mechanism_logs_in(tmp_path):
         ("0.0.0.0:0", "listeners=SASL_PLAINTEXT://127.0.0.1:0", "must be a loopback address"),
     ],
 )
-def test_it_refuses_to_start_where_it_cannot_be_secured(address, setting, words):
+def test_the_registry_refuses_to_start_where_it_cannot_be_secured(address, setting, words):
     overrides = ["listeners=PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256", setting]
     command = [sys.executable, "-m", "barnabas", "serve", "--ephemeral", "--schema-registry", address]
     command += [f"--override={one}" for one in overrides]
@@ -279,7 +279,7 @@ def test_a_broker_without_a_registry_imports_none_of_it():
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
 
 
-def test_without_enough_replicas_known_ids_are_served_and_none_is_given():
+def test_without_enough_replicas_known_ids_are_served_and_none_is_assigned():
     with KafkaCluster(3, schema_registry=True) as cluster:
         assert cluster.schemas.register("s", text(record())) == 1
         leader = cluster.leader("_schemas")

@@ -56,7 +56,7 @@ def test_every_setup_is_recorded(table):
 
 
 @pytest.mark.parametrize("name", RECORDED)
-def test_the_same_clients_get_in_as_on_kafka(table, tmp_path, caplog, name):
+def test_the_same_logins_succeed_as_on_kafka(table, tmp_path, caplog, name):
     cases, setups = table
     found, expected = run_barnabas(tmp_path, cases, setups[name], caplog), RECORDED[name]
     if name in REFUSALS:

@@ -283,7 +283,7 @@ def test_uncollected_assignor_results_are_bounded(secured, monkeypatch):
     assert len(runs) <= 3
 
 
-def test_a_full_coordinator_serves_what_it_has_and_deletion_makes_room(tmp_path):
+def test_a_full_coordinator_serves_existing_state_and_deletion_frees_memory(tmp_path):
     with small_coordinators(tmp_path) as secured:
         count = fill(secured.admin, commit)
     with small_coordinators(tmp_path) as secured:

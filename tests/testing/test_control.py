@@ -177,12 +177,12 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
         ("schemas.values", {"topic": "a"}, -32000, "pass schema_registry"),
     ],
 )
-def test_a_mistake_names_the_argument(server, pair, method, params, code, text):
+def test_an_invalid_argument_is_named_in_the_error(server, pair, method, params, code, text):
     error = server.receive(server.send(method, **({} if method == "start" else {"broker": pair}) | params))
     assert (error["error"]["code"], text in error["error"]["message"]) == (code, True), error
 
 
-def test_a_wait_blocks_nothing_and_outlasts_an_outage(server, pair):
+def test_a_wait_blocks_no_other_call_and_survives_an_outage(server, pair):
     one = server.call("start", topics=["a"])["broker"]
     waits = [server.send("wait_for_records", broker=one, topic="a", count=n, timeout=1000) for n in (1, 2)]
     server.call("kill", broker=one)
@@ -196,7 +196,7 @@ def test_a_wait_blocks_nothing_and_outlasts_an_outage(server, pair):
 
 
 @pytest.mark.parametrize("end", ["input closes", "server is killed"])
-def test_nothing_outlives_the_input(tmp_path, end):
+def test_all_processes_end_when_standard_input_closes(tmp_path, end):
     server = Server(env=os.environ | {"TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE)
     paused, waited_on = (server.call("start") for _ in range(2))
     server.call("pause", broker=paused["broker"])
@@ -273,7 +273,7 @@ def test_calls_in_progress_are_bounded(monkeypatch):
     assert [responses.get(timeout=60)["result"] for _ in range(2)] == [True, True]
 
 
-def test_any_corruption_of_a_request_gets_an_error_that_blames_the_request():
+def test_a_corrupt_request_never_gets_an_internal_error():
     chance = random.Random(1)
     valid = (
         b'{"jsonrpc": "2.0", "id": 1, "method": "kill", "params": {"broker": 1, "key": {"$base64": "eA=="}}}'

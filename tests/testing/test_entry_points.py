@@ -97,7 +97,7 @@ def test_python_examples():
     assert done.returncode == 0, done.stdout
 
 
-def test_the_manual(tmp_path):
+def test_the_examples_of_the_manual_run(tmp_path):
     for page in (ROOT / "README.md", *ROOT.glob("docs/guides/testing*.md")):
         blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
         (tmp_path / f"test_{page.stem.replace('-', '_')}.py").write_text("\n".join(blocks))

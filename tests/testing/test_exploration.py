@@ -82,7 +82,7 @@ def test_the_plan_tries_first_requests_first():
     )
 
 
-def test_every_planned_fault_survives_its_option():
+def test_every_planned_fault_round_trips_through_its_option_text():
     apis = dict.fromkeys(("Produce", "Heartbeat", "InitProducerId"), 2)
     faults = plan({("", None): apis, ("", 1): apis, ("kafka_cluster", 0): apis})
     assert [Fault.parse(one.option) for one in faults] == faults
@@ -267,7 +267,7 @@ def test_a_time_limit_ends_a_rerun_in_the_poll_of_an_older_confluent_kafka(tmp_p
     [("placed", 2), pytest.param("test", 50, marks=pytest.mark.slow)],
     ids=["one", "all"],
 )
-def test_it_finds_the_bugs_of_the_example(tmp_path, selection, budget):
+def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
     shutil.copy(EXAMPLE, tmp_path)
     done, broken = explore(tmp_path, "-k", selection, f"--kafka-explore-budget={budget}")
     expected = {
@@ -284,7 +284,7 @@ def test_it_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("repetition", range(20))
-def test_it_passes_the_corrected_applications(tmp_path, repetition):
+def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
     done, _ = explore(tmp_path, "-k", "fix")
     assert (done.returncode, "not explored" in done.stdout) == (0, False), done.stdout

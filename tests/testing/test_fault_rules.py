@@ -88,7 +88,7 @@ def test_random_commands_are_accepted_or_refused(broker, wire):
     assert wire.produce("a", BATCH).error_code == 0
 
 
-def test_an_error_spares_the_other_topics_of_a_request(broker, wire):
+def test_an_error_does_not_affect_the_other_topics_of_a_request(broker, wire):
     for api in ("Produce", "Metadata"):
         broker.faults.error(api, E.TOPIC_AUTHORIZATION_FAILED, topic="a")
     request = produce_request("a", BATCH)
@@ -144,7 +144,7 @@ def test_faults_and_quotas_apply_together(broker, wire):
 
 @pytest.mark.parametrize("acks", [0, -1])
 @pytest.mark.parametrize(("action", "stored"), [("drop_request", 0), ("drop_response", 1)])
-def test_drops(broker, wire, action, stored, acks):
+def test_dropped_requests_and_responses(broker, wire, action, stored, acks):
     getattr(broker.faults, action)("Produce")
     wire.send(produce_request("a", BATCH, acks=acks), 9)
     assert wire.receive_or_none() is None

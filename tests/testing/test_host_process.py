@@ -63,11 +63,11 @@ def run_python(code, **variables):
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_no_descriptor_or_signal_state_of_the_host_is_trusted():
+def test_brokers_work_whatever_the_hosts_descriptors_and_signal_handlers():
     run_python(UNUSUAL_STATE % USES_A_BROKER)
 
 
-def test_a_helper_that_cannot_start_is_explained(monkeypatch):
+def test_a_fork_server_that_cannot_start_reports_why(monkeypatch):
     shutdown()
     monkeypatch.setattr(sys, "executable", shutil.which("false"))
     with pytest.raises(StartupError, match="`barnabas run true` shows why"):
@@ -132,7 +132,7 @@ def test_brokers_end_with_the_process_that_started_them_while_its_forks_live():
 
 
 @pytest.mark.parametrize("is_frozen", [False, True], ids=["polling", "in a request"])
-def test_a_cancelled_wait_stops_and_holds_up_nothing(broker, is_frozen):
+def test_a_cancelled_wait_stops_and_blocks_nothing(broker, is_frozen):
     def waiting_threads():
         return [one for one in threading.enumerate() if one.name == "barnabas-wait"]
 

@@ -90,7 +90,7 @@ def test_a_fetch_is_described_by_what_was_sent(broker, connect, offsets, text, s
     assert section(broker, "Last fetches") == [f"'app' at offset 3 of a-0: {text}"]
 
 
-def test_consumers_with_one_client_id_are_told_apart(broker, connect):
+def test_consumers_with_one_client_id_are_reported_separately(broker, connect):
     broker.produce("a", "1")
     fetch(connect(), 0)
     fetch(connect(), 1)
@@ -104,7 +104,7 @@ def test_consumers_with_one_client_id_are_told_apart(broker, connect):
     ]
 
 
-def test_a_consumer_that_reconnects_is_not_told_to_check_its_offsets(broker, connect):
+def test_a_reconnecting_consumer_gets_no_hint_to_check_its_offsets(broker, connect):
     broker.produce("a", "1")
     fetch(connect(), 0)
     broker.restart()

@@ -131,7 +131,7 @@ def test_reset_removes_what_tests_leave_behind(kind):
             assert {one.name: one.value for one in topic}["retention.ms"] == str(10**9)
 
 
-def test_helpers_take_what_their_neighbours_return(broker):
+def test_methods_accept_what_related_methods_return(broker):
     broker.produce("a", bytearray(b"v"), key="k", headers=[("h", "1"), ("h", None)], timestamp_ms=7)
     (one,) = broker.records("a")
     broker.produce(
@@ -150,7 +150,7 @@ def test_helpers_take_what_their_neighbours_return(broker):
             call("a")
 
 
-def test_a_mistake_names_the_argument():
+def test_an_invalid_argument_is_named_in_the_error():
     with KafkaCluster(1, topics="a", config={"auto.create.topics.enable": False}) as k:
         for call, message in (
             (lambda: k.create_topic("t", "3"), "partitions must be an integer, not str '3'"),

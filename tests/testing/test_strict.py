@@ -87,7 +87,7 @@ def test_malformed_requests_do_not_succeed(kafka, wire):
     assert wire.receive_or_none() is None
 
 
-def test_a_transaction_meets_the_end_of_the_previous_one(kafka):
+def test_a_transaction_must_wait_for_the_previous_ones_markers(kafka):
     producer = Producer(kafka.confluent_config | {"transactional.id": "t", "linger.ms": 0})
     producer.init_transactions()
 
@@ -157,7 +157,7 @@ def strict_port(request, tmp_path):
             yield started.brokers[0].port
 
 
-def test_an_admin_request_without_time_changes_nothing(strict_port):
+def test_an_admin_request_with_a_zero_timeout_changes_nothing(strict_port):
     def errors(timeout_ms):
         created, grown, elected, moved, deleted = (wire.ask(*one) for one in controller_writes(timeout_ms))
         results = created.topics[0], grown.results[0], elected, moved, deleted.responses[0]

@@ -100,7 +100,7 @@ GROUP_TESTS = {
     "test_members_join_die_and_are_suspended_and_the_broker_is_killed": "long life",
     "test_a_closed_members_partitions_are_reassigned_without_waiting_for_its_session": "handed over",
     "test_a_static_member_restarts_without_a_rebalance": "static",
-    "test_a_new_groups_first_record_is_there_within_a_second": "first record",
+    "test_a_new_groups_first_record_arrives_within_a_second": "first record",
 }
 """Test of test_groups.py -> column."""
 
@@ -116,7 +116,7 @@ CONSUMER_GROUPS = "kafka-consumer-groups"
 TOOLS = {
     "test_topics_are_created_once": ("kafka-topics", "create"),
     "test_topics_are_described_and_listed": ("kafka-topics", "describe, list"),
-    "test_topics_grow": ("kafka-topics", "alter"),
+    "test_partitions_are_added": ("kafka-topics", "alter"),
     "test_topics_are_deleted": ("kafka-topics", "delete"),
     "test_produced_records_are_consumed_from_a_partition": (
         "kafka-console-producer, kafka-console-consumer, kafka-get-offsets",
@@ -144,18 +144,24 @@ TOOLS = {
         CONSUMER_GROUPS,
         "offsets, members, state, verbose",
     ),
-    "test_a_group_that_waits_for_a_member_prepares_a_rebalance": (CONSUMER_GROUPS, "groups amid a rebalance"),
+    "test_a_group_that_waits_for_a_member_is_shown_as_preparing_rebalance": (
+        CONSUMER_GROUPS,
+        "groups amid a rebalance",
+    ),
     "test_a_group_of_the_consumer_protocol": (CONSUMER_GROUPS, "groups of the consumer protocol"),
-    "test_a_group_that_nobody_knows": (CONSUMER_GROUPS, "groups that are not there"),
+    "test_an_unknown_group": (CONSUMER_GROUPS, "groups that are not there"),
     "test_offsets_are_reset": (
         CONSUMER_GROUPS,
         "reset-offsets, dry and executed: earliest, latest, current, offset, shift, duration, datetime",
     ),
-    "test_one_partition_is_reset_and_offsets_travel_in_a_file": (CONSUMER_GROUPS, "export, from-file"),
+    "test_one_partition_is_reset_and_offsets_are_exported_and_imported": (
+        CONSUMER_GROUPS,
+        "export, from-file",
+    ),
     "test_offsets_and_groups_are_deleted": (CONSUMER_GROUPS, "delete, delete-offsets"),
-    "test_offsets_of_a_subscribed_topic_stay": (CONSUMER_GROUPS, "refusals"),
+    "test_offsets_of_a_subscribed_topic_cannot_be_deleted": (CONSUMER_GROUPS, "refusals"),
     "test_all_kinds_of_groups_are_listed": ("kafka-groups", "list, by type and protocol"),
-    "test_the_console_consumer_reads_on_where_its_group_was": (
+    "test_the_console_consumer_resumes_at_its_groups_offsets": (
         "kafka-console-consumer",
         "as a group's member, twice",
     ),
