@@ -1,4 +1,4 @@
-"""When the machine itself stood still: a hypervisor that takes the cores away shows as nobody's latency.
+"""Detects stalls of the whole machine, such as when a hypervisor takes the cores away.
 
     python benchmarks/stalls.py [--seconds N]
 

@@ -121,7 +121,7 @@ def clients() -> Iterator[dict[str, Parked]]:
     """Give each client by name. The JVM is kept, since its first consumer is slow for reasons of its own.
 
     Raises:
-        ToolchainMissingError: the Java client is asked for and cannot be had.
+        ToolchainMissingError: the Java client is requested but unavailable.
     """
     started: list[JavaClient] = []
 

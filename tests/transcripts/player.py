@@ -48,7 +48,7 @@ class Player:
         """Run one command and return its output lines, in order.
 
         Raises:
-            ValueError: a command that nobody knows.
+            ValueError: the command is unknown.
         """
         self._output.clear()
         words = command.split()

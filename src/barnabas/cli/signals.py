@@ -1,4 +1,4 @@
-"""Lets a command clean up when it is told to stop."""
+"""Lets a command clean up when it receives a stop signal."""
 
 import signal
 import threading

@@ -159,8 +159,8 @@ def _offsets_from(
         timeout_ms=int(cluster.timeout_s * 1000),
     )
     response = cluster.request_broker(leader, LIST_OFFSETS, request)
-    answers = response.topics[0].partitions
-    for answer in answers:
-        if answer.error_code:
-            raise BrokerError(answer.error_code, f"{topic}-{answer.partition_index}")
-    return {answer.partition_index: answer.offset for answer in answers}
+    results = response.topics[0].partitions
+    for result in results:
+        if result.error_code:
+            raise BrokerError(result.error_code, f"{topic}-{result.partition_index}")
+    return {result.partition_index: result.offset for result in results}

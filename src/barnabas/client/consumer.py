@@ -174,17 +174,17 @@ class Consumer:
             return
         failure = None
         for topic in response.responses:
-            for answer in topic.partitions:
-                if answer.partition_index not in asked or answer.partition_index not in self.positions:
+            for result in topic.partitions:
+                if result.partition_index not in asked or result.partition_index not in self.positions:
                     continue
-                if answer.error_code:
-                    failure = self._failure(answer)
+                if result.error_code:
+                    failure = self._failure(result)
                     continue
                 # A failing remote read returns empty responses between errors; they do not mean recovery.
-                end = answer.last_stable_offset if self._read_committed else answer.high_watermark
-                if answer.records or self.positions[answer.partition_index] >= end:
-                    self._failing.discard(answer.partition_index)
-                yield from self._records(answer)
+                end = result.last_stable_offset if self._read_committed else result.high_watermark
+                if result.records or self.positions[result.partition_index] >= end:
+                    self._failing.discard(result.partition_index)
+                yield from self._records(result)
         if failure is not None:
             self._retry_later(failure)
         elif not self.is_failing:
@@ -246,14 +246,14 @@ class Consumer:
             raise ConnectionLostError("no broker responded in time")
         return connections[readable[0]]
 
-    def _failure(self, answer: Any) -> ClientError:
-        partition = answer.partition_index
-        if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+    def _failure(self, result: Any) -> ClientError:
+        partition = result.partition_index
+        if result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             return OffsetGoneError(self._topic, partition, self.positions[partition])
-        if answer.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
+        if result.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
             self._failing.add(partition)
-        soon = True if answer.error_code in _STALE_METADATA else None
-        return BrokerError(answer.error_code, f"{self._topic}-{partition}", retriable=soon)
+        soon = True if result.error_code in _STALE_METADATA else None
+        return BrokerError(result.error_code, f"{self._topic}-{partition}", retriable=soon)
 
     def _retry_later(self, error: ClientError) -> None:
         for leader in list(self._in_flight):
@@ -262,14 +262,14 @@ class Consumer:
         self._backoff.failed(error)
         self._cluster.forget_topic(self._topic)
 
-    def _records(self, answer: Any) -> Iterator[ConsumedRecord]:
-        if answer.records is None or not len(answer.records):
+    def _records(self, result: Any) -> Iterator[ConsumedRecord]:
+        if result.records is None or not len(result.records):
             return
-        partition = answer.partition_index
+        partition = result.partition_index
         aborted = AbortedTransactions(
-            [(entry.first_offset, entry.producer_id) for entry in answer.aborted_transactions or ()]
+            [(entry.first_offset, entry.producer_id) for entry in result.aborted_transactions or ()]
         )
-        records = answer.records
+        records = result.records
         for position, batch in fetched_batches(
             records, f"{self._topic}-{partition}", check_crc=self._check_crc
         ):

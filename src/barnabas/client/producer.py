@@ -319,19 +319,19 @@ class Producer:
             return
         sent = {batch.partition: batch for batch in flying.popleft()}
         for topic in response.responses:
-            for answer in topic.partition_responses:
-                batch = sent.pop(answer.index, None)
+            for result in topic.partition_responses:
+                batch = sent.pop(result.index, None)
                 if batch is not None:
-                    self._handle_result(batch, answer)
+                    self._handle_result(batch, result)
         if sent:
             raise ClientError(f"the broker did not respond for partition {min(sent)} of {self._topic}")
 
-    def _handle_result(self, batch: PendingBatch, answer: Any) -> None:
-        code = answer.error_code
+    def _handle_result(self, batch: PendingBatch, result: Any) -> None:
+        code = result.error_code
         if code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
-            self._delivered(batch, answer.base_offset)
+            self._delivered(batch, result.base_offset)
             return
-        error = BrokerError(code, f"{self._topic}-{batch.partition}", answer.error_message)
+        error = BrokerError(code, f"{self._topic}-{batch.partition}", result.error_message)
         follows = code in _REQUEUED and (self._failed or batch.tries == 0)
         if not (error.retriable or follows):
             raise error
@@ -339,7 +339,7 @@ class Producer:
         self._failed.append(batch)
         if self._last_failure is None or error.retriable:
             self._last_failure = BrokerError(
-                code, f"{self._topic}-{batch.partition}", answer.error_message, retriable=True
+                code, f"{self._topic}-{batch.partition}", result.error_message, retriable=True
             )
 
     def _fail_in_flight(self, leader: int, error: ConnectionLostError) -> None:

@@ -113,7 +113,7 @@ class LocalCommands:
             self._finish(connection, [b'{"result":', _encoded(result)])
 
     def _continue(
-        self, connection: Connection, name: str, pieces: Iterator[bytes], answer: list[bytes]
+        self, connection: Connection, name: str, pieces: Iterator[bytes], chunks: list[bytes]
     ) -> None:
         """Collect the command's next chunk and schedule the following one, or respond after the last."""
         if not connection.is_open:
@@ -124,13 +124,13 @@ class LocalCommands:
             self._respond_error(connection, name, error)
             return
         if piece is None:
-            self._finish(connection, answer)
+            self._finish(connection, chunks)
             return
         if piece:
-            answer.append(piece)
-            self.local.reactor.call_soon(lambda: self._continue(connection, name, pieces, answer))
+            chunks.append(piece)
+            self.local.reactor.call_soon(lambda: self._continue(connection, name, pieces, chunks))
         else:
-            self.local.reactor.call_later(WAIT_MS, lambda: self._continue(connection, name, pieces, answer))
+            self.local.reactor.call_later(WAIT_MS, lambda: self._continue(connection, name, pieces, chunks))
 
     def _command(self, name: str) -> Command:
         found = self._commands.get(name)
@@ -141,9 +141,9 @@ class LocalCommands:
             found = self._commands[name] = getattr(module, name)
         return found
 
-    def _finish(self, connection: Connection, answer: list[bytes]) -> None:
+    def _finish(self, connection: Connection, chunks: list[bytes]) -> None:
         self.answered += 1
-        connection.respond([b"".join((*answer, b"}"))])
+        connection.respond([b"".join((*chunks, b"}"))])
 
     def _respond_error(self, connection: Connection, name: str, error: Exception) -> None:
         self.failed += 1

@@ -96,7 +96,7 @@ class Request:
 
     def schema(self, latest: Schema | None = None) -> Schema:
         """Return the body's schema. If the body has only metadata or rules, add those to `latest`."""
-        _refuse_others("field", self.body, _SCHEMA_FIELDS | _ECHOED_FIELDS)
+        _reject_unknown("field", self.body, _SCHEMA_FIELDS | _ECHOED_FIELDS)
         try:
             extras = {name: self.body[name] for name in ("metadata", "ruleSet") if self.body.get(name)}
             is_partial = extras and not self.body.get("schema")
@@ -134,14 +134,14 @@ def _natural(text: str) -> int | None:
     )
 
 
-def _refuse_others(what: str, given: Mapping[str, Any], known: Iterable[str]) -> None:
+def _reject_unknown(what: str, given: Mapping[str, Any], known: Iterable[str]) -> None:
     """Reject unknown names, unless null or false: clients send unused features that way."""
     for name in sorted(given.keys() - known):
         if given[name] and given[name] != ["false"]:
             raise RegistryError(Code.UNPROCESSABLE, f"The {what} {name} is not supported")
 
 
-def _shown(context: Context, request: Request, schema: Schema) -> dict[str, Any]:
+def _schema_document(context: Context, request: Request, schema: Schema) -> dict[str, Any]:
     document, form = schema.to_json() | {"guid": schema.guid}, request.text("format")
     if form == "ignore_extensions" and schema.type == PROTOBUF:
         raise RegistryError(Code.UNPROCESSABLE, f"The format {form} is not supported")
@@ -150,9 +150,9 @@ def _shown(context: Context, request: Request, schema: Schema) -> dict[str, Any]
     return document
 
 
-def _shown_version(context: Context, request: Request, version: Version) -> dict[str, Any]:
+def _version_document(context: Context, request: Request, version: Version) -> dict[str, Any]:
     optional = {"guid": version.guid, "ts": version.timestamp_ms, "deleted": version.deleted}
-    document = version.to_json() | _shown(context, request, version.schema)
+    document = version.to_json() | _schema_document(context, request, version.schema)
     return document | {name: value for name, value in optional.items() if value}
 
 
@@ -161,17 +161,19 @@ def _schema_by_id(context: Context, request: Request) -> dict[str, Any]:
     state, subject = context.state, _plain_subject(request.text("subject"))
     schema = state.schema(request.id)
     uses = [one for one in state.versions(subject, deleted=True) if one.id == request.id]
-    document = _shown_version(context, request, uses[-1]) if uses else _shown(context, request, schema)
+    document = (
+        _version_document(context, request, uses[-1]) if uses else _schema_document(context, request, schema)
+    )
     return document | ({"maxId": state.id_max} if request.flag("fetchMaxId") else {})
 
 
 def _schema_by_guid(context: Context, request: Request) -> dict[str, Any]:
     if (schema_id := context.state.ids.get(request.names["guid"].lower())) is None:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {request.names['guid']} not found")
-    return _shown(context, request, context.state.schema(schema_id)) | {"id": schema_id}
+    return _schema_document(context, request, context.state.schema(schema_id)) | {"id": schema_id}
 
 
-def _uses(context: Context, request: Request) -> list[Version]:
+def _versions_with_id(context: Context, request: Request) -> list[Version]:
     context.state.schema(request.id)
     return context.state.at(context.state.places.get(request.id), deleted=request.flag("deleted"))
 
@@ -193,7 +195,7 @@ def _schemas(context: Context, request: Request) -> list[dict[str, Any]]:
     versions = request.page(one for versions in lists for one in versions[start:])
     if sum(one.schema.size_bytes for one in versions) > RESPONSE_BYTES_MAX:
         raise RegistryError(Code.UNPROCESSABLE, "The response would be too large; use offset and limit")
-    return [_shown_version(context, request, one) for one in versions]
+    return [_version_document(context, request, one) for one in versions]
 
 
 def _versions(context: Context, request: Request) -> list[int]:
@@ -204,7 +206,7 @@ def _versions(context: Context, request: Request) -> list[int]:
 
 def _version(context: Context, request: Request) -> dict[str, Any]:
     found = context.state.version(request.subject, request.version, deleted=request.flag("deleted"))
-    return _shown_version(context, request, found)
+    return _version_document(context, request, found)
 
 
 def _referenced_by(context: Context, request: Request) -> list[int]:
@@ -220,7 +222,7 @@ def _by_metadata(context: Context, request: Request) -> dict[str, Any]:
         context.check_time()
         properties = one.schema.properties()
         if all(properties.get(key) == value for key, value in wanted):
-            return _shown_version(context, request, one)
+            return _version_document(context, request, one)
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
@@ -232,7 +234,7 @@ def _lookup(context: Context, request: Request) -> dict[str, Any]:
     versions = context.state.require(request.subject, deleted=request.flag("deleted"))
     if (found := _candidate(context, request).find(versions)) is None:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
-    return _shown_version(context, request, found)
+    return _version_document(context, request, found)
 
 
 def _compatibility(context: Context, request: Request) -> dict[str, Any]:
@@ -277,7 +279,7 @@ def _config(context: Context, request: Request) -> dict[str, Any]:
 def _put_config(context: Context, request: Request) -> Decision:
     body = request.body
     level = body.get("compatibility") or body.get("compatibilityLevel")
-    _refuse_others("setting", body, [*_CONFIG_FIELDS, "compatibilityLevel"])
+    _reject_unknown("setting", body, [*_CONFIG_FIELDS, "compatibilityLevel"])
     given = {
         name: request.field(name, kind) for name, kind in _CONFIG_FIELDS.items() if body.get(name) is not None
     }
@@ -309,7 +311,7 @@ def _mode(context: Context, request: Request) -> dict[str, str]:
 
 
 def _put_mode(context: Context, request: Request) -> Decision:
-    _refuse_others("field", request.body, ["mode"])
+    _reject_unknown("field", request.body, ["mode"])
     if request.body == {"mode": None}:
         return {}, [SetMode(request.scope, None)]
     if (mode := request.field("mode", str, "").upper()) not in MODES:
@@ -335,10 +337,10 @@ _READS: Final[dict[str, Handler]] = {
     "GET schemas/ids/{id}": _schema_by_id,
     "GET schemas/ids/{id}/schema": lambda context, request: _schema_by_id(context, request)["schema"],
     "GET schemas/ids/{id}/subjects": lambda context, request: request.page(
-        dict.fromkeys(one.subject for one in _uses(context, request))
+        dict.fromkeys(one.subject for one in _versions_with_id(context, request))
     ),
     "GET schemas/ids/{id}/versions": lambda context, request: request.page(
-        {"subject": one.subject, "version": one.version} for one in _uses(context, request)
+        {"subject": one.subject, "version": one.version} for one in _versions_with_id(context, request)
     ),
     "GET subjects": lambda context, request: request.page(_subjects(context, request)),
     "POST subjects/{subject}": _lookup,
@@ -401,7 +403,7 @@ def route(method: str, path: str, query: str = "", body: bytes = b"") -> Call:
         if (names := _match(pattern.split("/"), parts)) is None:
             continue
         if allowed == method:
-            _refuse_others("parameter", parameters, parameters.keys() - _UNSUPPORTED_PARAMETERS)
+            _reject_unknown("parameter", parameters, parameters.keys() - _UNSUPPORTED_PARAMETERS)
             document = _object(body) if method in ("POST", "PUT") else {}
             return Call(handler, Request(names=names, query=parameters, body=document), key in _WRITES)
         code = Code.METHOD_NOT_ALLOWED

@@ -28,7 +28,7 @@ _ENTRY_BYTES: Final = 1500
 Place = tuple[str, int]
 """A subject and a version number."""
 
-_SPELLINGS_MAX: Final = 1000
+_KEY_VARIANTS_MAX: Final = 1000
 """Encodings tracked per key, so that one batch can delete them all. Redpanda uses a new one per change."""
 
 Key = TypeVar("Key")
@@ -76,7 +76,7 @@ class State:
         if (change := records.decode(key, value, timestamp_ms)) is None:
             return None
         if key is not None and key != (own := records.key_of(change)):
-            self._note_spelling(own, key, is_live=value is not None)
+            self._track_key_variant(own, key, is_live=value is not None)
             if value is not None and (sequence := records.sequence(key)) is not None:
                 if sequence <= self._sequence:
                     raise ValueError("it lost a race in the registry that wrote it")
@@ -84,9 +84,9 @@ class State:
         self.apply(change)
         return change
 
-    def _note_spelling(self, own: bytes, other: bytes, *, is_live: bool) -> None:
+    def _track_key_variant(self, own: bytes, other: bytes, *, is_live: bool) -> None:
         others = self._other_keys.setdefault(own, {})
-        if is_live and other not in others and len(others) < _SPELLINGS_MAX:
+        if is_live and other not in others and len(others) < _KEY_VARIANTS_MAX:
             others[other] = None
             self.size_bytes += _ENTRY_BYTES + len(other)
         elif not is_live and other in others:
@@ -98,7 +98,7 @@ class State:
     def batch(self, changes: Sequence[Change]) -> list[Record]:
         """Encode changes as records that have the same effect after compaction.
 
-        A tombstone is repeated for each spelling of its key in the log, or the record would come back. The
+        A tombstone is repeated for each variant of its key in the log, or the record would reappear. The
         highest id is reserved if another registry has deleted its schema. Confluent may have cleared
         versions without tombstones, and those stay gone only while their subject's deletion is unchanged.
         """

@@ -1,4 +1,4 @@
-"""Tells users how to add an optional extra to the environment in which Barnabas is installed.
+"""Hints on how to add an optional extra to the environment in which Barnabas is installed.
 
 The command names the extra's packages. `barnabas[extra]` would send the installer to PyPI, where this
 project is not published.

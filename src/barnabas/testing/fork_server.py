@@ -82,7 +82,7 @@ def _preload() -> Iterator[object]:
                 yield message.decoder(version), message._encoders[version]
 
 
-def _obey(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
+def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
     """Run the test's commands: "stop", or a broker id to fence. Exit when the channel closes."""
     with suppress(OSError):
         for message in map(json.loads, channel):
@@ -143,7 +143,7 @@ def _run_node(channel: socket.socket) -> None:
         )
         if isinstance(server, FaultBroker) and order["recent"]:
             server.recent.restore(order["recent"])
-        threading.Thread(target=_obey, args=(reader, lambda: server, stopping), daemon=True).start()
+        threading.Thread(target=_run_commands, args=(reader, lambda: server, stopping), daemon=True).start()
         web = start()
     except (SettingsError, StartError, MetricsError) as error:
         send(error=str(error))

@@ -140,7 +140,7 @@ def _fetch_lines(node: Node, fetches: Sequence[Mapping[str, Any]], used: Mapping
             if fetch["is_deleted"]:
                 why = "the topic has been deleted since"
             elif node.is_running:
-                why = _why(fetch, node._ask("explain", fetch=query))
+                why = _explain_position(fetch, node._ask("explain", fetch=query))
             else:
                 why = fetch["problem"] or "the broker is not running"
             position = "offset {offset} of {topic}-{partition}".format_map(query)
@@ -157,7 +157,7 @@ def _received(fetch: Mapping[str, Any]) -> str:
     return text if fetch["is_open"] else f"{text}; connection closed"
 
 
-def _why(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
+def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
     """Explain a consumer's position. `explained` describes the log now, ignoring faults and ACLs."""
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}

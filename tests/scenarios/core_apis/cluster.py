@@ -255,7 +255,7 @@ def clusters(recorder: RecordingClient) -> None:
 
 
 def api_versions(recorder: RecordingClient) -> None:
-    """ApiVersions: names, wrong ones, features; versions nobody knows."""
+    """ApiVersions: valid and invalid client names, features and unknown versions."""
     for version in versions(18):
         names = [("soft", "1.0")]
         if version >= 3:

@@ -102,7 +102,7 @@ def form(client: ScenarioClient, *names: str) -> dict[str, int]:
 
 
 def leave(client: ScenarioClient, who: str, epoch: int = -1, **fields: Any) -> Any:
-    """A member's last heartbeat; -2 of a static one that comes back."""
+    """Send a member's last heartbeat. Epoch -2 is a static member's temporary leave."""
     return beat(client, who, epoch, **fields)
 
 

@@ -54,7 +54,7 @@ class ScenarioClient:
     """One scenario with one set of protocol versions.
 
     Attributes:
-        told: (the request, the response as plain data), in order.
+        recorded: (the request, the response as plain data), in order.
         topic: a topic with three partitions that only this scenario uses.
     """
 

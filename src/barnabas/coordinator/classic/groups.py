@@ -293,16 +293,16 @@ class ClassicGroups:
             if not group.members and group.state is ClassicGroupState.PREPARING_REBALANCE:
                 group.become_empty(value.generation, value.current_state_timestamp)
             return
-        for told in value.members:
-            member = group.members.get(told.member_id)
-            instance_id = told.group_instance_id
+        for stored in value.members:
+            member = group.members.get(stored.member_id)
+            instance_id = stored.group_instance_id
             if member is None and instance_id is not None and instance_id in group.static_members:
                 old = group.members[group.static_members[instance_id]]
                 self._rebalances.sessions.stop(group, old)
-                member = group.replace_static(old.member_id, told.member_id)
+                member = group.replace_static(old.member_id, stored.member_id)
                 self._rebalances.sessions.restart(group, member)
             if member is not None:
-                member.assignment = bytes(told.assignment)
+                member.assignment = bytes(stored.assignment)
         is_awaited = group.state is ClassicGroupState.COMPLETING_REBALANCE
         if is_awaited and group.generation_id == value.generation:
             group.transition_to(ClassicGroupState.STABLE, self._context.clock.wall_ms())

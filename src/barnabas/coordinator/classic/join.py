@@ -205,8 +205,8 @@ class ClassicJoins:
         """Store the member's new id without starting a rebalance."""
         old_leader = group.leader_id
         is_leader = group.is_leader(old.member_id)
-        told = {name: member.assignment for name, member in group.members.items()}
-        members = assigned_members(group, told)
+        assignments = {name: member.assignment for name, member in group.members.items()}
+        members = assigned_members(group, assignments)
         index = list(group.members).index(old.member_id)
         members[index] = _replacement_metadata(group, old, member_id, attempt)
 

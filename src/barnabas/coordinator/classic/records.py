@@ -99,8 +99,8 @@ def group_of_record(group_id: str, value: messages.GroupMetadataValue, clock: Cl
     group.protocol_type = value.protocol_type
     group.protocol_name = value.protocol
     group.state_since_ms = value.current_state_timestamp
-    for told in value.members:
-        group.add(_member_of_record(told, value))
+    for stored in value.members:
+        group.add(_member_of_record(stored, value))
     if value.leader in group.members:
         group.leader_id = value.leader
     group.note_subscriptions()
@@ -108,20 +108,22 @@ def group_of_record(group_id: str, value: messages.GroupMetadataValue, clock: Cl
 
 
 def _member_of_record(
-    told: messages.GroupMetadataValueMemberMetadata, value: messages.GroupMetadataValue
+    stored: messages.GroupMetadataValueMemberMetadata, value: messages.GroupMetadataValue
 ) -> ClassicMember:
     # Version 0 records have no rebalance timeout and use the session timeout.
-    rebalance_timeout_ms = told.session_timeout if told.rebalance_timeout < 0 else told.rebalance_timeout
+    rebalance_timeout_ms = (
+        stored.session_timeout if stored.rebalance_timeout < 0 else stored.rebalance_timeout
+    )
     return ClassicMember(
-        member_id=told.member_id,
-        group_instance_id=told.group_instance_id,
-        client_id=told.client_id,
-        client_host=told.client_host,
+        member_id=stored.member_id,
+        group_instance_id=stored.group_instance_id,
+        client_id=stored.client_id,
+        client_host=stored.client_host,
         rebalance_timeout_ms=rebalance_timeout_ms,
-        session_timeout_ms=told.session_timeout,
+        session_timeout_ms=stored.session_timeout,
         protocol_type=value.protocol_type,
-        protocols=((value.protocol or "", bytes(told.subscription)),),
-        assignment=bytes(told.assignment),
+        protocols=((value.protocol or "", bytes(stored.subscription)),),
+        assignment=bytes(stored.assignment),
     )
 
 

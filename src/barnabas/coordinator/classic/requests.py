@@ -73,11 +73,11 @@ def _check_sync(group: ClassicGroup, request: messages.SyncGroupRequest, api_ver
         return error.code
     if request.generation_id != group.generation_id:
         return ErrorCode.ILLEGAL_GENERATION
-    for told, agreed in (
+    for sent, agreed in (
         (request.protocol_type, group.protocol_type),
         (request.protocol_name, group.protocol_name),
     ):
-        if told is not None and agreed and told != agreed:
+        if sent is not None and agreed and sent != agreed:
             return ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     return ErrorCode.NONE
 
@@ -89,7 +89,7 @@ def _assign(
     request: messages.SyncGroupRequest,
 ) -> Outcome[messages.SyncGroupResponse]:
     """Append the leader's assignment. Replay makes the group stable; the commit completes the syncs."""
-    assignments = {told.member_id: bytes(told.assignment) for told in request.assignments}
+    assignments = {sent.member_id: bytes(sent.assignment) for sent in request.assignments}
     left_out = [name for name in group.members if name not in assignments]
     if left_out:
         _log.warning(
@@ -138,11 +138,11 @@ def leave(
     """Remove members, with an error code for each, and rebalance the rest."""
     if group.state is _DEAD:
         return Outcome(response=messages.LeaveGroupResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
-    answers = []
+    responses = []
     gone = []
     for identity in request.members:
         error_code = _leave_one(group, rebalances, identity)
-        answers.append(_leave_response(identity, error_code))
+        responses.append(_leave_response(identity, error_code))
         if error_code is ErrorCode.NONE:
             gone.append(identity.member_id or identity.group_instance_id or "")
     outcome: Outcome[None] = NOTHING
@@ -151,7 +151,7 @@ def leave(
         outcome = rebalances.prepare_or_complete(group, reason, now_ms)
     return Outcome(
         records=outcome.records,
-        response=messages.LeaveGroupResponse(members=answers),
+        response=messages.LeaveGroupResponse(members=responses),
         appended=outcome.appended,
         is_required=outcome.is_required,
     )

@@ -201,12 +201,12 @@ def _response(
         and (request.subscribed_topic_names is not None or request.subscribed_topic_regex is not None)
         and request.topic_partitions is not None
     )
-    tells_assignment = request.member_epoch == JOIN_EPOCH or is_full or before.assigned != after.assigned
+    sends_assignment = request.member_epoch == JOIN_EPOCH or is_full or before.assigned != after.assigned
     return Response(
         member_id=after.member_id,
         member_epoch=after.member_epoch,
         heartbeat_interval_ms=heartbeat_interval_ms,
-        assignment=_assignment(after.assigned) if tells_assignment else None,
+        assignment=_assignment(after.assigned) if sends_assignment else None,
     )
 
 

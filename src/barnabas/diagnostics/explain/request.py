@@ -406,13 +406,13 @@ class _ExplanationBuilder:
     def _explain_incremental(self, explained: FetchExplanation, partition: CachedPartition) -> None:
         """Add the step that says whether an incremental response includes the partition (F37)."""
         alone = FetchSession(1, {}, self.with_ids, False, 0, "", "")
-        told, _ = alone.select_changed([partition], [explained.result], [])
-        self.answer["in_response"] = bool(told)
-        if told:
+        reported, _ = alone.select_changed([partition], [explained.result], [])
+        self.answer["in_response"] = bool(reported)
+        if reported:
             text = "the partition changed, so it is in the response"
         else:
             text = "unchanged since the session's last response: the partition is omitted"
-        self.step("news", "F37", text, in_response=bool(told))
+        self.step("news", "F37", text, in_response=bool(reported))
 
     def _explain_sending(self, length: int) -> None:
         for listener in self.broker.listeners:

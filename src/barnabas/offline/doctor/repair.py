@@ -139,7 +139,7 @@ def _repair_root(  # noqa: PLR0917 - called once
             backup.move(finding.file)
             done.record(finding.file, f"moved to {backup.target}")
         root.findings.remove(finding)
-    _write_checkpoints(disk, found, root, done, told={f.file for f in of_root})
+    _write_checkpoints(disk, found, root, done, reported={f.file for f in of_root})
 
 
 def _drop_invalid_log_starts(
@@ -328,7 +328,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
 
 
 def _write_checkpoints(
-    disk: Disk, found: Examination, root: RootReport, done: Repaired, *, told: set[str]
+    disk: Disk, found: Examination, root: RootReport, done: Repaired, *, reported: set[str]
 ) -> None:
     """Rewrite the checkpoints so that they are consistent with the logs."""
     logs = {
@@ -364,7 +364,7 @@ def _write_checkpoints(
                 continue
             checkpoint_file.write_offsets(disk, path, offsets)
             root.offsets[name] = offsets
-            if path in told:
+            if path in reported:
                 done.record(path, "rebuilt from the logs")
         elif name == checkpoint_file.RECOVERY_POINT_FILE:
             checkpoint_file.write_offsets(disk, path, offsets)

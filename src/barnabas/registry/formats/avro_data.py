@@ -84,7 +84,7 @@ def _read(schema: Any, decoder: BinaryDecoder, budget: Budget, writer: "_Writer 
         value = _READERS[kind](decoder)
         return _float(value, kind) if isinstance(value, float) else value
     if kind in _BITS:
-        return _moment(decoder.read_long(), _logical(schema)[0])
+        return _format_time(decoder.read_long(), _logical(schema)[0])
     if kind == "record":
         budget.spend(sum(len(field.name) for field in schema.fields) // _TEXT_CHARS_PER_STEP)
         return {field.name: _read(field.type, decoder, budget, writer) for field in schema.fields}
@@ -128,7 +128,7 @@ def _float(value: float, kind: str) -> float | str:
     return value
 
 
-def _moment(number: int, name: object) -> int | str:
+def _format_time(number: int, name: object) -> int | str:
     """Format a date or time as ISO 8601. Return other numbers and out-of-range values unchanged."""
     if not isinstance(name, str) or name not in _UNITS_US:
         return number
@@ -144,7 +144,7 @@ def _moment(number: int, name: object) -> int | str:
     return text if name.startswith("local") else f"{text}Z"
 
 
-def _number_of_moment(text: str, name: str) -> int:
+def _parse_time(text: str, name: str) -> int:
     if name.startswith("time-"):
         moment = datetime.combine(date(1970, 1, 1), time.fromisoformat(text))
     else:
@@ -230,7 +230,7 @@ class _Writer:
         encoder.write_long(0)
         return True
 
-    def _tries(self, schema: Any, value: Any) -> list[tuple[int, Any]]:
+    def _branches_to_try(self, schema: Any, value: Any) -> list[tuple[int, Any]]:
         """Return the branches to try, in order, each with its content.
 
         {"@type name": value} is tried first, then the plain value, then Avro's own {"type name": value}.
@@ -256,7 +256,7 @@ class _Writer:
             if decimal_scale(branch) is not None and any(one.type == "string" for one in schema.schemas):
                 _unscaled(branch, value)
             for spelling in (value, {name: value}):
-                for at, content in self._tries(schema, spelling):
+                for at, content in self._branches_to_try(schema, spelling):
                     if at == index and content is value:
                         return spelling
                     with suppress(DataError):
@@ -266,7 +266,7 @@ class _Writer:
 
     def _union(self, schema: Any, value: Any, path: str, encoder: BinaryEncoder) -> bool:
         inner: DataError | None = None
-        for index, content in self._tries(schema, value):
+        for index, content in self._branches_to_try(schema, value):
             try:
                 data = self.encoded(schema.schemas[index], content, path)
             except DataError as error:
@@ -283,7 +283,7 @@ class _Writer:
         kind, logical = schema.type, None if self._is_default else _logical(schema)[0]
         is_number = type(value) in (int, float, Decimal)
         if kind in _BITS and isinstance(value, str) and isinstance(logical, str) and logical in _UNITS_US:
-            value = _number_of_moment(value, logical)
+            value = _parse_time(value, logical)
         if kind in _BITS and type(value) in (float, Decimal) and not self._is_default:
             number = Decimal(str(value))  # as pandas writes a column with missing values
             value = int(number) if number.adjusted() < 20 and number == int(number) else value

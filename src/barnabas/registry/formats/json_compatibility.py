@@ -1,8 +1,8 @@
 """Whether one JSON Schema accepts every value that another accepts.
 
 No library decides this, and in general nothing can. The rules are conservative: each keyword of the reader
-must follow from the writer's keywords, and a keyword without a rule must be unchanged. Annotations are never
-looked at, apart from the `default` of a newly required property.
+must follow from the writer's keywords, and a keyword without a rule must be unchanged. Annotations are
+ignored, apart from the `default` of a newly required property.
 """
 
 import math

@@ -96,7 +96,7 @@ class JsonSchema(Parsed):
                 except Unresolvable:
                     yield f"$ref {name!r} is not in the schema or its references; URLs are not fetched"
                     continue
-                if not _is_in_a_draft(found.resolver):
+                if not _is_in_meta_schema(found.resolver):
                     pending.append(Node(found.contents, found.resolver))
 
     def _problems(self, writer: Parsed) -> Iterable[str]:
@@ -129,7 +129,7 @@ def _draft(document: Any) -> Any:
     return Draft7Validator if found is validators.Draft3Validator else found
 
 
-def _is_in_a_draft(resolver: Any) -> bool:
+def _is_in_meta_schema(resolver: Any) -> bool:
     """Whether a resolver points into a meta-schema. Those are shared, so they must not be repaired."""
     try:
         return id(resolver.lookup("#").contents) in _META_SCHEMAS

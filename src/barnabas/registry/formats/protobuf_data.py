@@ -75,7 +75,7 @@ class Codec:
     def _class(self, name: str) -> Any:
         return message_factory.GetMessageClass(self._pool.FindMessageTypeByName(name))
 
-    def _fitting(self, name: str | None, data: bytes) -> Any:
+    def _parse_if_complete(self, name: str | None, data: bytes) -> Any:
         """Parse the data as a message type; return None if the type lacks any of its fields."""
         with suppress(ProtobufError):
             if name is not None:
@@ -93,12 +93,12 @@ class Codec:
             if not names:
                 raise DataError(f"the schema has no message at the indexes {indexes}")
         except (DataError, DecodeError):
-            if (message := self._fitting(self._name([0]), payload)) is None:
+            if (message := self._parse_if_complete(self._name([0]), payload)) is None:
                 raise
             return message  # kafkajs's registry client writes no indexes
         if len(names) == 1:
             return self._class(names[0]).FromString(data)
-        fitting = [one for name in names if (one := self._fitting(name, data)) is not None]
+        fitting = [one for name in names if (one := self._parse_if_complete(name, data)) is not None]
         if len(fitting) != 1:
             raise AmbiguousMessageError(
                 "it is {} with --map-entries counted, and {} with --map-entries skipped".format(*names)
@@ -134,11 +134,11 @@ class Codec:
             name, extras = message.DESCRIPTOR.full_name, {}
             if name != self._name([0]) and sum(document.keys() <= one for one in self._fields.values()) > 1:
                 extras[_TYPE] = name
-            if not self._survives(message, text):
+            if not self._round_trips(message, text):
                 extras[_WIRE] = base64.b64encode(message.SerializePartialToString()).decode()
             return _bounded_json(extras | document, chars_max) if extras else text
 
-    def _survives(self, message: Any, text: str) -> bool:
+    def _round_trips(self, message: Any, text: str) -> bool:
         with suppress(json_format.Error, ProtobufError):
             copy = json_format.Parse(text, type(message)(), descriptor_pool=self._pool)
             return bool(

@@ -198,7 +198,7 @@ class LogCleaner:
         self._choose()
 
     def _clean_next(self) -> None:
-        """Go on with the last scan's candidates while it is recent, because a scan visits every log."""
+        """Continue with the last scan's candidates while it is recent, because a scan visits every log."""
         is_recent = self._clock.monotonic_ms() - self._last_scan_ms < self._config.backoff_ms
         for _ in range(LOGS_PER_PIECE if is_recent and not self._is_stopped else 0):
             if not self._waiting or len(self.running) >= self._config.threads:

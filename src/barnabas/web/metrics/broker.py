@@ -311,16 +311,18 @@ def _sockets(reactor: Mapping[str, Any]) -> Iterator[Metric]:
         ("kafka_server_socket_server_metrics_request", "requests_received"),
         ("kafka_server_socket_server_metrics_failed_authentication", "handshakes_failed"),
     ):
-        values = {(told["name"], "0"): told[figure] for told in listeners}
+        values = {(stats["name"], "0"): stats[figure] for stats in listeners}
         yield labelled(name, values, "listener", "networkProcessor")
     for name, label, figures in (
         ("barnabas_slice_bytes", "mode", {"zero_copy": "zero_copy_bytes", "heap": "staged_bytes"}),
         ("barnabas_sends", "kind", {"memory": "sends", "sendfile": "send_files"}),
     ):
-        pairs = {(told["name"], key): told[figure] for told in listeners for key, figure in figures.items()}
+        pairs = {
+            (stats["name"], key): stats[figure] for stats in listeners for key, figure in figures.items()
+        }
         yield labelled(name, pairs, "listener", label)
     for name, figure in (("barnabas_partial_sends", "partial_sends"), ("barnabas_reads", "reads")):
-        yield labelled(name, {(told["name"],): told[figure] for told in listeners}, "listener")
+        yield labelled(name, {(stats["name"],): stats[figure] for stats in listeners}, "listener")
     yield single("barnabas_connections_refused_per_ip", reactor["refused_per_ip"])
     yield single("barnabas_connections_closed_idle", reactor["closed_idle"])
     yield single("barnabas_accept_failures", reactor["accept_failures"])
@@ -345,8 +347,8 @@ def _cold_reads(cold: Mapping[str, int] | None) -> Iterator[Metric]:
     yield single("barnabas_cold_read_wait_seconds", cold["wait_us"] / 1e6)
 
 
-def _fetch_verification(told: Mapping[str, int] | None) -> Iterator[Metric]:
-    if told is None:
+def _fetch_verification(stats: Mapping[str, int] | None) -> Iterator[Metric]:
+    if stats is None:
         return  # fetch.verify.crc=false
     for name, figure in (
         ("bytes", "checked_bytes"),
@@ -354,7 +356,7 @@ def _fetch_verification(told: Mapping[str, int] | None) -> Iterator[Metric]:
         ("damaged", "damaged"),
         ("refused", "refused"),
     ):
-        yield single(f"barnabas_fetch_verify_{name}", told[figure])
+        yield single(f"barnabas_fetch_verify_{name}", stats[figure])
 
 
 def _logs(statistics: Mapping[str, Any]) -> Iterator[Metric]:
