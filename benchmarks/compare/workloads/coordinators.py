@@ -14,15 +14,22 @@ from benchmarks.compare.topics import Topic, temporary_topic
 from benchmarks.operations import Step
 from harness.wire import Wire
 
-MEMBERS, COMPACTED_PARTITIONS = 200, 20
+MEMBERS, PRODUCERS, COMPACTED_PARTITIONS = 200, 4, 20
 
 
 def repeat(broker: Broker, step: Step, seconds: float) -> Figures:
-    cpu_s, until = host.cpu_s(broker.pid), time.monotonic() + seconds
+    cpu_s, jit_s, until = host.cpu_s(broker.pid), host.jit_cpu_s(broker.pid), time.monotonic() + seconds
     units = step()
     while time.monotonic() < until:
         units += step()
-    return {"unit_cpu_ms": (host.cpu_s(broker.pid) - cpu_s) * 1000 / units}
+    jit_s = max(host.jit_cpu_s(broker.pid) - jit_s, 0)  # a compiler thread may have exited
+    return {"unit_cpu_ms": (host.cpu_s(broker.pid) - cpu_s - jit_s) * 1000 / units}
+
+
+def transactions(topic: Topic, partitions: int) -> Step:
+    """Kafka delays a transaction by 20 ms if its producer has just ended one, and would never warm up."""
+    steps = [operations.transaction(topic, partitions) for _ in range(PRODUCERS)]
+    return lambda: sum(step() for step in steps)
 
 
 @contextmanager
@@ -50,16 +57,16 @@ def compaction(broker: Broker) -> Iterator[Measure]:
 WORKLOAD = Workload(
     title="Transactions, groups and compaction",
     method="A Python client repeats each exchange, and checks every response. The broker is idle between its"
-    " requests, so only CPU is compared, including that of child processes. A transaction writes ten records"
-    " to each partition and commits an offset for each. KIP-848 members send heartbeats until the group has"
-    " settled, with `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12"
-    f" offsets of each group. A small partition has {operations.COMPACTED_RECORDS:,} records, two for each"
-    " key.",
+    " requests, so only CPU is compared, including child processes but not the JVM's compiler threads."
+    f" {PRODUCERS} producers take turns. A transaction writes ten records to each partition and commits an"
+    " offset for each. KIP-848 members send heartbeats until the group has settled, with"
+    " `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12 offsets of each"
+    f" group. A small partition has {operations.COMPACTED_RECORDS:,} records, two for each key.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={
         **{
             f"A transaction with offsets on {count} partitions": partial(
-                on_topic, count, partial(operations.transaction, partitions=count)
+                on_topic, count, partial(transactions, partitions=count)
             )
             for count in (12, 120)
         },
