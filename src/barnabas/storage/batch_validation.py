@@ -214,7 +214,8 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
                 ErrorCode.INVALID_RECORD, f"some of {count} records were refused", [first]
             )
 
-    if misplaced_index >= 0 or not is_portable or (rules.codec is not None and rules.codec is not codec):
+    target = codec if rules.codec is None or attributes & CONTROL_BIT else rules.codec
+    if misplaced_index >= 0 or not is_portable or target is not codec:
         if quickly and _is_slow_to_rewrite(len(section), rules):
             raise SlowValidationError
         if misplaced_index >= 0:
@@ -223,7 +224,7 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
                     ErrorCode.INVALID_RECORD, f"record {misplaced_index} of {count} has a wrong offset delta"
                 )
             section = renumber_records(section, count)
-        return _rewritten(fields, section, largest, codec if rules.codec is None else rules.codec, rules)
+        return _rewritten(fields, section, largest, target, rules)
     if largest != max_timestamp or by_append_time or attributes & TIMESTAMP_TYPE_BIT:
         return _restamped(BatchHeader._make(fields), stored, rules.timestamp_type, largest)
     return fields, (frame,)

@@ -347,6 +347,12 @@ def test_coordinators_may_write_control_batches() -> None:
     assert validate(batch, origin=AppendOrigin.COORDINATOR).header.is_control
 
 
+def test_a_topics_codec_does_not_compress_control_batches() -> None:
+    batch = build(golden_records(), is_control=True)
+    header = validate(batch, ValidationRules(codec=Codec.LZ4), origin=AppendOrigin.COORDINATOR).header
+    assert header.codec is Codec.NONE
+
+
 def tiny_records(count, timestamp=NOW_MS, step=1, key=b"k"):
     """A compressed batch; with a step of 0 all offset deltas are 0."""
     records = b"".join(encode_record(0, number * step, key, None) for number in range(count))
