@@ -1,6 +1,7 @@
 """The rules of docs/internals/replication.md, and the bugs that Apache Kafka once had in them."""
 
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from barnabas.cluster.replica_fetcher import ReplicaFetcher
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.storage.producer_state.states import ProducerStates
 from harness.batches import build_batch
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, LAG_MS, SESSION_MS
@@ -247,6 +249,41 @@ def test_a_truncation_replays_producer_state_in_steps(stage, monkeypatch):
     monkeypatch.setattr("barnabas.storage.producer_state.replay.apply_head", None)
     log.truncation.truncate_to(1900)
     assert [batch.last_offset for batch in log.producers.producers[7].batches][-1] == 1899
+
+
+@pytest.mark.parametrize("offset", [2500, 2501, 2502, 2503, 2506])
+def test_a_truncation_loads_no_producer_in_the_step_that_cuts(stage, monkeypatch, offset):
+    """The segments begin at 0, 2501 and 2505. The result is the state that a restart would load."""
+    log = stage.replica(2).log
+    for number in range(2507):
+        batch = build_batch(
+            [b"x"], producer_id=number, producer_epoch=0, base_sequence=0, is_transactional=number > 2497
+        )
+        log.append([batch], leader_epoch=0)
+        if log.log_end_offset in (2501, 2505):
+            log.roll()
+    loaded = mock.create_autospec(ProducerStates._load_entry, side_effect=ProducerStates._load_entry)
+    monkeypatch.setattr(ProducerStates, "_load_entry", loaded)
+    while log.log_end_offset > offset:
+        steps = log.truncation.prepare(offset)
+        with pytest.raises(StopIteration) as done:  # noqa: PT012 - it carries the result
+            while True:
+                loaded.reset_mock()
+                next(steps)
+                assert loaded.call_count <= 1000
+        loaded.reset_mock()
+        log.truncation.truncate_step(offset, done.value.value)
+        assert not loaded.called
+
+    def state():
+        return [
+            one.snapshot() for one in log.producers.producers.values()
+        ], log.producers.first_unstable().message_offset
+
+    found = state()
+    assert (len(found[0]), log.first_unstable_offset.message_offset) == (offset - 1, 2499)
+    log.producers.reload(0, offset, log.segment_factory.clock.wall_ms())
+    assert state() == found
 
 
 def test_the_gaps_of_a_compacted_leader_survive_a_follower_crash(stage):

@@ -281,6 +281,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.change_watch": {"ChangeWatch": {"": "tell=notify"}},
     "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
+    "storage.flush.scheduler": {"FlushScheduler": {".compat.storage": "flush_due"}},
+    "storage.producer_state.states": {"ProducerStates": {".compat.storage": "earlier"}},
     "storage.log": {
         "Log": {
             "truncation": "prepare_truncation=prepare restart_after_remote restart_step truncate_fully "

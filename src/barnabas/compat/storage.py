@@ -4,13 +4,31 @@ from collections.abc import Callable
 from typing import Any
 
 from barnabas.storage.producer_state.replay import replay_in_steps
-from barnabas.storage.producer_state.states import ProducerStates
 from barnabas.storage.segments import Segments
+from barnabas.timing.steps import StepRunner
 
 
-def replay_some(producers: ProducerStates, segments: Segments, end_offset: int) -> bool:
+def replay_some(producers: Any, segments: Segments, end_offset: int) -> bool:
     """Run one step of `replay_in_steps` and return whether batches may be left."""
     return any(True for _ in replay_in_steps(producers, segments, end_offset))
+
+
+class FlushScheduler:
+    """Members lent to the class of this name."""
+
+    def flush_due(self: Any, logs: Any, now_ms: int) -> None:
+        """Run `flush_due_in_steps` to its end."""
+        StepRunner().run(self.flush_due_in_steps(logs, now_ms))
+
+
+class ProducerStates:
+    """Members lent to the class of this name."""
+
+    def earlier(self: Any, first_offset: int, offset: int, now_ms: int) -> Any:
+        """Return the state of `earlier_in_steps`, loaded."""
+        other, loading = self.earlier_in_steps(first_offset, offset, now_ms)
+        StepRunner().run(loading)
+        return other
 
 
 class LogCheckpoints:

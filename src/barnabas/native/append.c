@@ -105,11 +105,19 @@ static void note_in_segment(PyObject *grant, const Batch *batch, int64_t last_of
 /* Of the producer's last batch; without one, a value that no sequence follows. */
 static int64_t last_sequence_of(PyObject *producer) {
     PyObject *batches = SLOT(producer, batches);
-    Py_ssize_t count = PyErr_Occurred() ? 0 : PySequence_Size(batches);
-    PyObject *last = count > 0 ? PySequence_GetItem(batches, count - 1) : NULL;
-    int64_t sequence = last ? field_of(last, 0) : INT32_MAX;
-    Py_XDECREF(last);
-    return sequence;
+    Py_ssize_t count = PyErr_Occurred() ? 0 : PyTuple_Size(batches);
+    return count > 0 ? field_of(PyTuple_GetItem(batches, count - 1), 0) : INT32_MAX;
+}
+
+/* Consumes `metadata`. */
+static void remember_batch(PyObject *producer, PyObject *metadata) {
+    PyObject *before = SLOT(producer, batches);
+    Py_ssize_t count = PyErr_Occurred() ? 0 : PyTuple_Size(before), kept = Py_MIN(count, BATCHES_REMEMBERED - 1);
+    PyObject *after = PyErr_Occurred() ? NULL : PyTuple_New(kept + 1);
+    for (Py_ssize_t i = 0; after && i <= kept; i++)
+        PyTuple_SetItem(after, i, Py_NewRef(i < kept ? PyTuple_GetItem(before, count - kept + i) : metadata));
+    SET(producer, batches, after);
+    Py_XDECREF(metadata);
 }
 
 static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_offset) {
@@ -124,7 +132,7 @@ static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_o
     int64_t fields[] = {last_sequence, last_offset, batch->last_delta, batch->max_timestamp};
     PyObject *metadata = tuple_like(SLOT(SLOT(grant, grants), batch_metadata), 4, fields);
     if (last_sequence == last_sequence_of(producer) + batch->last_delta + 1) {
-        push(SLOT(producer, batches), metadata);
+        remember_batch(producer, metadata);
         if (batch->max_timestamp > INT(producer, run_max_timestamp))
             SET_INT(producer, run_max_timestamp, batch->max_timestamp);
     } else { /* a gap, or the sequences wrap around */

@@ -3,7 +3,7 @@
 #include "objects.h"
 #include "wire.h"
 
-enum { MAGIC = 2, BATCH_HEADER_BYTES = 61, FIRST_WITH_TOPIC_IDS = 13 };
+enum { MAGIC = 2, BATCH_HEADER_BYTES = 61, BATCHES_REMEMBERED = 5, FIRST_WITH_TOPIC_IDS = 13 };
 
 /* Positions in a batch header, and its attributes. */
 enum { LEADER_EPOCH_AT = 12, CRC_AT = 17, ATTRIBUTES_AT = 21, MAX_TIMESTAMP_AT = 35, PRODUCER_AT = 43 };

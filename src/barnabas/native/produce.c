@@ -61,12 +61,10 @@ static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
 /* Whether the batch follows the producer's last one and repeats none of those that are remembered (P4). */
 static bool is_next_of_producer(PyObject *grant, const Batch *batch) {
     PyObject *producer = producer_of(grant, batch), *batches = producer ? SLOT(producer, batches) : NULL;
-    Py_ssize_t count = batches ? PySequence_Size(batches) : 0;
+    Py_ssize_t count = batches ? PyTuple_Size(batches) : 0;
     int64_t last_sequence = -1;
     for (Py_ssize_t i = 0; i < count; i++) {
-        PyObject *remembered = PySequence_GetItem(batches, i);
-        last_sequence = field_of(remembered, 0);
-        Py_XDECREF(remembered);
+        last_sequence = field_of(PyTuple_GetItem(batches, i), 0);
         if (last_sequence == ((batch->base_sequence + batch->last_delta) & INT32_MAX)) return false;
     }
     return last_sequence >= 0 && batch->base_sequence == ((last_sequence + 1) & INT32_MAX);

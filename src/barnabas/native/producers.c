@@ -2,7 +2,7 @@
  * know a million producers. The reference is pack_producers_in_python in storage/producer_state/entry.py. */
 #include "fast_path.h"
 
-enum { BATCHES_REMEMBERED = 5, RUN_MAX = 1 << 30 };
+enum { RUN_MAX = 1 << 30 };
 
 /* A BatchMetadata. Arithmetic on it is unsigned where a snapshot file could have given any value. */
 typedef struct {
@@ -10,10 +10,8 @@ typedef struct {
 } Remembered;
 
 static Remembered batch_at(PyObject *batches, Py_ssize_t index) {
-    PyObject *item = PySequence_GetItem(batches, index);
-    Remembered batch = {field_of(item, 0), field_of(item, 1), field_of(item, 2), field_of(item, 3)};
-    Py_XDECREF(item);
-    return batch;
+    PyObject *item = PyTuple_GetItem(batches, index);
+    return (Remembered){field_of(item, 0), field_of(item, 1), field_of(item, 2), field_of(item, 3)};
 }
 
 static void put_entry(Writer *w, PyObject *state, Remembered batch, int64_t coordinator_epoch, int64_t txn_offset) {
@@ -38,7 +36,7 @@ static void put_older_batches(Writer *w, PyObject *state, Remembered oldest, int
 
 static void put_producer(Writer *snapshot, Writer *recent, PyObject *state) {
     PyObject *batches = SLOT(state, batches), *txn_offset = SLOT(state, txn_first_offset);
-    Py_ssize_t count = batches ? PySequence_Size(batches) : 0;
+    Py_ssize_t count = batches ? PyTuple_Size(batches) : 0;
     Remembered last = count > 0 ? batch_at(batches, count - 1) : (Remembered){-1, -1, 0, 0};
     last.timestamp = INT(state, last_timestamp);
     put_entry(snapshot, state, last, INT(state, coordinator_epoch), txn_offset == Py_None ? -1 : as_int(txn_offset));

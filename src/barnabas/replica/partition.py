@@ -33,7 +33,7 @@ from barnabas.storage.batch_validation import (
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.offset_metadata import LogOffsetMetadata
-from barnabas.storage.producer_state.states import AppendOrigin, VerificationState
+from barnabas.storage.producer_state.states import AppendOrigin, ProducerStates, VerificationState
 from barnabas.system.disk import Buffer
 
 NO_LEADER: Final = -1
@@ -270,9 +270,9 @@ class Partition:
         self.log.truncation.truncate_to(offset)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
 
-    def truncate_step(self, offset: int) -> bool:
+    def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
         """As `LogTruncation.truncate_step`."""
-        has_cut = self.log.truncation.truncate_step(offset)
+        has_cut = self.log.truncation.truncate_step(offset, prepared)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
         return has_cut
 

@@ -15,16 +15,13 @@ def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Calla
         is_wanted: checked after each wait, because the leader may have changed.
     """
     log = partition.log
-    for _ in log.truncation.prepare(offset):
-        yield None
-        if not is_wanted():
-            return
     while is_wanted():
-        if offset < log.log_end_offset:
+        prepared = yield from log.truncation.prepare(offset, is_wanted)
+        if is_wanted() and offset < log.log_end_offset:
             is_emptied = offset < log.segments.first.base_offset
             lowest = min(offset, log.log_start_offset) if is_emptied else offset
             yield from wait_for(partial(logs.lower_recovery_point, log, lowest))
-        if not is_wanted() or not partition.truncate_step(offset):
+        if not is_wanted() or not partition.truncate_step(offset, prepared):
             return
         yield from wait_for(partial(logs.sync_cut, log))
 

@@ -107,8 +107,7 @@ class LogManager:
         self.was_clean = True
         self.recovery = RecoveryProgress()
         now_ms = clock.monotonic_ms()
-        self._epoch_writes: Steps[None] | None = None
-        self._expiry: Steps[None] | None = None
+        self._unfinished: dict[str, Steps[None]] = {}  # tasks that need another time slice
         self._due_ms = {task: now_ms + interval_ms for task, interval_ms in self._task_intervals()}
         first_ms = now_ms + self.registry.config.initial_task_delay_ms
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
@@ -294,40 +293,31 @@ class LogManager:
             if absence is not None:
                 directory.failed(absence, f"checking {directory.path}")
         self.registry.deletions.run(now_ms)
-        run: dict[str, Callable[[], object]] = {
-            "recovery_points": lambda: self._checkpoint_recovery_points(now_ms),
+        run: dict[str, Callable[[], Steps[None] | None]] = {
+            "recovery_points": self._checkpoint_recovery_points,
             "log_starts": self.registry.checkpoints.write_log_starts,
             "retention": self.retention.begin,
-            "producers": lambda: self._expire_producers(now_ms),
-            "flush": lambda: self._flushes.flush_due(self.registry.logs, now_ms),
+            "producers": self._expire_producers,
+            "flush": lambda: self._flushes.flush_due_in_steps(self.registry.logs, now_ms),
         }
         for task, interval_ms in self._task_intervals():
             if now_ms >= self._due_ms[task]:
                 self._due_ms[task] = now_ms + interval_ms
-                run[task]()
+                steps = self._unfinished.pop(task, None) or run[task]()
+                if steps is not None and not run_slice(steps, self._clock.monotonic_us):
+                    self._unfinished[task], self._due_ms[task] = steps, now_ms
         if self.retention.has_step:
             self.retention.trusts_future = self.registry.config.trusts_future_timestamps
             self.retention.run_step()
 
-    def _checkpoint_recovery_points(self, now_ms: int) -> None:
-        checkpoints = self.registry.checkpoints
-        self._epoch_writes = self._epoch_writes or checkpoints.write_epochs()
-        if run_slice(self._epoch_writes, self._clock.monotonic_us):
-            self._epoch_writes = None
-            checkpoints.write_recovery_points()
-        else:
-            self._due_ms["recovery_points"] = now_ms
+    def _checkpoint_recovery_points(self) -> Steps[None]:
+        yield from self.registry.checkpoints.write_epochs()
+        self.registry.checkpoints.write_recovery_points()
 
-    def _expire_producers(self, now_ms: int) -> None:
-        def steps(wall_ms: int) -> Steps[None]:
-            for known in list(self.registry.logs.values()):
-                yield from known.producers.remove_expired_in_steps(wall_ms)
-
-        self._expiry = self._expiry or steps(self._clock.wall_ms())
-        if run_slice(self._expiry, self._clock.monotonic_us):
-            self._expiry = None
-        else:
-            self._due_ms["producers"] = now_ms
+    def _expire_producers(self) -> Steps[None]:
+        wall_ms = self._clock.wall_ms()
+        for known in list(self.registry.logs.values()):
+            yield from known.producers.remove_expired_in_steps(wall_ms)
 
     # Shutdown ------------------------------------------------------------------------------------
 

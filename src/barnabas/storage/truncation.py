@@ -7,8 +7,9 @@ sync on a worker thread; if it has not, the next step or append syncs inline.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
@@ -22,6 +23,7 @@ from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 if TYPE_CHECKING:
     from barnabas.storage.log import Log
+    from barnabas.storage.producer_state.states import ProducerStates
 
 
 class LogTruncation:
@@ -32,32 +34,42 @@ class LogTruncation:
     def __init__(self, log: Log) -> None:
         self._log = log
 
-    def prepare(self, offset: int) -> Iterator[None]:
-        """Write a producer snapshot at `offset` in steps, so that truncating there has nothing to replay.
+    def prepare(
+        self, offset: int, is_wanted: Callable[[], bool] = lambda: True
+    ) -> Steps[ProducerStates | None]:
+        """Return the producer state that the next `truncate_step` would otherwise load and replay at once.
 
-        The log must not be appended to or truncated between the steps.
+        Args:
+            is_wanted: checked after each step. It must be false once the log is appended to or truncated.
         """
         log = self._log
         first_offset, path = log.segments.first.base_offset, log.path
-        if not first_offset < offset < log.log_end_offset:
-            return
+        if not first_offset <= offset < log.log_end_offset:
+            return None
+        end = offset if (later := log.segments.higher(offset)) is None else later.base_offset
         try:
-            producers = log.producers.earlier(first_offset, offset, log.segment_factory.clock.wall_ms())
-            for _ in replay_in_steps(producers, log.segments, offset):
-                yield
-                if (first_offset, path) != (log.segments.first.base_offset, log.path):
-                    return  # retention or a move intervened
+            now_ms = log.segment_factory.clock.wall_ms()
+            producers, loading = log.producers.earlier_in_steps(first_offset, end, now_ms)
+            for _ in chain(loading, replay_in_steps(producers, log.segments, end)):
+                yield None
+                if not is_wanted() or (first_offset, path) != (log.segments.first.base_offset, log.path):
+                    return None  # retention or a move may have intervened
             producers.take_snapshot()
         except OSError as error:
             raise log.directory.failed(error, f"truncating {log.name}") from error
+        return producers
 
     def truncate_to(self, offset: int) -> None:
         """Make the log end at `offset`, or at the start of the batch that contains it."""
         while self.truncate_step(offset):
             self._log.sync_cut()
 
-    def truncate_step(self, offset: int) -> bool:
-        """Do one step of `truncate_to` without syncing. Return False if nothing was left to truncate."""
+    def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
+        """Do one step of `truncate_to` without syncing. Return False if nothing was left to truncate.
+
+        Args:
+            prepared: from `prepare`, with no append or truncation since.
+        """
         log = self._log
         if offset < 0:
             raise ValueError(f"no log ends at offset {offset}")
@@ -75,12 +87,12 @@ class LogTruncation:
             self.restart_step(min(offset, log.log_start_offset))
             return True
         try:
-            self._truncate(last, offset)
+            self._truncate(last, offset, prepared)
         except OSError as error:
             raise log.directory.failed(error, f"truncating {log.name}") from error
         return True
 
-    def _truncate(self, last: LogSegment, offset: int) -> None:
+    def _truncate(self, last: LogSegment, offset: int, prepared: ProducerStates | None) -> None:
         log = self._log
         log.watch.notify()
         found = last.find(offset)
@@ -102,7 +114,7 @@ class LogTruncation:
         log.log_end_offset_metadata = LogOffsetMetadata(end, last.base_offset, last.size)
         log.leader_epochs.truncate_from_end(end)
         log.log_start_offset = min(log.log_start_offset, end)
-        self._rebuild_producers()
+        self._rebuild_producers(prepared)
         # A slice in flight that extends past the new end must find end of file, never new records (R13).
         if may_be_leased and last.size:
             log.roll()
@@ -212,8 +224,10 @@ class LogTruncation:
         log = self._log
         log.segments.add(log.segment_factory.new(base_offset, log.config))
 
-    def _rebuild_producers(self) -> None:
+    def _rebuild_producers(self, prepared: ProducerStates | None = None) -> None:
         log = self._log
         now_ms = log.segment_factory.clock.wall_ms()
-        rebuild_producers(log.producers, log.segments, log.log_start_offset, log.log_end_offset, now_ms)
+        rebuild_producers(
+            log.producers, log.segments, log.log_start_offset, log.log_end_offset, now_ms, prepared=prepared
+        )
         log.update_first_unstable_offset()

@@ -236,6 +236,23 @@ def test_periodic_tasks_flush_rolled_segments_and_write_checkpoints() -> None:
     assert machine.text("/a/recovery-point-offset-checkpoint") == "0\n1\nt 0 6\n"
 
 
+def test_many_rolled_logs_are_flushed_over_several_iterations() -> None:
+    """Each first syncs its leader epochs on the event loop. A log may be deleted between the iterations."""
+    machine = LogManagerHarness()
+    manager = machine.start()
+    logs = [machine.log(manager, partition=number, batches=4) for number in range(4)]
+    machine.clock.advance_ms(1000)
+    machine.disk.on_operation = lambda *_: machine.clock.advance_ms(10)
+    manager.handle_timer(machine.clock.monotonic_ms())
+    assert [log.recovery_point for log in logs] == [3, 0, 0, 0]
+    machine.disk.on_operation = lambda *_: None
+    manager.registry.delete("t", 2)
+    assert manager.next_deadline_ms() <= machine.clock.monotonic_ms()
+    manager.handle_timer(machine.clock.monotonic_ms())
+    assert [log.recovery_point for log in logs] == [3, 3, 0, 3]
+    assert not machine.failed
+
+
 def test_flush_ms_flushes_the_active_segment() -> None:
     machine = LogManagerHarness(flush_ms=5000)
     manager = machine.start()

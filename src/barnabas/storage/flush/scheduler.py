@@ -13,6 +13,7 @@ from barnabas.storage.flush.work import FlushWork
 from barnabas.storage.log import Log
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
+from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
 
@@ -27,18 +28,23 @@ class FlushScheduler:
         self._times = times
         self._flushing: dict[TopicPartition, FlushWork] = {}
 
-    def flush_due(self, logs: Mapping[TopicPartition, Log], now_ms: int) -> None:
-        """Flush the logs whose flush.ms has elapsed, and sealed segments, which bounds crash recovery."""
+    def flush_due_in_steps(self, logs: Mapping[TopicPartition, Log], now_ms: int) -> Steps[None]:
+        """Flush the logs whose flush.ms has elapsed, and sealed segments, which bounds crash recovery.
+
+        Each flush is a step, because it may first sync the log's leader epochs on this thread.
+        """
         for key, known in list(logs.items()):
             if known.is_idle or key in self._flushing or not known.directory.online:
                 continue
-            if known.durability.held is not None:
-                continue  # group commit is syncing it
+            if known.durability.held is not None or logs.get(key) is not known:
+                continue  # group commit is syncing it, or it was deleted meanwhile
             idle_ms = now_ms - known.durability.last_flushed_ms
             if known.recovery_point < known.log_end_offset and idle_ms >= known.config.flush_ms:
                 self._flush(key, known, None)
+                yield None
             elif known.recovery_point < known.segments.active.base_offset:
                 self._flush(key, known, known.segments.active.base_offset)
+                yield None
 
     def _flush(self, key: TopicPartition, flushed: Log, up_to_offset: int | None) -> None:
         try:

@@ -1,6 +1,5 @@
 """The state of one producer in one log."""
 
-from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -55,7 +54,7 @@ class ProducerState:
     def __init__(self, producer_id: int) -> None:
         self.producer_id = producer_id
         self.epoch = NO_EPOCH
-        self.batches: deque[BatchMetadata] = deque(maxlen=BATCHES_REMEMBERED)
+        self.batches: tuple[BatchMetadata, ...] = ()  # an empty deque would take 600 bytes
         self.run_start = 0
         self.run_max_timestamp = -1
         self.coordinator_epoch = -1
@@ -73,7 +72,7 @@ class ProducerState:
     def raise_epoch(self, epoch: int) -> None:
         """Switch to `epoch`. A new epoch restarts the sequence numbers."""
         if epoch != self.epoch:
-            self.batches.clear()
+            self.batches = ()
             self.epoch = epoch
 
     def add_batch(self, batch: BatchMetadata) -> None:
@@ -86,7 +85,7 @@ class ProducerState:
             if batch.last_sequence <= previous:
                 self.run_start -= SEQUENCE_MAX + 1
             self.run_max_timestamp = max(self.run_max_timestamp, batch.timestamp)
-        self.batches.append(batch)
+        self.batches = (*self.batches, batch)[-BATCHES_REMEMBERED:]
 
     def find_duplicate(self, head: BatchHead) -> BatchMetadata | None:
         """Return the remembered batch that has this one's epoch and sequences, or None."""
@@ -139,7 +138,7 @@ class ProducerState:
             self.epoch,
             self.batches[-1][:3],
         ):
-            self.batches.clear()
+            self.batches = ()
             for batch in batches:
                 self.add_batch(batch)
 

@@ -67,12 +67,14 @@ def rebuild_producers(
     *,
     clean: bool = False,
     snapshot: bool = True,
+    prepared: ProducerStates | None = None,
 ) -> None:
     """Restore the producer state as of `end_offset`.
 
     Args:
         clean: after a clean shutdown, a log without snapshots had no producers, so nothing is read.
         snapshot: write snapshots at the last segments' base offsets and at the end, as Kafka does.
+        prepared: see `ProducerStates.reload`.
 
     Raises:
         ApiError: CORRUPT_MESSAGE.
@@ -85,7 +87,7 @@ def rebuild_producers(
         return
     # Keep the first segment's snapshot even below the log start, because its producers may return.
     first_offset = min(log_start_offset, segments.first.base_offset) if len(segments) else log_start_offset
-    producers.reload(first_offset, end_offset, now_ms)
+    producers.reload(first_offset, end_offset, now_ms, prepared)
     bases = set(segments.base_offsets[-2:])
     for segment in segments.from_floor(producers.map_end_offset) if len(segments) else ():
         start = max(segment.base_offset, producers.map_end_offset)

@@ -9,7 +9,7 @@ encoding, oldest first. Before a producer's last five, one entry may stand for a
 no gap between them. Kafka ignores that file.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import NamedTuple
 
@@ -67,7 +67,12 @@ def header_for(packed: bytes) -> bytes:
 
 
 def decode(content: bytes) -> list[SnapshotEntry]:
-    """Return the entries of a snapshot file.
+    """Return the entries of a snapshot file, or raise as `iterate`."""
+    return list(iterate(content))
+
+
+def iterate(content: bytes) -> Iterator[SnapshotEntry]:
+    """Check a whole snapshot file now, and decode its entries on demand.
 
     Raises:
         SnapshotError: wrong version, checksum or length.
@@ -83,4 +88,4 @@ def decode(content: bytes) -> list[SnapshotEntry]:
     body = memoryview(content)[_CRC_FROM + _COUNT.size :]
     if count < 0 or len(body) != count * _ENTRY.size:
         raise SnapshotError(f"a producer snapshot of {count} entries has {len(body)} bytes of them")
-    return [SnapshotEntry(*fields) for fields in _ENTRY.iter_unpack(body)]
+    return map(SnapshotEntry._make, _ENTRY.iter_unpack(body))

@@ -7,10 +7,10 @@ open transaction.
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from enum import Enum
-from itertools import groupby
+from itertools import chain, groupby
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -425,15 +425,21 @@ class ProducerStates:
         with closing(self._disk.open(path, create=True)) as file:
             rewrite(file, snapshots.header_for(entries) + entries)
 
-    def earlier(self, first_offset: int, offset: int, now_ms: int) -> "ProducerStates":
-        """Return a separate state from the newest snapshot in a range. Both share new snapshots."""
+    def earlier_in_steps(
+        self, first_offset: int, offset: int, now_ms: int
+    ) -> tuple["ProducerStates", Steps[None]]:
+        """Return a separate state, and the steps that load the newest snapshot in a range into it.
+
+        Both states share new snapshots. The steps use no file.
+        """
         other = ProducerStates(self._disk, self._directory, self.expiration_ms)
         other._snapshots = {one for one in self._snapshots if first_offset <= one <= offset}
         known = set(other._snapshots)
-        other.reload(first_offset, offset, now_ms)
+        other.map_end_offset = first_offset
+        loading = other._load(*other._read_newest(), now_ms)
         self._snapshots -= known - other._snapshots  # those were corrupt
         other._snapshots = self._snapshots
-        return other
+        return other, loading
 
     def drop_snapshot(self, offset: int) -> None:
         """Delete one snapshot; a missing one is fine."""
@@ -451,16 +457,30 @@ class ProducerStates:
         for offset in strays:
             self.drop_snapshot(offset)
 
-    def reload(self, first_offset: int, log_end_offset: int, now_ms: int) -> None:
+    def reload(
+        self, first_offset: int, log_end_offset: int, now_ms: int, prepared: "ProducerStates | None" = None
+    ) -> None:
         """Load the newest usable snapshot in [first_offset, log_end_offset], or start empty.
 
         Snapshots outside the range are deleted. Replay continues from `map_end_offset`.
+
+        Args:
+            prepared: from `earlier_in_steps`. If that snapshot is of its offset, it is used up instead.
         """
         for offset in sorted(self._snapshots):
             if not first_offset <= offset <= log_end_offset:
                 self.drop_snapshot(offset)
         self.clear(first_offset)
-        self._last_snapshot_offset = first_offset
+        if prepared is not None and prepared.map_end_offset == max(self._snapshots, default=-1):
+            self._producers, self._open = prepared._producers, prepared._open
+            self.map_end_offset = self._last_snapshot_offset = prepared.map_end_offset
+            return
+        for _ in self._load(*self._read_newest(), now_ms):
+            pass
+
+    def _read_newest(self) -> tuple[Iterable[SnapshotEntry], Iterable[SnapshotEntry]]:
+        """Move to the newest usable snapshot, if any, and return its entries and its recent batches."""
+        self._last_snapshot_offset = self.map_end_offset
         for offset in sorted(self._snapshots, reverse=True):
             try:
                 entries = self._read(self.path(offset))
@@ -468,27 +488,35 @@ class ProducerStates:
                 log.warning("deleting the producer snapshot %s: %s", self.path(offset), error)
                 self.drop_snapshot(offset)
                 continue
-            for entry in entries:
-                self._load_entry(entry, now_ms)
-            if self._producers:
-                self._load_batches(offset)
             self.map_end_offset = self._last_snapshot_offset = offset
-            break
+            first = next(entries, None)
+            return ((), ()) if first is None else (chain([first], entries), self._read_batches(offset))
+        return (), ()
 
-    def _read(self, path: str) -> list[SnapshotEntry]:
-        return snapshots.decode(bytes(read_entries(self._disk, path)))
+    def _read(self, path: str) -> Iterator[SnapshotEntry]:
+        return snapshots.iterate(bytes(read_entries(self._disk, path)))
 
-    def _load_batches(self, offset: int) -> None:
+    def _read_batches(self, offset: int) -> Iterable[SnapshotEntry]:
         try:
-            entries = self._read(self.batches_path(offset))
+            return self._read(self.batches_path(offset))
         except FileNotFoundError:
-            return
+            return ()
         except snapshots.SnapshotError as error:
             log.warning("%s is ignored: %s", self.batches_path(offset), error)
-            return
-        for producer_id, own in groupby(entries, attrgetter("producer_id")):
+            return ()
+
+    def _load(
+        self, entries: Iterable[SnapshotEntry], batches: Iterable[SnapshotEntry], now_ms: int
+    ) -> Steps[None]:
+        for number, entry in enumerate(entries, 1):
+            self._load_entry(entry, now_ms)
+            if number % _PRODUCERS_PER_STEP == 0:
+                yield None
+        for number, (producer_id, own) in enumerate(groupby(batches, attrgetter("producer_id")), 1):
             if producer_id in self._producers:
                 self._producers[producer_id].restore_batches(list(own))
+            if number % _PRODUCERS_PER_STEP == 0:
+                yield None
 
     def _load_entry(self, entry: SnapshotEntry, now_ms: int) -> None:
         state = ProducerState(entry.producer_id)
