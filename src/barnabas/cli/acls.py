@@ -57,7 +57,10 @@ class _Selection:
         return [(kind, name) for kind, own in names.items() for name in own]
 
     def filters(self, pattern: int = Pattern.LITERAL, permission: int = Permission.ALLOW) -> list[AclFilter]:
-        """Return a filter for each combination. The arguments apply without --prefixed and --deny."""
+        """Return an ACL filter for each combination of resource, user, host and operation.
+
+        --prefixed overrides `pattern`, and --deny overrides `permission`.
+        """
         resources: list[tuple[Any, str | None]] = [*self.resources()] or [(ANY, None)]
         principals: list[str | None] = [f"User:{name.removeprefix('User:')}" for name in self.user]
         filters = []

@@ -28,7 +28,7 @@ def command_config_option(command: Command) -> Command:
 
 
 def client_options(context: click.Context | None = None) -> dict[str, Any]:
-    """Return the arguments of `Cluster` that the command's file sets."""
+    """Return the keyword arguments for `Cluster` that the --command-config file sets."""
     context = context or click.get_current_context(silent=True)
     return {} if context is None else dict(context.meta.get(__name__, {}))
 

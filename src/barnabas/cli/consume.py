@@ -294,7 +294,10 @@ def _consume(
     idle_s: float | None,
     progress: Progress,
 ) -> bool:
-    """Write records until the ends, the count or the idle time is reached; return False to rejoin first."""
+    """Write records to standard output until `ends`, `records_max` or `idle_s` is reached.
+
+    Returns True then, or False earlier if the member must rejoin its group.
+    """
     last_record_s = time.monotonic()
     # Buffer the output, because stdout may be unbuffered (PYTHONUNBUFFERED) and a write per record is slow.
     pending = bytearray()

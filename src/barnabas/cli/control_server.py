@@ -40,7 +40,7 @@ def command() -> None:
 
 
 def _write(line: bytes) -> None:
-    """Unbuffered, because a thread that holds the buffer's lock would abort the interpreter's exit."""
+    """Write to standard output unbuffered: a thread that held the buffer's lock would abort Python's exit."""
     rest = memoryview(line)
     while rest:
         rest = rest[os.write(1, rest) :]

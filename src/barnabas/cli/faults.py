@@ -66,7 +66,7 @@ def _target(function: Callable[..., None]) -> Callable[..., None]:
 def _send(
     arguments: dict[str, Any], *, data_dirs: tuple[str, ...], **connection: Any
 ) -> list[dict[str, Any]]:
-    """Send a command to each broker; return the rules, with the hits of all brokers added up."""
+    """Send a `faults` command to each broker; return the fault rules, with their hits summed over brokers."""
     source = click.get_current_context().get_parameter_source
     if source("bootstrap_server") is click.core.ParameterSource.COMMANDLINE is not source("data_dirs"):
         data_dirs = ()

@@ -26,7 +26,7 @@ Bootstrap = list[tuple[str, int]]
 
 
 class BootstrapServers(ParamType):
-    """HOST:PORT[,HOST:PORT...]"""
+    """An option type that parses HOST:PORT[,HOST:PORT...] into addresses."""
 
     name = "HOST:PORT,..."
 
@@ -42,7 +42,7 @@ class BootstrapServers(ParamType):
 
 
 class KeyValue(ParamType):
-    """KEY=VALUE"""
+    """An option type that parses KEY=VALUE into a pair."""
 
     name = "KEY=VALUE"
 
@@ -86,7 +86,7 @@ class GroupName(ParamType):
 
 
 class Moment(ParamType):
-    """Milliseconds since 1970 or an ISO 8601 time."""
+    """An option type for a time, given as epoch milliseconds or in ISO 8601."""
 
     name = "time"
 
@@ -137,7 +137,7 @@ def bootstrap_option(command: Command) -> Command:
 
 
 def output_choice() -> "click.Choice[str]":
-    """The values of --output."""
+    """Return the option type of --output: plain or json."""
     return click.Choice(["plain", "json"])
 
 

@@ -47,7 +47,7 @@ _PAUSE = None
 
 
 class Escaped(ParamType):
-    """Text with escapes, as bytes."""
+    """An option type that converts text with backslash escapes to bytes."""
 
     name = "text"
 
@@ -215,7 +215,10 @@ def command(
 
 @contextmanager
 def _reporting_delivery(delivered: Delivered) -> Iterator[None]:
-    """After a broker error, say how much was stored. Batches are pipelined, so there is no line to name."""
+    """On a client error in the block, print how many records were acknowledged, and re-raise.
+
+    Batches are pipelined, so the error cannot be traced to a line of the input.
+    """
     try:
         yield
     except ClientError:
@@ -278,7 +281,7 @@ def _records(
     unit: str,
     encoder: Encoder,
 ) -> Iterator[InputRecord | None]:
-    """Yield the records and pauses of the input.
+    """Parse pieces of input into records and yield them, and _PAUSE where the input pauses.
 
     Args:
         line_format: None for JSON lines.

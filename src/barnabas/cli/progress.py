@@ -10,7 +10,7 @@ _INTERVAL_S = 0.2
 
 
 class Progress:
-    """Counts records and bytes.
+    """Counts records and bytes, and reports the progress.
 
     Args:
         verb: a past participle, such as "produced".

@@ -295,7 +295,7 @@ def _headers_from_json(headers: Any) -> Headers:
 
 
 def _shown(separator: bytes) -> str:
-    """Return it as it can be written on the command line."""
+    """Return a separator quoted and escaped, as it can be written on the command line."""
     return repr(separator)[1:]
 
 

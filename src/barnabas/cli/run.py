@@ -198,7 +198,7 @@ class _Runs:
 
     @contextmanager
     def one(self, fault: Fault | None) -> Iterator[tuple[Kafka, dict[str, str]]]:
-        """Yield the broker and the command's environment variables."""
+        """Start a broker for one run of the command; yield it and the command's environment variables."""
         with warnings.catch_warnings(record=True) as warned:
             try:
                 kafka = self.make().start()
@@ -239,7 +239,7 @@ class _Runs:
 def _explore(
     runs: _Runs, arguments: tuple[str, ...], budget: int, timeout_s: float, *, shows_report: bool
 ) -> int:
-    """Return the exit code: 0 only if faults were injected and the command survived them."""
+    """Rerun the command with each fault; return 0 only if faults were injected and it survived them."""
 
     def run(fault: Fault | None) -> Outcome:
         with runs.one(fault) as (kafka, variables):

@@ -155,7 +155,7 @@ class Encoder:
                 raise CommandFailed(f"{error}{hint}") from None
 
     def encode(self, record: InputRecord) -> InputRecord:
-        """A null key or value stays null. Raises InputError."""
+        """Return the record with its non-null key and value encoded by their schemas. Raises InputError."""
         for part, encode in self._encoders.items():
             if (data := getattr(record, part)) is not None:
                 try:

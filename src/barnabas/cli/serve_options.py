@@ -58,7 +58,7 @@ class OptionSpec:
 
     @property
     def is_switch(self) -> bool:
-        """Takes no value."""
+        """Whether the option is a flag without a value."""
         return self.metavar is None
 
 
@@ -156,7 +156,7 @@ SERVE_OPTIONS = (
 
 
 def parse_topics(texts: Sequence[str]) -> dict[str, int]:
-    """Return the partitions of each --topic, -1 for the default, or raise ValueError."""
+    """Return topic -> partition count (-1 for the default) from --topic values, or raise ValueError."""
     topics: dict[str, int] = {}
     for text in texts:
         found = re.fullmatch(r"([^:]+)(?::([1-9][0-9]{,8}))?", text)

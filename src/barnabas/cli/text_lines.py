@@ -69,7 +69,7 @@ class TextLines:
 
 
 def _wide_encoding(head: bytes, *, final: bool) -> str | None:
-    """Return UTF-16 or UTF-32, "" for anything else, or None if it takes more input to tell."""
+    """Return the UTF-16 or UTF-32 encoding that the input starts in, "" if neither, or None if undecided."""
     if not final and any(mark.startswith(head) for mark in _ENCODINGS):
         return None
     encoding = next((name for mark, name in _ENCODINGS.items() if head.startswith(mark)), "")

@@ -22,7 +22,7 @@ FETCH_VERSION_MAX = 18
 
 
 class SessionName(ParamType):
-    """ID:EPOCH"""
+    """An option type that parses a fetch session's ID:EPOCH into two numbers."""
 
     name = "ID:EPOCH"
 

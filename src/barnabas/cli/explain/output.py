@@ -37,7 +37,7 @@ def _rows(explanation: dict[str, Any]) -> list[list[str | int | None]]:
 
 
 def response_lines(answer: dict[str, Any]) -> list[str]:
-    """Summarize the response in a few lines."""
+    """Summarize the Fetch response of an explanation in a few lines."""
     lines = []
     if answer["answer"] == "park":
         lines.append("Response: delayed; unless something changes, at the timeout with:")
