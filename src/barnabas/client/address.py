@@ -48,7 +48,7 @@ def address_text(host: str, port: int) -> str:
 
 
 def _without_listener_name(text: str) -> str:
-    """Kafka's clients accept NAME://HOST:PORT, as it is written in advertised.listeners."""
+    """Strip the NAME:// that Kafka's clients accept; raise ValueError if it names a TLS or SASL protocol."""
     name, _, address = text.strip().rpartition("://")
     if name.upper() in ("SSL", "SASL_SSL", "SASL_PLAINTEXT"):
         raise ValueError(f"{text!r}: give HOST:PORT, and set security.protocol with --command-config")

@@ -256,7 +256,7 @@ class Cluster:
         return self._topics[name]
 
     def leader_of(self, topic: str, partition: int) -> PartitionInfo:
-        """Return a partition whose leader is known.
+        """Return a partition's metadata, retrying until it has a leader.
 
         Raises:
             ClientError: no such partition; or no leader within the time-out.

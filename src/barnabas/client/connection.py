@@ -141,7 +141,7 @@ class Conversation:
 
 
 def _newest(spec: messages.ApiSpec) -> int:
-    """Return the newest released version."""
+    """Return an API's newest version that is not marked unstable."""
     return spec.valid_versions[-1] - int(spec.latest_unstable)
 
 

@@ -25,7 +25,7 @@ _REJOIN: Final = (
 
 
 class Membership:
-    """One member that subscribes to one topic. Nothing else may have requests in flight on `cluster`.
+    """A consumer group member for one topic. Nothing else may have requests in flight on `cluster`.
 
     Attributes:
         processed: partition -> the offset to commit. The caller updates it.
@@ -131,7 +131,7 @@ class Membership:
             return 0
 
     def _assign(self, members: Sequence[Any]) -> list[Any]:
-        """Divide each topic among its subscribers. Only the leader is sent any members."""
+        """Return each member's range assignment, for SyncGroup. Only the group leader is sent any members."""
         subscribers = defaultdict(list)
         assignments = {member.member_id: m.ConsumerProtocolAssignment() for member in members}
         for member in members:

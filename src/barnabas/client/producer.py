@@ -260,7 +260,7 @@ class Producer:
             self._cluster.forget_topic(self._topic)
 
     def _send_ready(self) -> None:
-        """Send one request to each leader of a ready partition; nothing is in flight."""
+        """Send one Produce request to each leader that has sealed batches. Call it with nothing in flight."""
         for leader, partitions in self._by_leader(self.accumulator.ready_partitions).items():
             self._in_flight.setdefault(leader, deque())
             self._send_request(leader, partitions)

@@ -131,7 +131,7 @@ class _Logs:
         return 0
 
     def consent(self) -> AcceptedLoss:
-        """Return the decision that lets followers discard what the current leader lacks."""
+        """Return the AcceptedLoss that lets followers discard the records that the current leader lacks."""
         info = self.info
         found = self._epoch_end(info.leader, info.leader_epoch - 1)
         end_offset = found.diverging_epoch.end_offset if found else 0
@@ -229,14 +229,14 @@ class Recovery:
         )
 
     def choice(self, stuck: StuckPartition) -> Choice | None:
-        """Return the log to keep, or None while one that could be more complete cannot be examined."""
+        """Return the replica whose log to keep; None while a possibly more complete one is unavailable."""
         stopping = self._stopping.get((stuck.topic, stuck.partition), ())
         if set(stuck.unavailable).difference(self._without, stopping):
             return None
         return next((one for one in stuck.choices if self._keep in (None, one.broker)), None)
 
     def step(self) -> list[str]:
-        """Advance each stuck partition. Return what was decided, and what the operator must do."""
+        """Take the next recovery step for each stuck partition; return messages for the operator."""
         stuck = {(one.topic, one.partition): one for one in self.survey()}
         self._stopping = {name: brokers for name, brokers in self._stopping.items() if name in stuck}
         notices, decisions, elections = [], {}, []

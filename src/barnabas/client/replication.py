@@ -22,7 +22,7 @@ _PROBLEMS: Final[dict[int, str]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerStatus:
-    """`state` is active, fenced, or unreachable: not fenced yet, but it did not respond."""
+    """A broker's address and `state`: active, fenced, or unreachable (silent, but not fenced yet)."""
 
     id: int
     host: str
@@ -33,7 +33,7 @@ class BrokerStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionStatus:
-    """One partition.
+    """A partition's leader, replicas and replication state.
 
     Attributes:
         lag: the records each follower lacks; None if it or the leader did not respond.
@@ -59,7 +59,10 @@ class ClusterStatus:
 
 
 def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> ClusterStatus:
-    """Query the brokers one at a time, so the lag of a busy partition is approximate."""
+    """Return the state of each broker, and the replication state of each partition.
+
+    The brokers are queried one at a time, so the lag of a busy partition is approximate.
+    """
     described = cluster.request_any(
         ApiKey.DESCRIBE_CLUSTER, m.DescribeClusterRequest(include_fenced_brokers=True)
     )

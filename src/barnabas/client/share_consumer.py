@@ -42,7 +42,7 @@ class Acknowledge(IntEnum):
 
 
 class ShareConsumer:
-    """Delivery is at least once: records whose acknowledgement fails are redelivered.
+    """A share group consumer. Records whose acknowledgement fails are redelivered (at least once).
 
     Attributes:
         partitions: assigned to this member.

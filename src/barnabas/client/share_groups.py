@@ -42,7 +42,7 @@ def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, Share
 
 
 def reset_share_offsets(cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition, int]) -> None:
-    """Deliver everything from these offsets on again. Creates the group if it does not exist.
+    """Set a share group's start offsets, to deliver from there again. Creates a missing group.
 
     Raises:
         BrokerError: NON_EMPTY_GROUP, UNKNOWN_TOPIC_OR_PARTITION ...
