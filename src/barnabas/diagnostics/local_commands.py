@@ -87,7 +87,7 @@ class LocalCommands:
         return {"answered": self.answered, "failed": self.failed}
 
     def connection_opened(self, connection: Connection) -> None:
-        """Nothing is kept per connection."""
+        """Do nothing: no state is kept per connection."""
 
     def connection_closed(self, connection: Connection) -> None:
         """Do nothing: a command in progress stops when it sees that the connection is closed."""

@@ -7,7 +7,7 @@ from barnabas.diagnostics.local_commands import LocalServices
 
 
 def faults(local: LocalServices, arguments: Mapping[str, Any]) -> object:
-    """Pass the command on, or raise ValueError on an ordinary broker."""
+    """Run a fault injection command and return its result; raise ValueError without --testing."""
     command = getattr(local.dispatcher, "faults_command", None)
     if command is None:
         raise ValueError("faults need a broker that was started with --testing")

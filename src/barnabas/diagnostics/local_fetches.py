@@ -49,7 +49,7 @@ class _Completions:
 
 
 def _pending(fetch: DelayedFetch) -> PendingFetch | None:
-    """Find the request through its callback, so that parking stores nothing for the sake of this listing."""
+    """Return the request of a parked fetch, if any, through its callback, so parking stores nothing extra."""
     found = getattr(getattr(fetch.respond, "__wrapped__", fetch.respond), "__self__", None)
     return found if isinstance(found, PendingFetch) else None
 
@@ -86,7 +86,7 @@ def _wait_of(fetch: DelayedOperation) -> _Wait | None:
 
 
 def fetches(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
-    """Yield the result as JSON. Parked fetches are listed longest waiting first."""
+    """Yield, as JSON, the parked fetches (longest waiting first), recent completions and fetch sessions."""
     services = local.services
     skip, limit = int(arguments.get("skip", 0)), int(arguments.get("limit", 25))
     client, topic = str(arguments.get("client", "")), str(arguments.get("topic", ""))
@@ -151,7 +151,7 @@ def _cause(partition: Partition, offset: int, isolation: FetchIsolation) -> str:
 
 
 def _describe(services: Services, fetch: DelayedOperation, wait: _Wait, topic: str) -> dict[str, Any]:
-    """Show the partition that is furthest behind, because it explains the wait best."""
+    """Describe a parked fetch as a dict, with its most lagging partition, which explains the wait best."""
     params, shown, cause, behind = wait.params, None, "records", -1
     for request in wait.requested:
         partition = services.replicas.partitions.by_name.get((request.topic, request.partition))

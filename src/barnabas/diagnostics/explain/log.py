@@ -48,7 +48,7 @@ class _BatchLocation(NamedTuple):
 
 
 def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> tuple[list[LogStep], bool]:
-    """Return the steps, and whether they match the actual result."""
+    """Return the steps that explain a log read, and whether they agree with its actual `result`."""
     steps, place = _find(log, read.offset)
     if place is None:
         return steps, result.records is None
@@ -86,7 +86,7 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
 
 
 def _find(log: Log, offset: int) -> tuple[list[LogStep], _BatchLocation | None]:
-    """Find the batch for an offset, searching the segments as a read does (F18)."""
+    """Return the steps of the segment search for an offset, and its batch's location or None (F18)."""
     steps: list[LogStep] = []
     segment = log.segments.floor(offset)
     why = "the last one whose base offset is at or below the fetch offset"

@@ -479,7 +479,7 @@ def _recheck(
     results: Sequence[FetchPartitionResult],
     records_bytes: int,
 ) -> tuple[FetchReason | None, ExplainStep]:
-    """Run the completion check that a delayed fetch gets before it is parked (F25)."""
+    """Return why a delayed fetch completes at once (None if it is parked), and the step for it (F25)."""
     watched = [partitions.by_name[request.topic, request.partition] for request in requests]
     positions = [result.offset_metadata for result in results]
     reason = reason_to_respond(params, requests, watched, positions, None)
