@@ -199,7 +199,7 @@ def elect(image: MetadataImage, node_id: int, topic_id: bytes, partition: int) -
 
 
 def state_note(disk: Disk, log_dirs: list[str]) -> str:
-    """Return a note for the user that depends on whether the directories were shut down cleanly."""
+    """Return a note that results are as after a broker's startup, with a caveat without a clean shutdown."""
     if all(disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in log_dirs):
         return "as a broker started on these files would respond"
     return (

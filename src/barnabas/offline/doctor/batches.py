@@ -94,7 +94,8 @@ class SegmentScan:
     """
 
     def __init__(self, file: DiskFile, place: SegmentPlace, next_offset: int) -> None:
-        """
+        """Prepare to scan a segment's log file.
+
         Args:
             next_offset: the previous segment's end offset, or this base offset if higher or unknown.
         """

@@ -47,7 +47,7 @@ class EpochRuns:
             run.more = True
 
     def first_offsets(self) -> list[tuple[int, int]]:
-        """Return (epoch, first offset) pairs, skipping the runs whose epoch is corrupt."""
+        """Return (leader epoch, first offset) pairs, ignoring batches whose epoch is corrupt."""
         found: list[tuple[int, int]] = []
         for number, run in enumerate(self._runs):
             if self._correct_epoch(number, None) is None and (not found or run.epoch != found[-1][0]):
@@ -81,7 +81,7 @@ class EpochRuns:
                 )
 
     def _correct_epoch(self, number: int, file: Sequence[tuple[int, int]] | None) -> int | None:
-        """Return the correct epoch for a run, or None if there is no evidence that its epoch is wrong."""
+        """Return the correct epoch for consecutive batches, or None without evidence that theirs is wrong."""
         run = self._runs[number]
         if run.more:
             return None

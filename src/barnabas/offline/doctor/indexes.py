@@ -88,7 +88,7 @@ class _IndexCheck:
 
 
 class OffsetIndexCheck(_IndexCheck):
-    """`.index`: last offset of a batch -> where the batch begins."""
+    """Checks an `.index` file, which maps a batch's last offset to its file position."""
 
     kind = "offset-index"
     entry_bytes = _OFFSET_ENTRY.size
@@ -112,7 +112,7 @@ class OffsetIndexCheck(_IndexCheck):
         return f"{self._base + self._offsets[number]} -> byte {self._positions[number]}"
 
     def batch(self, batch: GoodBatch) -> None:
-        """Check the entries up to the next batch."""
+        """Check the index entries up to this batch's position, and note the wrong ones."""
         positions = self._positions
         while self._at < len(positions) and positions[self._at] <= batch.position:
             number = self._at
@@ -132,7 +132,7 @@ class OffsetIndexCheck(_IndexCheck):
 
 
 class TimeIndexCheck(_IndexCheck):
-    """`.timeindex`: largest timestamp so far -> last offset of its batch."""
+    """Checks a `.timeindex` file, which maps the largest timestamp so far to its batch's last offset."""
 
     kind = "time-index"
     entry_bytes = _TIME_ENTRY.size
@@ -157,7 +157,7 @@ class TimeIndexCheck(_IndexCheck):
         return f"{timestamp} -> offset {self._base + relative}"
 
     def batch(self, batch: GoodBatch) -> None:
-        """Check the entries up to the next batch."""
+        """Check the index entries up to this batch, and note the wrong ones."""
         header = batch.header
         if header.max_timestamp > self._largest[0]:
             self._largest = header.max_timestamp, header.last_offset
@@ -196,7 +196,7 @@ def _is_record(batch: GoodBatch, offset: int, timestamp: int) -> bool:
 
 
 class TransactionIndexCheck(_IndexCheck):
-    """`.txnindex`: the transactions that were aborted in this segment."""
+    """Checks a `.txnindex` file, which lists the transactions that were aborted in its segment."""
 
     kind = "transaction-index"
     entry_bytes = _TRANSACTION_ENTRY.size

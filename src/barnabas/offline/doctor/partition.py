@@ -284,7 +284,10 @@ class _Examination:
         scan.findings.clear()
 
     def _with_lost_end(self, finding: Finding) -> Finding:
-        """Let corrupt last batches be dropped like others, if another file shows where the log ended."""
+        """Return a finding about corrupt last batches with the fix DROP instead of CUT, if possible.
+
+        That needs a recovery point or a snapshot that shows where the log ended.
+        """
         if finding.fix is not Fix.CUT or finding.severity is not Severity.DAMAGE:
             return finding
         ends = [self._question.recovery_point or 0, *(self._files.snapshots if self._question.clean else ())]

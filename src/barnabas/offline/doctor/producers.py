@@ -40,7 +40,8 @@ class ProducerTracker:
     """
 
     def __init__(self, disk: Disk, path: str, *, knows_all: bool, gaps: bool) -> None:
-        """
+        """Start without any producer state.
+
         Args:
             knows_all: the log starts at offset 0, so every open transaction is known.
             gaps: compaction may have removed batches, so state that depends on all of them is uncertain.

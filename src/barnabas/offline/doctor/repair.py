@@ -228,7 +228,7 @@ def _plan(question: PartitionToExamine, report: PartitionReport, mode: str) -> _
 
 
 def _missing_end(question: PartitionToExamine, report: PartitionReport) -> list[Finding]:
-    """Return synced batches that are gone from the end of a log, as corruption after its last byte."""
+    """Return the findings about synced batches missing from a log's end, placed after its last byte."""
     return [
         replace(finding, file=last, position=os.path.getsize(last))
         for finding in report.findings

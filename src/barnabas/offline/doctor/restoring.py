@@ -95,7 +95,7 @@ def records_are_whole(batch: bytes) -> bool:
 
 
 def _flipped_bit(syndrome: int, length: int) -> int | None:
-    """Return the index (byte * 8 + bit, lowest bit first) of the bit with this syndrome, if any.
+    """Return the index (byte * 8 + bit, lowest first) of the flipped bit that explains a CRC error, if any.
 
     The search starts with the syndrome of the last bit and steps backwards through the `length` bytes.
     """
