@@ -54,13 +54,16 @@ class Jar(NamedTuple):
 
 
 def pinned_jars() -> list[Jar]:
-    """Return the part of Apache Kafka 4.4 and its dependencies that a controller loads."""
+    """Return the jars of Apache Kafka 4.4 and its dependencies that a controller loads."""
     rows = map(str.split, files(__package__).joinpath("controller_jars.txt").read_text().splitlines())
     return [Jar(sha256, int(size), name) for sha256, size, name in rows]
 
 
 def controller_command() -> list[str]:
-    """Return the command that takes a properties file, or raise LaunchError if Java is missing or too old."""
+    """Return the Java command that runs Apache Kafka's controller, without its properties file.
+
+    Raises LaunchError if Java is missing or too old.
+    """
     home = os.environ.get("JAVA_HOME")
     java = (home and shutil.which("java", path=f"{home}/bin")) or shutil.which("java")
     said = subprocess.run([java, "-version"], capture_output=True, check=False).stderr if java else b""

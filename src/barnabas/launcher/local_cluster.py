@@ -77,7 +77,7 @@ class Node:
 
 
 class LocalCluster(ExitStack):
-    """A context manager that stops the nodes in reverse order.
+    """A controller and brokers on this machine. As a context manager, it stops them in reverse order.
 
     Attributes:
         nodes: the controller, then the brokers.
@@ -173,7 +173,7 @@ def _free_ports(wanted: Sequence[int]) -> list[int]:
 
 
 def _escaped(value: str) -> str:
-    """Java reads a properties file as Latin-1 with UTF-16 escapes."""
+    """Escape a value for a properties file, which Java reads as Latin-1 with UTF-16 escapes."""
     return re.sub(
         r"[^ -\[\]-~]",
         lambda found: "".join(
