@@ -135,7 +135,7 @@ def _natural(text: str) -> int | None:
 
 
 def _reject_unknown(what: str, given: Mapping[str, Any], known: Iterable[str]) -> None:
-    """Reject unknown names, unless null or false: clients send unused features that way."""
+    """Raise RegistryError for an unknown name, unless null or false, as clients send unused features."""
     for name in sorted(given.keys() - known):
         if given[name] and given[name] != ["false"]:
             raise RegistryError(Code.UNPROCESSABLE, f"The {what} {name} is not supported")
@@ -382,7 +382,7 @@ class Call:
     is_write: bool
 
     def run(self, context: Context) -> Decision:
-        """Return the response, which is sent as JSON unless it is a string, and the changes."""
+        """Run the handler; return its response (sent as JSON unless a string) and the changes to store."""
         result = self.handler(context, self.request)
         decision: Decision = result if self.is_write else (result, [])
         if decision[1]:

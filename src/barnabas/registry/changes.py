@@ -80,7 +80,7 @@ class Candidate:
         ]
 
     def stored(self) -> Schema:
-        """Return it in the form in which it would be stored."""
+        """Return the schema in the form in which it would be stored."""
         self._context.require(Effort.CHANGE)
         parsed = self._context.parse(self.given)
         return replace(self.given, text=parsed.normalized if self._normalize else parsed.text)
@@ -111,7 +111,7 @@ class Candidate:
         )
 
     def means(self, other: Schema) -> bool:
-        """Whether a stored schema is equivalent, such as one that another registry formatted."""
+        """Whether this schema is equivalent to `other`, which another registry may have formatted."""
         context, mine = self._context, self.given
         if other.text == mine.text and other.references == mine.references:
             return True
@@ -247,7 +247,10 @@ def _next_version(state: State, subject: str) -> int:
 
 
 def _registered(version: Version) -> dict[str, Any]:
-    """Omit the schema from the response: Python's client would cache the text as a Protobuf descriptor."""
+    """Return the response to a registration: id, version and guid.
+
+    It omits the schema, because Python's client would cache the text as a Protobuf descriptor.
+    """
     return {"id": version.id, "version": version.version, "guid": version.guid or version.schema.guid}
 
 
@@ -287,7 +290,10 @@ def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision:
 
 
 def _require_unreferenced(state: State, versions: list[Version], *, permanent: bool) -> None:
-    """A soft-deleted schema is still served by id, so what it references cannot be deleted permanently."""
+    """Raise RegistryError if another version references one of these.
+
+    For a permanent deletion, soft-deleted versions count too, because they are still served by id.
+    """
     leaving = {(one.subject, one.version) for one in versions}
     for subject, number in sorted(leaving):
         for user in state.at(state.referrers.get((subject, number)), deleted=permanent):
@@ -309,7 +315,7 @@ def _purge(state: State, versions: list[Version]) -> list[Change]:
 
 
 def clear(state: State) -> Decision:
-    """Remove everything, whatever the mode. The ids stay reserved."""
+    """Return the changes that delete all schemas, configs and modes, in any mode. Ids stay reserved."""
     changes = _purge(
         state, [one for name in list(state.subjects) for one in state.versions(name, deleted=True)]
     )

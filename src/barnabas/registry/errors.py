@@ -7,7 +7,7 @@ _MESSAGE_CHARS_MAX = 4000
 
 
 class Code(IntEnum):
-    """The first three digits are the HTTP status."""
+    """The REST API's error codes. The first three digits are the HTTP status."""
 
     BAD_REQUEST = 400
     NO_ROUTE = 404

@@ -95,7 +95,7 @@ class Schema:
         return found if isinstance(found, dict) else {}
 
     def numbered(self, version: int | None) -> "Schema":
-        """Change or remove the version number that Confluent keeps in the metadata of some schemas."""
+        """Return a copy with the version number in Confluent's metadata, if any, replaced or removed."""
         if _VERSION_PROPERTY not in (properties := self.properties()):
             return self
         del properties[_VERSION_PROPERTY]

@@ -22,7 +22,7 @@ Record = tuple[bytes, bytes | None]
 
 @dataclass(frozen=True, slots=True)
 class Purge:
-    """A version is deleted permanently."""
+    """A change that deletes a version permanently."""
 
     subject: str
     version: int
@@ -30,7 +30,7 @@ class Purge:
 
 @dataclass(frozen=True, slots=True)
 class DeleteSubject:
-    """The versions up to this one are soft-deleted; None only removes the record."""
+    """A change that soft-deletes a subject's versions up to `version`; None only removes the record."""
 
     subject: str
     version: int | None
@@ -38,14 +38,14 @@ class DeleteSubject:
 
 @dataclass(frozen=True, slots=True)
 class ClearSubject:
-    """The soft-deleted versions of a subject, or of all, are gone. Only Confluent writes it."""
+    """A change that purges the soft-deleted versions of a subject, or of all. Only Confluent writes it."""
 
     subject: str | None
 
 
 @dataclass(frozen=True, slots=True)
 class SetConfig:
-    """The subject is None for the global config; the config is None to remove it."""
+    """A change that sets a subject's config (None: the global one), or removes it if `config` is None."""
 
     subject: str | None
     config: dict[str, Any] | None
@@ -61,7 +61,7 @@ class SetMode:
 
 @dataclass(frozen=True, slots=True)
 class Retire:
-    """Keeps an id reserved for its `Bundle.guid` after compaction has removed the schema."""
+    """A change that keeps an id reserved for its `Bundle.guid` after compaction has removed the schema."""
 
     id: int
     guid: str
@@ -111,7 +111,7 @@ def key_of(change: Change) -> bytes:
 
 
 def _bytes(document: object) -> bytes:
-    """A lone surrogate becomes its JSON escape."""
+    """Encode as compact UTF-8 JSON. A lone surrogate becomes its JSON escape."""
     return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode(errors="backslashreplace")
 
 

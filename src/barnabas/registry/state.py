@@ -232,7 +232,7 @@ class State:
         return found
 
     def at(self, places: Mapping[Place, None] | None, *, deleted: bool = False) -> list[Version]:
-        """Return the versions of an entry of `places` or `referrers`."""
+        """Return the versions for (subject, version number) keys; with `deleted`, soft-deleted ones too."""
         found = (self.subjects.get(subject, {}).get(number) for subject, number in sorted(places or ()))
         return [one for one in found if one is not None and (deleted or not one.deleted)]
 

@@ -49,7 +49,7 @@ Result = TypeVar("Result")
 
 
 class Store:
-    """Safe to use from many threads.
+    """Reads and writes the registry's state in the schemas topic. Safe to use from many threads.
 
     Args:
         replicas: the replication factor of the topic, which the first write creates.
@@ -66,7 +66,7 @@ class Store:
         self._warnings = 0
 
     def authorize(self, cluster: Cluster) -> bool:
-        """Return whether the topic exists. Raises RegistryError if the user may not read it."""
+        """Return whether the schemas topic exists. Raises RegistryError if the user may not read it."""
         request = m.MetadataRequest(
             topics=[m.MetadataRequestMetadataRequestTopic(name=TOPIC)],
             allow_auto_topic_creation=False,

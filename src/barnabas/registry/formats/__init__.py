@@ -101,7 +101,7 @@ class Parsed(ABC):
         """Decode the bytes after a record's schema id to JSON text, or raise DataError."""
 
     def message_name(self, payload: bytes, style: Style = EXACT) -> str | None:
-        """Return the `message` that `encode` needs for a record that can be decoded."""
+        """Return the name of a valid record's Protobuf message, if `encode` needs it as `message`."""
         del payload, style
         return None
 

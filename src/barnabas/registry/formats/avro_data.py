@@ -62,7 +62,10 @@ def decimal_scale(schema: Any) -> int | None:
 
 
 def read(schema: Any, payload: bytes, *, is_exact: bool = False) -> Any:
-    """With `is_exact`, wrap the value of a union if `write` would choose another branch for it."""
+    """Decode Avro binary data into JSON values, or raise DataError.
+
+    With `is_exact`, a union's value is wrapped if `write` would choose another branch for it.
+    """
     if schema.type == "bytes":
         payload = encode_varint(len(payload)) + payload
     source, budget = io.BytesIO(payload), Budget("decoding the record", 10_000 + 8 * len(payload))
@@ -119,7 +122,7 @@ def _read(schema: Any, decoder: BinaryDecoder, budget: Budget, writer: "_Writer 
 
 
 def _float(value: float, kind: str) -> float | str:
-    """JSON has no NaN, and a 32-bit 0.1 should not print as 0.10000000149."""
+    """Return a float for JSON: NaN and infinities as strings, a 32-bit 0.1 as 0.1, not 0.10000000149."""
     if not math.isfinite(value):
         return json.dumps(value)
     if kind == "float" and abs(value) < 3.4e38:

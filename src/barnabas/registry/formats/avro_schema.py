@@ -45,7 +45,7 @@ class _Types:
         self._budget = Budget("writing out its names")
 
     def add(self, node: Any, space: str = "") -> Any:
-        """Collect a type and return its canonical form. Unlike Avro's own, this form keeps defaults."""
+        """Record a type's named definitions; return its canonical form, with defaults unlike Avro's own."""
         if isinstance(node, list):
             return [self.add(one, space) for one in node]
         if isinstance(node, str):
@@ -102,7 +102,7 @@ class _Types:
             raise ValueError(f"field {name}: {error}") from None
 
     def written(self, node: Any, seen: set[str], space: str = "") -> Any:
-        """Return a type with the definition of each name that is not in `seen` at its first use."""
+        """Return a type with each named type that is not in `seen` defined inline at its first use."""
         if isinstance(node, list):
             return [self.written(one, seen, space) for one in node]
         if isinstance(node, dict):
@@ -121,7 +121,7 @@ class _Types:
 
 
 class _FullNames(avro.name.Names):
-    """The library would put a name without a namespace into the enclosing one."""
+    """Looks up types by full name; the library would give a bare name the enclosing namespace."""
 
     def add_name(self, name_attr: str, space_attr: str | None, new_schema: Any) -> Any:
         self.default_namespace = None
@@ -168,7 +168,7 @@ class AvroSchema(Parsed):
         )
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """Compare with references resolved, so that a schema that inlines them is equal."""
+        """Return the text to compare by, with references resolved to match a schema that inlines them."""
         del normalize
         return [json_text.dump(json.loads(self._resolved), sort=True) if self._resolved else self.canonical]
 
@@ -258,7 +258,10 @@ def _with_children(node: dict[str, Any], change: Callable[[Any], Any]) -> dict[s
 
 
 def _for_library(node: Any) -> Any:
-    """Hide what the library would warn about or reject, and logical type properties, which it drops."""
+    """Return a schema without what the Avro library rejects or warns about.
+
+    Logical type properties, which it would drop, move to a property of our own.
+    """
     if not isinstance(node, dict):
         return [_for_library(one) for one in node] if isinstance(node, list) else node
     logical = {avro_data.LOGICAL: (node.get("logicalType"), node.get("scale", 0), node.get("precision"))}

@@ -52,7 +52,7 @@ def _types(schema: dict[str, Any]) -> frozenset[str]:
 
 
 def _bound(schema: dict[str, Any], name: str, sign: int) -> tuple[float, bool]:
-    """Return a limit and whether it is exclusive; the greater is the stricter."""
+    """Return a minimum or maximum times `sign`, so that greater is stricter, and whether it is exclusive."""
     limit, exclusive = schema.get(name), schema.get(f"exclusive{name.title()}", False)
     bounds = [(-math.inf, False)] + ([] if limit is None else [(sign * limit, exclusive is True)])
     return max(bounds + ([(sign * exclusive, True)] if type(exclusive) in (int, float) else []))
@@ -128,7 +128,7 @@ class _Comparison:
         return targets + [(one.child(_as_schema(a)), other.child(_as_schema(b))) for a, b in pairs]
 
     def _combined(self, reader: Node, writer: Node, path: str, names: Names) -> list[str]:
-        """Compare schemas that may use `$ref`, allOf, anyOf or oneOf."""
+        """Return the incompatibilities of schemas that may use `$ref`, allOf, anyOf or oneOf."""
         mine, theirs = reader.schema, writer.schema
         if theirs.keys() == {"$ref"}:
             return self.compare(
@@ -159,7 +159,7 @@ class _Comparison:
     def _against_parts(
         self, reader: Node, writer: Node, parts: list[Node], path: str, names: Names
     ) -> list[str]:
-        """The writer's value fits all parts, so it is enough that the reader accepts one."""
+        """Return the incompatibilities with a writer's allOf `parts`; none if the reader accepts any one."""
         failures = []
         for one in sorted(parts, key=lambda one: not _asserted(one).keys() & reader.schema.keys()):
             failures.append(self.compare(reader, one, path, names))
@@ -181,7 +181,7 @@ class _Comparison:
         return failures[0] if fails else []
 
     def _evaluated(self, root: Node) -> set[tuple[str, str]]:
-        """Return the keywords, with their names or lengths, that evaluate a part of the value itself."""
+        """Return the (keyword, property name or item index) pairs that `unevaluated*` counts as evaluated."""
         found, pending, seen = set(), [root], set()
         for node in pending:
             if not isinstance(schema := node.schema, dict) or id(schema) in seen:
@@ -203,7 +203,10 @@ class _Comparison:
         return found
 
     def _unevaluated(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
-        """What counts as unevaluated depends on all parts together, so the reader must evaluate no less."""
+        """Yield the incompatibilities caused by the reader's unevaluatedItems and unevaluatedProperties.
+
+        What counts as unevaluated depends on all parts together, so the reader must evaluate no less.
+        """
         for keyword, closing in zip(_UNEVALUATED, ("items", "additionalProperties"), strict=True):
             if reader.schema.get(keyword, True) is True:
                 continue
@@ -214,7 +217,7 @@ class _Comparison:
                     yield f"{path}.{name or kind}: the reader leaves it to {keyword}"
 
     def _unmatched(self, reader: Node, branches: list[Node], path: str, names: Names) -> Iterator[Node]:
-        """Yield the writer's branches that the reader's choice of the same kind has not kept or widened."""
+        """Yield the writer's anyOf or oneOf branches that no branch of the reader keeps or widens."""
         keyword = _choice_keyword(reader.schema)
         mine = [reader.child(one) for one in reader.schema[keyword]]
         changed = [

@@ -20,7 +20,7 @@ _EXPONENT_MAX: Final = 1000
 
 
 class _Number(float):
-    """Keeps its decimal digits, because 19.99 is a multiple of 0.01 and its nearest float is not."""
+    """A float that keeps its decimal digits: 19.99 is a multiple of 0.01, and its nearest float is not."""
 
     exact: Decimal
 
@@ -40,7 +40,7 @@ def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
         return classes[base]
 
     def evolve(self: Any, **changes: Any) -> Any:
-        """Charge the budget for each subschema, and validate it by the draft that it declares."""
+        """Return a subschema's validator, of the draft that it declares, and charge the step budget."""
         budget.spend(5)
         given = {one.alias: getattr(self, one.name) for one in attrs.fields(type(self)) if one.init} | changes
         base = validators.validator_for(given["schema"], default=None)
@@ -63,7 +63,7 @@ def _multiple_of(validator: Any, step: Any, value: Any, _: Any) -> Iterator[Any]
 
 
 def _unique_items(validator: Any, is_unique: Any, value: Any, _: Any) -> Iterator[Any]:
-    """Replace the library's check, which takes quadratic time for objects."""
+    """Check `uniqueItems` in place of the library, which takes quadratic time for objects."""
     if is_unique and validator.is_type(value, "array"):
         distinct = {json_text.dump(one, sort=True) for one in value}
         if len(distinct) != len(value):

@@ -53,7 +53,10 @@ def searcher(pattern: str) -> Callable[[str], object] | None:
 
 
 def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str:
-    """Translate for `re`. Without `members`, unsupported parts get placeholders, for syntax checks."""
+    """Return a JSON Schema pattern in the syntax of `re`.
+
+    Without `members`, unsupported parts get placeholders, for syntax checks.
+    """
 
     def stand_in(text: str) -> str:
         if members is not None:

@@ -39,7 +39,7 @@ def _as_data_error() -> Iterator[None]:
 
 
 class Codec:
-    """Methods raise DataError.
+    """Converts between a schema's Protobuf records and JSON. Methods raise DataError.
 
     Args:
         files: the schema's descriptors, its own last.

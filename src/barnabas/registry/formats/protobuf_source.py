@@ -26,7 +26,7 @@ _REMOVED: Final = ("php_generic_services",)
 
 
 class Leniency(IntEnum):
-    """Which options are left out. From CUSTOM on, imports are also added and removed."""
+    """Which options are removed so that protoc accepts a file. From CUSTOM on, imports are edited too."""
 
     NONE = 0
     CUSTOM = 1
@@ -113,7 +113,7 @@ class Source:
             start = at if words[at - 1] in "{};" else start
 
     def _end(self, at: int, stops: str) -> int:
-        """Return the next token among `stops` that is outside all brackets, or else the last."""
+        """Return the index of the next token among `stops` outside all brackets, or else of the last."""
         depth = 0
         while at < len(self._words) - 1 and (depth or self._words[at] not in stops):
             depth += (self._words[at] in "[{") - (self._words[at] in "]}")

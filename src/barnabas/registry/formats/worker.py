@@ -38,7 +38,10 @@ def _summary(parsed: Parsed) -> dict[str, Any]:
 
 
 class WorkerParser(Parser):
-    """Keeps only the texts of each schema, and leaves small schemas and all records to the `local` parser."""
+    """Parses and compares large schemas in child processes, and keeps only their texts.
+
+    Small schemas and all records are left to the `local` parser.
+    """
 
     def __init__(self, local: Parser) -> None:
         super().__init__()
@@ -49,7 +52,7 @@ class WorkerParser(Parser):
         return _Summarized(self, bundle)
 
     def call(self, function: Callable[..., Any], *bundles: Bundle) -> Any:
-        """Call a function on the parsed schemas in a child, or in this process if no child can run."""
+        """Return `function` of the parsed schemas, run in a child unless they are small or none can run."""
         if max(one.size_bytes for one in bundles) > _LOCAL_BYTES_MAX:
             with suppress(OSError, EOFError, pickle.UnpicklingError):
                 code, result = self._in_child((function, bundles))
@@ -106,7 +109,7 @@ class _Summarized(Parsed):
 
 
 def serve() -> None:
-    """Run in the child. Ctrl-C in a terminal reaches it too, and is for the broker to handle."""
+    """Serve the parent's calls on standard input and output. Ctrl-C is for the broker: exit quietly."""
     lower_priority(_NICENESS)
     parser = Parser()
     with suppress(EOFError, OSError, pickle.UnpicklingError, KeyboardInterrupt):
