@@ -73,7 +73,7 @@ def items(name: str, value: object) -> list[Any]:
 
 
 def pairs(name: str, value: object) -> list[tuple[str, Any]]:
-    """Accept a dict with string keys, or its items."""
+    """Return the (key, value) pairs of an argument that must be a dict with string keys, or its items."""
     if isinstance(value, str | bytes) or not isinstance(value, Iterable | None):
         wrong_type(name, "a dict", value)
     found = list(value.items() if isinstance(value, Mapping) else value or ())
@@ -83,7 +83,7 @@ def pairs(name: str, value: object) -> list[tuple[str, Any]]:
 
 
 def fields(name: str, value: object, known: Collection[str]) -> dict[str, Any]:
-    """Accept a dict that has only known keys."""
+    """Return an argument as a dict; raise InvalidArgumentError for a key that is not `known`."""
     found = dict(pairs(name, value))
     if unknown := found.keys() - known:
         raise InvalidArgumentError(f"{name} has the unknown key {min(unknown)!r}; use {', '.join(known)}")
@@ -91,7 +91,7 @@ def fields(name: str, value: object, known: Collection[str]) -> dict[str, Any]:
 
 
 def configs(name: str, value: object) -> dict[str, Any]:
-    """Accept Kafka configs. Nested keys are joined, because TOML splits an unquoted key at its dots."""
+    """Return Kafka configs with nested keys joined by dots, because TOML splits an unquoted key there."""
     found: dict[str, Any] = {}
     for key, entry in pairs(name, value):
         if isinstance(entry, Mapping):

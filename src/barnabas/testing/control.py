@@ -94,7 +94,7 @@ class _Started:
     rules: dict[int, Rule] = field(default_factory=dict)
 
     def owner(self, method: str, params: dict[str, Any]) -> object:
-        """Return the object that has a method, and take the parameters that select it."""
+        """Return the object that a JSON-RPC method belongs to, and pop the parameters that select it."""
         part, _, name = method.rpartition(".")
         if part == "rule":
             return _take("rule", params, self.rules)
@@ -130,7 +130,7 @@ class Control:
         self._started: dict[int, _Started] = {}
 
     def call(self, method: str, params: dict[str, Any]) -> object:
-        """Return the method's result as JSON values."""
+        """Run a JSON-RPC method and return its result as JSON values."""
         if method not in (known := _methods(method)):
             hints = (f"; did you mean {near}?" for near in get_close_matches(method[:100], known, 1))
             raise UnknownMethodError(f"unknown method {method!r}{''.join(hints)}")
@@ -162,7 +162,7 @@ class Control:
             self._trial.finish(started.kafka)
 
     def finish(self) -> None:
-        """Call before the process exits, which ends the brokers that are still open."""
+        """Report the open brokers' results to an enclosing `barnabas run`. Call it before exit ends them."""
         for started in list(self._started.values()):
             self._finish(started)
 

@@ -71,7 +71,7 @@ class Injector:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
-        """Count requests and inject from the start of the test body, as the reported line would."""
+        """Count requests and inject the fault during the test body, as if its first line installed it."""
         fixtures, function = self._fixtures_of(item), getattr(item, "function", None)
         names = inspect.signature(function).parameters if function else ()
         given = getattr(item, "funcargs", {})
@@ -101,7 +101,7 @@ class Explorer(Injector):
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)
     def pytest_timeout_set_timer(self, item: pytest.Item, settings: Any) -> bool | None:
-        """pytest-timeout limits the first run. `_limit` applies its limit to each of the others."""
+        """Note pytest-timeout's limit, and suppress its timer in reruns, where `_limit` applies it."""
         self._plugin_timeouts_s = {item: settings.timeout}
         return self._is_rerunning or None
 
@@ -157,7 +157,7 @@ class Explorer(Injector):
         return True
 
     def _explore(self, item: pytest.Item, report: pytest.TestReport, timeout_s: float) -> None:
-        """Search, and fail the report of the test's first run if a fault breaks it."""
+        """Rerun a test with each fault, and fail the report of its first run if a fault breaks it."""
         arguments, lead = self.arguments, ["\n"]
 
         def run(fault: Fault | None) -> Outcome:

@@ -100,7 +100,7 @@ class Fault:
 
 
 def plan(seen: Mapping[tuple[str, int | None], Mapping[str, int]]) -> list[Fault]:
-    """Return the faults at each API's first request, then at its second, and so on.
+    """Return the faults to try: those at each API's first request, then at its second, and so on.
 
     Args:
         seen: (fixture, position in a cluster's brokers) -> API -> the number of requests.

@@ -41,7 +41,7 @@ class Trial:
             state["is_kept"] = True
 
     def finish(self) -> bool:
-        """Complete `seen`, and return whether the fault has hit."""
+        """Update the request counts in `seen`, and return whether the fault hit a request."""
         for node in self._nodes:
             node._sync_rules()
         return self._rule is not None and self._rule.hits > 0
@@ -49,7 +49,7 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of one run.
+    """The result of one run of a test or command.
 
     Attributes:
         failure: one line, or None if it passed.
@@ -63,7 +63,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Findings:
-    """The result of a search.
+    """The result of a search for faults that break a test.
 
     Attributes:
         tried: how many faults hit a request.

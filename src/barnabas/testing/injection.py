@@ -117,7 +117,7 @@ def _topic_list(message: messages.Message | None) -> str | None:
 
 
 class _FaultContext(RequestContext):
-    """Applies a rule to the response.
+    """A request context that applies a fault rule to the response.
 
     Args:
         failed: the response for the topic that an error rule took out of the request.
@@ -194,11 +194,11 @@ class _FaultContext(RequestContext):
 
 
 class _MeteredFaultContext(MeteredContext, _FaultContext):
-    """For a client that also has quotas."""
+    """A `_FaultContext` for a client that also has quotas."""
 
 
 class FaultDispatcher(Dispatcher):
-    """Applies the first rule that fires. The internal listener is exempt.
+    """A dispatcher that applies the first fault rule that fires. The internal listener is exempt.
 
     Attributes:
         reactor, compact, restart: set by `FaultBroker`.
@@ -222,7 +222,7 @@ class FaultDispatcher(Dispatcher):
         self._rules, self._last_id = previous._rules, previous._last_id
 
     def faults_command(self, reactor: Reactor, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Run the command in `arguments`, if any, and return the state.
+        """Run the `faults` command in `arguments`, if any; return the rules, time and traffic counts.
 
         Rules that this command removes are listed one last time, with their final hits.
         """

@@ -53,7 +53,7 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """Return a share group's positions. The start offset trails, so zero lag counts as the log end."""
+    """Return a share group's offset per partition; the log end at zero lag, as the start offset trails."""
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
     return {
@@ -158,7 +158,7 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Explain a consumer's position. `explained` describes the log now, ignoring faults and ACLs."""
+    """Return why a consumer is at its offset. `explained` describes the log now, without faults or ACLs."""
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}
     error = f"{outcome['error']} {steps.get('range', '')}".strip() if outcome["error_code"] else None
@@ -206,7 +206,10 @@ def _rule_lines(node: Node) -> Iterator[str]:
 
 
 def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Used | None = None) -> str:
-    """Return the report. A section that cannot be read says so, because the brokers may be in any state."""
+    """Return a failed test's report: topics, groups, recent errors, faults and last fetches.
+
+    A section that cannot be read says so, because the brokers may be in any state.
+    """
     traffic = {node: node._traffic() or {"errors": {}, "fetches": [], "used": {}} for node in nodes}
     used: dict[str, bool] = {}
     for names in (*(one["used"] for one in traffic.values()), dict(by_helpers.now) if by_helpers else {}):

@@ -38,7 +38,7 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 class JsonRpcServer:
-    """Serves one peer.
+    """A JSON-RPC 2.0 server for one peer.
 
     Args:
         call: takes a method and its named parameters, and returns JSON values. TypeError and ValueError mean
@@ -58,7 +58,7 @@ class JsonRpcServer:
         self._slots = threading.Semaphore(CALLS_MAX)
 
     def serve(self, lines: IO[bytes]) -> None:
-        """Return at the end of the input, without waiting for calls in progress."""
+        """Handle one message per line until the input ends, without waiting for calls in progress."""
         while line := lines.readline(LINE_BYTES_MAX):
             if len(line) == LINE_BYTES_MAX and not line.endswith(b"\n"):
                 while line and not line.endswith(b"\n"):
@@ -89,7 +89,7 @@ class JsonRpcServer:
             self._start(request, gather)
 
     def _start(self, request: object, done: Callable[[Response | None], None]) -> None:
-        """Call `done` once, with None for a notification."""
+        """Run a request in a new thread; call `done` once with its response, or None for a notification."""
         request = request if isinstance(request, dict) else {}
         request_id = request.get("id")
         if type(request_id) not in (str, int, type(None)) and not _is_finite(request_id):

@@ -377,7 +377,7 @@ class _Kafka:
         return client
 
     def _wait(self, obstacle: Callable[[Cluster], object], timeout: float) -> None:
-        """Poll through outages, which another thread of the test may begin and end."""
+        """Poll until `obstacle` returns something false, even through outages that another thread causes."""
 
         def attempt() -> object:
             try:
@@ -543,7 +543,7 @@ class _Kafka:
         return inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
 
     def clear_report(self) -> None:
-        """Begin a new test on a shared broker: `report` drops past events and ranks by new use."""
+        """Begin a new test on a shared broker: `report` drops past events and lists new topics first."""
         self._used.clear()
         for node in self.brokers:
             node._clear_report()

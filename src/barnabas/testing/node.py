@@ -211,7 +211,7 @@ class Node:
                 time.sleep(0.01)
 
     def _count_requests(self) -> dict[str, int]:
-        """Return the requests by API from now until the process ends. `_sync_rules` updates the result."""
+        """Reset the request counts; return a dict by API that `_sync_rules` updates until a restart."""
         self._ask("faults", reset_counts=True)
         self._requests = {}
         return self._requests
@@ -222,7 +222,7 @@ class Node:
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Apply pending removals and copy the counts, which must outlive the process."""
+        """Send pending removals of fault rules, and copy hit and request counts to outlive the process."""
         with self._lock:
             if self._requests is not None and self.is_running:
                 self._requests.update(self._ask("faults")["requests"])
@@ -237,7 +237,10 @@ class Node:
                         known.get(state["id"], {}).update(state)
 
     def _traffic(self) -> dict[str, Any] | None:
-        """Return what clients have sent and received. A copy outlives the process, for the report."""
+        """Return the topics and groups that clients used, their errors and their recent fetches.
+
+        If the broker is down, return the last result, or None.
+        """
         with self._lock, suppress(NoBrokerError, RuntimeError):
             self._recent = self._ask("faults", traffic=True)
         return self._recent

@@ -106,7 +106,7 @@ def _is_connected(channel: socket.socket) -> bool:
 
 
 class _ForkServer:
-    """Started on first use and shared by all test brokers of this process."""
+    """The process that forks all test brokers of this process. It is started on first use."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
@@ -116,7 +116,7 @@ class _ForkServer:
         os.register_at_fork(after_in_child=self._disown)
 
     def _disown(self) -> None:
-        """A fork of the test process gets its own helper, so that its brokers end with it."""
+        """Forget the fork server in a fork of the test process, whose brokers must end with that fork."""
         if self._channel is not None:
             self._channel.close()
         self._lock, self._channel, self._root = threading.RLock(), None, ""
@@ -161,7 +161,7 @@ FORK_SERVER: Final = _ForkServer()
 
 
 def shutdown() -> None:
-    """End the helper process and any broker that is still open. Happens by itself when Python exits."""
+    """End the fork server and any broker that is still open. Happens by itself when Python exits."""
     FORK_SERVER.close()
 
 

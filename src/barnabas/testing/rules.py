@@ -39,7 +39,7 @@ def check_number(name: str, value: object, low: float, high: float = 2**31, *, w
 
 
 def _look_up(what: str, given: object, known: Collection[IntEnum]) -> int:
-    """Accept a number, `OFFSET_COMMIT` or `OffsetCommit`."""
+    """Return the API key or error code for a number or a name like `OFFSET_COMMIT` or `OffsetCommit`."""
     by_name = {one.name.replace("_", ""): one for one in known} | {str(one.value): one for one in known}
     name = str(given).replace("_", "").upper()
     if name not in by_name:

@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 
 
 class Schemas:
-    """Methods raise RegistryError when the registry refuses, and ValueError for data that does not fit."""
+    """Registers schemas with a test broker, and writes and reads records with them.
+
+    Methods raise RegistryError when the registry refuses, and ValueError for data that does not fit.
+    """
 
     def __init__(self, kafka: _Kafka, replicas: int) -> None:
         self._kafka, self._store, self._parser = kafka, Store(replicas), Parser()

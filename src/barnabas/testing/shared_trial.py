@@ -27,7 +27,7 @@ _EXIT_WAIT_S: Final = 5
 
 
 class SharedTrial:
-    """One process's access to the directory."""
+    """One process's part in a `barnabas run --explore` or `--fault`, shared through a directory."""
 
     def __init__(self, directory: Path) -> None:
         self._fault_path, self._results_path = directory / "fault", directory / "results"
@@ -36,13 +36,13 @@ class SharedTrial:
 
     @classmethod
     def create(cls, directory: Path, fault: Fault | None) -> SharedTrial:
-        """Begin a run. Its command needs `directory` in VARIABLE."""
+        """Write the fault to inject and return the trial. The command needs `directory` in VARIABLE."""
         (directory / "fault").write_text(fault.option if fault else "")
         return cls(directory)
 
     @classmethod
     def join(cls) -> SharedTrial | None:
-        """Return the run that this process belongs to, if there is one and it has not ended.
+        """Join the `barnabas run --explore` or `--fault` that this test server runs under; None without one.
 
         This process then leaves the process group that the time limit kills, so that it can still record
         that the fault hit a command which hangs.
@@ -56,20 +56,20 @@ class SharedTrial:
         return shared
 
     def add(self, kafka: _Kafka) -> None:
-        """Count the requests to a started broker or cluster, and inject the run's fault."""
+        """Start counting the requests to a started broker or cluster, and inject the shared fault."""
         text = self._fault_path.read_text()
         trial = self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None)
         trial.keep_fault()
 
     def finish(self, kafka: _Kafka) -> None:
-        """Record its result, before it is closed."""
+        """Record a broker's or cluster's request counts and whether the fault hit. Call before closing it."""
         if trial := self._trials.pop(kafka, None):
             is_hit = trial.finish()
             seen = [(broker, counts) for (_, broker), counts in trial.seen.items()]
             os.write(self._results, json.dumps([is_hit, seen]).encode() + b"\n")
 
     def collect(self) -> tuple[bool, Seen]:
-        """End the run. Return whether the fault hit, and for each API the most requests that a broker got."""
+        """End the trial; return whether the fault hit, and per API the most requests that a broker got."""
 
         def is_in_use() -> bool:
             with suppress(BlockingIOError):

@@ -90,7 +90,7 @@ class Used:
         return name
 
     def clear(self) -> None:
-        """Begin the next test."""
+        """Begin the next test: the topics and groups used so far now count as those of earlier tests."""
         for key in list(self.now):
             _keep(self._earlier, key, None, _TRACKED_MAX)
         self.now = {}
@@ -154,11 +154,11 @@ class RecentTraffic:
 
     @property
     def fetches(self) -> dict[tuple[object, str, int], dict[str, Any]]:
-        """The readers that changed last."""
+        """The state of the most recently active readers, each a connection's fetches of one partition."""
         return {key: asdict(self._readers[key]) for key in list(self._readers)[-_KEPT_MAX:]}
 
     def state(self, image: MetadataImage) -> dict[str, Any]:
-        """Return everything that a report needs, as JSON."""
+        """Return the recent errors, fetches and used topics and groups as JSON values, for a report."""
         for name in list(self._topic_ids):
             self._check_topic(name, image)
         return {"errors": self.errors, "fetches": list(self.fetches.values()), "used": self.used.now}
@@ -174,7 +174,7 @@ class RecentTraffic:
                 self._positions[reader.client_id, *partition] = reader.received[-1][1]
 
     def clear(self) -> None:
-        """Begin the next test. Open connections keep their history."""
+        """Begin the next test: forget errors and closed connections. Open connections keep their history."""
         self.errors, self._positions = {}, {}
         self.used.clear()
         self._forget_closed()
