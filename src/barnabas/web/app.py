@@ -23,7 +23,7 @@ _UNAVAILABLE = 503
 
 
 def make_app(scraper: "Scraper") -> Starlette:
-    """Return the application that serves `scraper`'s metrics and health."""
+    """Return the web application that serves a broker's metrics and health."""
 
     def metrics(request: Request) -> Response:
         try:

@@ -60,7 +60,7 @@ class MetricsError(Exception):
 
 
 class MetricsProcess:
-    """The broker's handle to the child. All calls come from the event loop thread.
+    """Runs the child process that serves metrics, console and registry. Call it on the event loop thread.
 
     Attributes:
         host, port: where it listens; the actual port if 0 was requested.
@@ -103,7 +103,7 @@ class MetricsProcess:
         self._pass_target(REGISTRY_TARGET_FD, target)
 
     def _pass_target(self, fd: int, target: Mapping[str, object]) -> None:
-        """Pass a target in a file, because a trust store can exceed the size limit of an argument."""
+        """Pass settings to the child in a JSON file, since a trust store can be too large for an argument."""
         file = tempfile.TemporaryFile(buffering=0, dir=os.path.dirname(self._broker_socket))  # noqa: SIM115
         self._inherited[fd] = file
         file.write(json.dumps(target).encode())

@@ -65,13 +65,13 @@ Times = dict[tuple[int, str], PhaseTimes]
 
 
 class RecentTimes:
-    """The snapshots of one broker."""
+    """Keeps snapshots of a broker's request times, to compute those of the last few minutes."""
 
     def __init__(self) -> None:
         self._snapshots: deque[tuple[int, Times]] = deque()
 
     def update(self, now_us: int, requests: list[dict[str, Any]]) -> tuple[Times, Times]:
-        """Return the times since the broker's startup, and those within the window.
+        """Return the request time histograms since the broker's startup, and those of the recent window.
 
         Args:
             now_us: the broker's monotonic clock.

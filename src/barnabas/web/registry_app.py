@@ -88,7 +88,7 @@ class RegistryApp:
             self._hold(held, 0)
 
     async def _run(self, respond: Callable[[Effort], bytes], effort: Effort, path: str) -> bytes:
-        """Run a request, moving it to another pool if it needs more effort, so that it delays no lookup."""
+        """Return a response computed in a thread pool; costly requests move pools, to delay no lookup."""
         while True:
             kind = "id" if effort == Effort.LOOK_UP and path.startswith("/schemas/ids/") else effort
             try:
@@ -97,7 +97,7 @@ class RegistryApp:
                 effort = need.effort
 
     def _hold(self, held: list[int], size_bytes: int) -> None:
-        """Account for what a request now buffers."""
+        """Record the bytes that a request buffers; raise BUSY for a large one if the total is too high."""
         self._buffered_bytes += size_bytes - held[0]
         held[0] = size_bytes
         if size_bytes > _PIECE_BYTES and self._buffered_bytes > _BUFFERED_BYTES_MAX:
@@ -147,7 +147,7 @@ class RegistryApp:
 
     @contextmanager
     def _connected(self, logins: list[Credentials]) -> Iterator[tuple[Cluster, bool]]:
-        """Yield the sender's connections, and whether there may be a topic that the sender can read.
+        """Yield a broker client with the HTTP user's login, and whether the schemas topic may exist.
 
         Only connections without a login are reused, so a revoked password ends access at once.
         """
@@ -200,7 +200,7 @@ class RegistryApp:
         )
 
     def _read(self, cluster: Cluster, call: api.Call) -> State:
-        """Return the current state. Ids are immutable, so a known one is served without the topic."""
+        """Return the registry's state; for a known schema id (immutable), the cached one if reading fails."""
         if "id" not in call.request.names or call.request.id not in self._store.state.schemas:
             return self._store.read(cluster)
         patient, cluster.retry = cluster.retry, Retry(0)

@@ -29,7 +29,7 @@ def start_web(
     registry: tuple[str, int] | None = None,
     registry_listener: str = "",
 ) -> MetricsProcess:
-    """Bind the addresses and schedule the process, or raise MetricsError.
+    """Bind the web addresses and return the process that will serve them, or raise MetricsError.
 
     Args:
         registry_listener: the broker's listener that the registry prefers, if security allows it.
@@ -77,7 +77,10 @@ def _check_exposure(broker: "Broker", host: str, prefix: str) -> None:
 def _target(
     settings: Settings, broker: "Broker", own_host: str, prefix: str, preferred: str = ""
 ) -> dict[str, Any]:
-    """Return the fields of `console.access.Target`. A secured broker's open listeners are never used."""
+    """Choose the broker listener that the console or registry connects to; return it as `Target` fields.
+
+    A secured broker's open listeners are never used.
+    """
     tls = {one: listener_tls(settings, one) for one in broker.addresses}
     client_auth = {one: config.client_auth if config else ClientAuth.NONE for one, config in tls.items()}
     is_secured = bool(settings.text("authorizer.class.name")) or any(

@@ -39,7 +39,7 @@ class Target:
     allowed_hosts: Sequence[str]
 
     def allows_host(self, header: str) -> bool:
-        """Check a Host header. DNS rebinding needs a name, so any IP address is safe."""
+        """Whether a Host header is localhost, an allowed name or an IP (DNS rebinding needs a name)."""
         try:
             name = urlsplit(f"//{header}").hostname or "?"
             return name in ("localhost", *map(str.lower, self.allowed_hosts)) or bool(ip_address(name))
@@ -48,7 +48,10 @@ class Target:
 
     @cached_property
     def local_tls(self) -> ssl.SSLContext:
-        """No verification: the parent process holds the port, and its certificate may name another host."""
+        """Return a TLS context for the local broker that verifies nothing.
+
+        The parent process holds the port, and its certificate may name another host.
+        """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         return context

@@ -100,7 +100,7 @@ PAGES: dict[str, Page] = {
 def make_console(
     target: Target, broker_socket: str, store: Store | None = None, parser: Parser | None = None
 ) -> Starlette:
-    """Return the application and start sampling the broker."""
+    """Return the console's web application, and start a thread that samples the broker's activity."""
     console = Console(
         target, broker_socket, Activity(broker_socket), store=store or Store(), parser=parser or Parser()
     )

@@ -49,7 +49,7 @@ def _without_inline_code(root: Any) -> Any:
 def log_strip(
     segments: Sequence[Sequence[int]], end_offset: int, marks: Mapping[str, Sequence[int]], slice_bytes: int
 ) -> Row:
-    """Place segments, offsets and the slice on a scale of bytes, in percent.
+    """Return a log diagram's layout: segments, marked offsets and the slice, in percent of the log's bytes.
 
     Args:
         segments: base offset and size of consecutive segments, which end at `end_offset`.

@@ -64,7 +64,7 @@ def payload(data: bytes, form: str) -> str:
 
 
 def _indented(text: str) -> Iterator[str]:
-    """Change only whitespace: `json.dumps` would round decimals and drop duplicate keys."""
+    """Yield JSON text indented, in pieces. `json.dumps` would round decimals and drop duplicate keys."""
     depth = 0
     for token in _JSON_TOKEN.findall(text):
         depth += (token in ("{", "[")) - (token in ("}", "]"))

@@ -52,7 +52,7 @@ def _total(rows: Sequence[Row]) -> int | None:
 
 
 def _remember(visit: Visit, name: str, lag: int | None) -> Points:
-    """Record a group's lag per login, because users may see different topics of the group."""
+    """Record a group's lag and return its history. It is kept per login: users may see different topics."""
     return visit.console.lags.add((visit.token if visit.credentials else "", name), lag)
 
 
@@ -131,7 +131,7 @@ def preview_reset(visit: Visit) -> Row:
 
 
 def reset(visit: Visit) -> str:
-    """Commit exactly the previewed offsets, even if the log has grown since."""
+    """Commit exactly the previewed offsets, even if the log has grown; return the group page's URL."""
     entries = [entry.split(":") for entry in visit.form.get("plan", "").split()]
     if {len(entry) for entry in entries} != {3}:
         raise InputError("Preview the reset first.")
@@ -148,7 +148,10 @@ def reset(visit: Visit) -> str:
 
 
 def open_transactions(visit: Visit) -> Row:
-    """Start from the partitions, which also finds transactions that no coordinator knows."""
+    """Return the page variables for the partitions that an open transaction holds back.
+
+    Starting from the partitions also finds transactions that no coordinator knows.
+    """
     cluster = visit.cluster
     partitions = [one for topic in cluster.topics() for one in topic.partitions]
     # In this order, an append between the two requests cannot look like an open transaction.

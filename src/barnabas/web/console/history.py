@@ -20,7 +20,7 @@ Points = list[tuple[float, float]]
 
 
 class Activity:
-    """Samples of the `activity` command, shared by all viewers."""
+    """Recent samples of the broker's traffic counters and Fetch times, shared by all viewers."""
 
     def __init__(self, broker_socket: str) -> None:
         self._broker_socket = broker_socket

@@ -20,7 +20,7 @@ Offsets = dict[TopicPartition, int]
 def offsets_at(
     cluster: Cluster, partitions: Iterable[PartitionInfo], timestamp: int = LATEST, *, committed: bool = False
 ) -> Offsets:
-    """Send one ListOffsets to each leader."""
+    """Return each partition's offset for a timestamp, omitting those that fail. One request per leader."""
     wanted: dict[int, dict[str, list[m.ListOffsetsRequestListOffsetsPartition]]] = defaultdict(dict)
     for one in partitions:
         entry = m.ListOffsetsRequestListOffsetsPartition(partition_index=one.partition, timestamp=timestamp)
@@ -44,7 +44,7 @@ def offsets_at(
 def seek(
     cluster: Cluster, partitions: Sequence[PartitionInfo], to: str, at: str, *, committed: bool = False
 ) -> dict[TopicPartition, range]:
-    """Return the offsets from `earliest`, `latest`, an `offset` or a `time` to each partition's end."""
+    """Return each partition's offset range from `to` (earliest, latest, offset or time) to its end."""
     if at and to not in ("offset", "time"):
         raise InputError("Choose Offset or Time as the position, or clear the field beside it.")
     starts, ends = (

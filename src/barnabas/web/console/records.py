@@ -43,7 +43,7 @@ def _shortened(record: ConsumedRecord, bytes_max: int) -> Row:
 
 
 class _Scan:
-    """Reads one partition with its share of a page's budget."""
+    """Searches one partition, within its share of a page's limits on records and bytes."""
 
     def __init__(
         self, visit: Visit, partition: int, shares: int, deadline_s: float, decoder: RecordDecoder
@@ -60,7 +60,7 @@ class _Scan:
         return self._records_left <= 0 or self._bytes_left <= 0
 
     def _matches(self, record: ConsumedRecord) -> bool:
-        """Search what the page would show. Decoding is slow, so it uses up the budget faster."""
+        """Whether the decoded key and value contain the search texts. Slow decoding costs extra budget."""
         for wanted, data in zip(self._wanted, (record.key or b"", record.value or b""), strict=True):
             if wanted and (part := self._decoder.part({"data": data, "size": len(data)})):
                 self._bytes_left -= _DECODING_COST * len(data) * ("schema_id" in part)
@@ -91,7 +91,7 @@ class _Scan:
                 yield one
 
     def first(self, offsets: range) -> tuple[list[Row], range]:
-        """Return the first matches and the offsets that were not searched."""
+        """Return up to a page of the first matching records, and the offsets that were not searched."""
         rows = []
         for one in self.read(offsets):
             if self._matches(one):
@@ -101,7 +101,10 @@ class _Scan:
         return rows, range(offsets.stop, offsets.stop)
 
     def last(self, offsets: range) -> tuple[list[Row], range]:
-        """As `first`, from the end. A log can only be read forwards, so this reads growing windows."""
+        """Return the last matching records, newest first, and the offsets that were not searched.
+
+        A log can only be read forwards, so this reads growing windows.
+        """
         rows: list[Row] = []
         window = 4
         while offsets and len(rows) < PAGE_ROWS and not self._is_spent:
@@ -151,7 +154,7 @@ def records(visit: Visit) -> Row:
 
 
 def _resumed(spans: dict[int, range], cursor: str, is_tail: bool) -> dict[int, range]:
-    """Apply a cursor, which has the next offset to show for each unfinished partition."""
+    """Return the offset ranges left to show. `cursor` has each unfinished partition's next offset."""
     if not cursor:
         return spans
     left = {}

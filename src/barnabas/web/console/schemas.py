@@ -25,7 +25,7 @@ _CONTEXT_LINES = 3
 
 
 def _state(visit: Visit) -> State:
-    """Read the registry on separate connections, because the page may have a fetch in flight."""
+    """Return the registry's state, read on new connections because the page may have a fetch in flight."""
     with UserCluster(visit.console.target, visit.credentials) as cluster:
         if visit.credentials is not None and not visit.console.store.authorize(cluster):
             return State()

@@ -28,7 +28,7 @@ class InputError(Exception):
 
 
 def url(path: str, /, **query: object) -> str:
-    """Names go in the query because a group may be called `..` or `a/b`."""
+    """Return a path with its non-empty query parameters. Names go there: a group may be `..` or `a/b`."""
     text = urlencode(
         {key: value for key, value in query.items() if value not in (None, "")}, errors="replace"
     )
@@ -71,7 +71,7 @@ class Table:
 
 
 class Visit:
-    """Connections open on first use and end with the request."""
+    """One HTTP request to the console, with broker connections that open on first use and end with it."""
 
     def __init__(self, console: Console, path: str, query: Mapping[str, str], token: str) -> None:
         self.console = console
@@ -90,7 +90,7 @@ class Visit:
         return integer(text, name.replace("_", " ").capitalize(), low, bits) if text else default
 
     def choice(self, name: str, *choices: str) -> str:
-        """Return one of the choices, by default the first."""
+        """Return a request parameter that must be one of `choices`, by default the first."""
         if (found := self.text(name, choices[0])) not in choices:
             raise InputError(f"{name.capitalize()} must be one of {', '.join(choices)}.")
         return found
@@ -99,7 +99,10 @@ class Visit:
         return url(self.path, **{**self.query, **changes})
 
     def table(self, name: str, rows: Iterable[Row], sort: str) -> Table:
-        """Sort by a key, descending after `-`, with unknown values last."""
+        """Return one page of sorted rows, chosen by the parameters `NAME_sort` and `NAME_skip`.
+
+        `sort` is the default key; a leading `-` sorts descending. Unknown values come last.
+        """
         rows, sort = list(rows), self.text(f"{name}_sort", sort)
         key = sort.removeprefix("-")
         known = [row for row in rows if isinstance(row.get(key), str | int | float)]
