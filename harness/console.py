@@ -46,7 +46,7 @@ class ConsoleBroker(BarnabasBroker):
 
 @contextmanager
 def console_broker(directory: Path, overrides: Mapping[str, str] | None = None) -> Iterator[ConsoleBroker]:
-    """A running broker whose ports stay the same across restarts."""
+    """Yield a running broker with the web console, whose ports stay the same across restarts."""
     quick = {"group.initial.rebalance.delay.ms": "0"} | {
         f"{topic}.num.partitions": "1"
         for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")

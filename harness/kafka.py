@@ -230,7 +230,7 @@ def _receive(sock: socket.socket, length: int) -> bytes:
 
 @contextlib.contextmanager
 def running(directory: Path, **options: object) -> Iterator[ApacheKafka]:
-    """A ApacheKafka as a context; raises ToolchainMissingError without Java or the jars."""
+    """Yield a running ApacheKafka; raises ToolchainMissingError without Java or the jars."""
     toolchain.kafka_classpath()
     with ApacheKafka(directory, **options) as broker:  # type: ignore[arg-type]
         yield broker

@@ -24,7 +24,7 @@ def environment() -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class Clone:
-    """A folder with the two copies."""
+    """A folder with copies of `clients/` and `examples/`."""
 
     path: Path
 

@@ -11,7 +11,7 @@ def _ip(line: str) -> None:
 
 
 class Namespaces(ExitStack):
-    """A context manager. Addresses come from the range reserved for testing (RFC 2544)."""
+    """A network namespace per node, joined by a bridge; a context manager. Uses RFC 2544 test addresses."""
 
     def __init__(self) -> None:
         super().__init__()

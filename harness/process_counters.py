@@ -28,7 +28,7 @@ _RESUMED = re.compile(r"<\.\.\. \w+ resumed>")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessCounters:
-    """One reading.
+    """One reading of a process's I/O, CPU time and thread count.
 
     Attributes:
         read_bytes: through read(2) and its like, sendfile included.

@@ -30,7 +30,7 @@ REGION = "us-east-1"
 
 @dataclass(frozen=True)
 class S3:
-    """How to reach the server."""
+    """The address, bucket and credentials of a test S3 server."""
 
     port: int
     bucket: str = BUCKET
@@ -53,13 +53,13 @@ class S3:
         return S3Store(self.bucket, client_options={"allow_http": True}, **self.options)
 
     def names(self, prefix: str) -> set[str]:
-        """The names directly below a prefix that hold an object."""
+        """Return the first path component after `prefix` of every object under it."""
         return {
             item["path"].removeprefix(prefix).split("/")[0] for item in self.client().list(prefix).collect()
         }
 
     def overrides(self, prefix: str) -> dict[str, str]:
-        """Settings for a broker that is started with `program`."""
+        """Return the broker settings for tiering to `prefix` in the bucket; `program` adds credentials."""
         return {
             "remote.log.storage.system.enable": "true",
             "remote.log.storage.url": f"s3://{self.bucket}/{prefix}",

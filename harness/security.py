@@ -69,7 +69,7 @@ def write_properties(path: Path, properties: dict[str, str]) -> str:
 
 
 def log_in(wire: Wire, who: Credentials | str) -> Wire:
-    """Authenticate a connection, given a name with PLAIN."""
+    """Log a connection in with SASL and return it. A plain user name means PLAIN with PASSWORD."""
     login, result = (Credentials("PLAIN", who, PASSWORD) if isinstance(who, str) else who).login(), None
     with suppress(StopIteration):
         while True:
@@ -91,7 +91,7 @@ def user_request(user: str, mechanism: str, password: str = PASSWORD) -> m.Alter
 
 
 def acl_request(*rules: str) -> m.CreateAclsRequest:
-    """Each rule is `USER allow|deny OPERATION TYPE [NAME|PREFIX*] [HOST]`."""
+    """Return a CreateAcls request for rules like `USER allow|deny OPERATION TYPE [NAME|PREFIX*] [HOST]`."""
     request = m.CreateAclsRequest()
     for words in map(str.split, rules):
         user, permission, operation, resource, name, host = words + [CLUSTER_NAME, "*"][len(words) - 4 :]
@@ -115,7 +115,7 @@ def add_acls(wire: Wire, *rules: str) -> None:
 
 
 def quota_request(entity: dict[str, str | None], **values: float | None) -> m.AlterClientQuotasRequest:
-    """A name of None is the default entity, and a value of None removes the quota."""
+    """Return an AlterClientQuotas request. A None name is the default entity; a None value removes."""
     entry = m.AlterClientQuotasRequestEntryData(
         entity=[
             m.AlterClientQuotasRequestEntityData(entity_type=kind, entity_name=name)

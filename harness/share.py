@@ -64,7 +64,7 @@ def acquired(response: m.ShareFetchResponse) -> list[tuple[int, int, int]]:
 
 
 def configure_request(group: str, **configs: object) -> m.Message:
-    """Set `share.*` configs of a group, named without the prefix and with _ for dots."""
+    """Return a request that sets a group's `share.*` configs, named without prefix and with _ for dots."""
     entries = [
         m.IncrementalAlterConfigsRequestAlterableConfig(
             name=f"share.{name.replace('_', '.')}", value=str(value)
@@ -78,7 +78,7 @@ def configure_request(group: str, **configs: object) -> m.Message:
 
 
 def offsets_request(group: str, topics: dict[str, list[int]] | None = None) -> m.Message:
-    """Describe start offsets and lag; of all topics by default."""
+    """Return a request for a share group's start offsets and lag, by default of all topics."""
     entry = m.DescribeShareGroupOffsetsRequestDescribeShareGroupOffsetsRequestGroup(
         group_id=group, topics=None
     )
@@ -89,7 +89,7 @@ def offsets_request(group: str, topics: dict[str, list[int]] | None = None) -> m
 
 
 def reset_request(group: str, topics: dict[str, dict[int, int]]) -> m.Message:
-    """Set start offsets."""
+    """Return a request that sets a share group's start offsets."""
     make = m.AlterShareGroupOffsetsRequestAlterShareGroupOffsetsRequestPartition
     entries = [
         m.AlterShareGroupOffsetsRequestAlterShareGroupOffsetsRequestTopic(
@@ -102,7 +102,7 @@ def reset_request(group: str, topics: dict[str, dict[int, int]]) -> m.Message:
 
 
 def state_request(api: str, group: str, topic_id: bytes, *batches: Sequence[int], **fields: Any) -> Any:
-    """A request to the share coordinator: Initialize, Read, Write, Delete or Summary.
+    """Return a request to the share coordinator: Initialize, Read, Write, Delete or Summary.
 
     Args:
         batches: (first offset, last offset, delivery state, delivery count), for Write.

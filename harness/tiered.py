@@ -30,7 +30,7 @@ TIERED = {"remote_storage_enable": "true", "internal_segment_bytes": "10000", "l
 def tiered_broker(
     directory: Path, s3: S3 | None = None, overrides: dict[str, str] | None = None, *arguments: str
 ) -> BarnabasBroker:
-    """Return a broker that tiers to the prefix `directory.name`, or without a server to `directory/store`."""
+    """Return a broker that tiers to S3 under `directory.name`, or without `s3` to `directory/store`."""
     if s3 is None:
         (directory / "store").mkdir(parents=True, exist_ok=True)
         store = {
@@ -82,7 +82,7 @@ class TieredWire(Wire):
         )
 
     def scan(self, topic: str, offset: int = 0, end: int | None = None, **options: int) -> Iterator[bytes]:
-        """Yield each batch up to the end, without offset and epoch. Retries as a consumer would."""
+        """Fetch from `offset` to `end`, retrying storage errors; yield each batch after its epoch field."""
         end, deadline = end or self.end_offset(topic), time.monotonic() + 60
         while offset < end:
             fetched = self.fetch(topic, offset, **options)

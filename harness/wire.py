@@ -175,14 +175,14 @@ class Wire:
 
 
 def produce_request(topic: str, records: bytes, partition: int = 0, acks: int = -1) -> m.ProduceRequest:
-    """Records for one partition, by name."""
+    """Return a Produce request for one partition, with the topic given by name."""
     data = m.ProduceRequestPartitionProduceData(index=partition, records=records)
     asked = m.ProduceRequestTopicProduceData(name=topic, partition_data=[data])
     return m.ProduceRequest(acks=acks, timeout_ms=10_000, topic_data=[asked])
 
 
 def fetch_request(topic: str, offset: int, partition: int = 0, max_bytes: int = 1 << 20) -> m.FetchRequest:
-    """A fetch of one partition, by name."""
+    """Return a Fetch request for one partition, with the topic given by name."""
     part = m.FetchRequestFetchPartition(
         partition=partition, fetch_offset=offset, partition_max_bytes=max_bytes
     )
