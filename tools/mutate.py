@@ -79,7 +79,7 @@ def copy_of_source() -> Iterator[Path]:
 
 
 def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
-    """Return a report line, and whether a test of the rule failed."""
+    """Run a rule's tests on a mutated copy of the source; return a report line and whether one failed."""
     started = time.monotonic()
     with copy_of_source() as source:
         path = source.parent / broken.file
@@ -114,7 +114,7 @@ def compile_extension(folder: Path) -> None:
 
 
 def quickness(test: str) -> int:
-    """Rank a test by how long those of its folder take."""
+    """Return a sort key that puts the tests of quicker folders first."""
     folders = [number for number, folder in enumerate(TAKES_LONGEST_LAST) if test.startswith(folder)]
     return folders[0] if folders else len(TAKES_LONGEST_LAST)
 

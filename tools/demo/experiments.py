@@ -116,7 +116,7 @@ def _expect_waited(answer: Answer, wait_ms: int, pace: Pace, what: str) -> None:
 
 
 def long_poll(port: int, topic: str, pace: Pace, times_of: TimesOf) -> list[Step]:
-    """E1: default settings, an unreachable min.bytes, and an append during the wait."""
+    """Time fetches with default settings, an unreachable min.bytes, and an append in the wait (E1)."""
     with FetchClient(port, f"{topic}-setup") as setup:
         topic_id = setup.create_topic(topic)
         setup.append(topic, current_batch(RECORDS, VALUE_BYTES))
@@ -193,7 +193,7 @@ def _woken(producer: FetchClient, target: _Target, pace: Pace, times_of: TimesOf
 
 
 def request_behind(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
-    """Send a request after a parked fetch on one connection, where the two settings differ (F33)."""
+    """Check that a request sent after a parked fetch ends its wait, or with `mute` does not (F33)."""
     with FetchClient(port, f"{topic}-behind") as client:
         topic_id = client.create_topic(topic)
         fetch = fetch_request(topic_id, max_wait_ms=pace.behind_wait_ms)
@@ -227,7 +227,7 @@ def _let_threads_start(pid: int) -> None:
 
 
 def parked(port: int, topic: str, pace: Pace, side: BrokerSide) -> Step:
-    """E2: one delayed operation, no thread, no CPU."""
+    """Check that a parked fetch costs one delayed operation and no thread, and measure its CPU (E2)."""
     pid = side.pid
     with FetchClient(port, f"{topic}-parked") as client:
         topic_id = client.create_topic(topic)
@@ -256,7 +256,7 @@ def parked(port: int, topic: str, pace: Pace, side: BrokerSide) -> Step:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LargeRead:
-    """The measurements of E3.
+    """The measurements of one large Fetch (E3).
 
     Attributes:
         slice_bytes: the records in the response.
@@ -273,7 +273,7 @@ class LargeRead:
 
 
 def fill(port: int, topic: str) -> bytes:
-    """Write E3's 48 MB, one record a batch, and return the topic's id."""
+    """Create a topic with 48 MB for the large read, one record a batch, and return its id."""
     batch = current_batch(1, SLICE_VALUE_BYTES)
     with FetchClient(port, f"{topic}-fill") as client:
         topic_id = client.create_topic(topic)

@@ -56,7 +56,7 @@ def run(directory: Path, pace: Pace, tell: Callable[[str], None]) -> list[tuple[
 
 
 def _large_reads(directory: Path, tell: Callable[[str], None]) -> list[Step]:
-    """Write once, then read after a restart, so that the fetch uses the index and batch headers."""
+    """Run the large Fetch over plaintext and TLS, after a restart so that it uses index and batch headers."""
     tell("E3 over plaintext")
     overrides = {"fetch.mode": "zero_copy"}
     with _broker(directory, "e3", overrides) as (broker, _):

@@ -339,7 +339,7 @@ def tools_of(cases: list[tuple[str, ElementTree.Element]]) -> str:
 
 
 def groups_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, str]) -> str:
-    """Return the table of clients in groups."""
+    """Return the Markdown table of the consumer group tests that each client passed."""
     did: dict[str, set[str]] = {}
     for file, case in cases:
         parts = _PARAMETERS.match(case.get("name", ""))
@@ -390,7 +390,7 @@ def _codecs(found: set[str]) -> str:
 
 
 def write(results: Sequence[Path]) -> None:
-    """Write the page."""
+    """Write the page on tested clients from the interop suite's result files."""
     cases, named = cases_of(results), versions()
     clients = page(rows_of(cases), named) + groups_of(cases, named) + features_of(cases, named)
     PAGE.write_text(clients + tools_of(cases) + consoles_of(cases) + FILES)

@@ -100,7 +100,7 @@ def message_stub(message: MessageSpec) -> str:
 
 
 def stubs() -> str:
-    """Return the whole file."""
+    """Return the text of messages.pyi."""
     parts = [HEADER]
     parts += [message_stub(schema.load(name)) for name in schema.index()]
     return "\n".join(parts)
