@@ -45,5 +45,5 @@ class FetchDataInfo:
 
     @property
     def size(self) -> int:
-        """Bytes of the slice."""
+        """The size of `records` in bytes; 0 if there are none."""
         return self.records.length if self.records is not None else 0

@@ -58,7 +58,7 @@ class BatchReader:
         return header
 
     def verified_batches(self, position: int, offsets: range) -> Iterator[tuple[bytes, BatchHeader]]:
-        """Yield the batches from `position` that fit in one buffer, and at least one.
+        """Yield (bytes, header) of the valid batches from `position` that fit one buffer; at least one.
 
         Raises:
             CorruptBatchError: a batch is malformed, fails its CRC, is out of order or is outside `offsets`.

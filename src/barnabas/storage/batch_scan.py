@@ -124,7 +124,7 @@ def find_timestamp(  # noqa: PLR0917 - those of find_offset, and the timestamp
     from_offset: int,
     read_at: Callable[[int, int], Buffer] | None = None,
 ) -> Iterator[BatchPlace]:
-    """Yield the batches that reach both `timestamp` and `from_offset`. Otherwise as `find_offset`."""
+    """Yield each batch with a timestamp >= `timestamp` and an offset >= `from_offset`. See `find_offset`."""
     unpack_from = _FOR_TIMESTAMP.unpack_from
     position = start
     read_at = read_at or file.read_at

@@ -231,7 +231,10 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
 
 
 def _may_visit_records(count: int, stored: memoryview, quickly: bool) -> bool:
-    """Return whether the records may be visited in Python, or raise SlowValidationError."""
+    """Return whether a batch has few enough records to be checked one by one in Python.
+
+    With `quickly`, raise SlowValidationError if that would block the event loop.
+    """
     if count > max(limits.ONE_BY_ONE_RECORDS_MAX, len(stored) // RECORD_BYTES_MIN):
         return False
     if quickly and count > limits.INLINE_ONE_BY_ONE_RECORDS_MAX:

@@ -11,7 +11,7 @@ from typing import Protocol
 
 
 class Watcher(Protocol):
-    """A listener."""
+    """A listener that is called once, on the next change of a log."""
 
     def changed(self) -> None:
         """Called in the middle of a change: record the fact, and read the log later."""
@@ -21,7 +21,7 @@ class ChangeWatch:
     """The watchers of one log and of its partition.
 
     Attributes:
-        grant: what the fast path may do until the next change (`replica/grants.py`).
+        grant: the fast path's cached decisions, valid until the next change (`replica/grants.py`).
     """
 
     __slots__ = ("_watchers", "grant")
@@ -45,12 +45,15 @@ class ChangeWatch:
             self._watchers.pop(watcher, None)
 
     def notify(self) -> None:
-        """Revoke the grant and notify the watchers: an offset, bound, epoch or state may change."""
+        """Drop the fast path's cached decisions and call each watcher once, for any change to the log."""
         self.grant = None
         self.advanced()
 
     def advanced(self) -> None:
-        """Notify the watchers that only the log end offset or high watermark changes. The grant stays."""
+        """Call each watcher once, but keep the fast path's cached decisions.
+
+        Only for a change of nothing but the log end offset or the high watermark.
+        """
         watchers = self._watchers
         if watchers:
             self._watchers = None

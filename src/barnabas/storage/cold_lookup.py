@@ -30,7 +30,7 @@ RANGES_MAX: Final = 64
 def try_read_at(
     leased: LeasedFile, end: int, position: int, length: int, *, scan_bytes: int = SCAN_BYTES
 ) -> Buffer:
-    """As `DiskFile.read_at`, but raise ColdReadError on a cache miss.
+    """Read bytes of a file if they are in the page cache; otherwise raise ColdReadError.
 
     Args:
         end: readahead stops at this position.
@@ -43,7 +43,10 @@ def try_read_at(
 
 
 def try_read_index(leased: LeasedFile, position: int, length: int) -> Buffer:
-    """As `try_read_at`, but a miss loads the whole file, because a bisection would miss at every step."""
+    """Read bytes of a cached index file; otherwise raise ColdReadError for the whole file.
+
+    All of it is loaded, because a bisection would miss at every step.
+    """
     data = leased.file.try_read_at(position, length)
     if data is None:
         raise ColdReadError(leased, 0, leased.file.size())

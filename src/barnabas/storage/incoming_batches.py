@@ -93,7 +93,7 @@ def stamp_batch(
 def take_batches(
     records: Buffer, next_offset: int, leader_epoch: int | None = None, bytes_max: int = 0
 ) -> IncomingBatches:
-    """Verify replicated batches, keeping their offsets and leader epochs.
+    """Verify batches from the leader and return them ready to append, with offsets and epochs unchanged.
 
     Args:
         next_offset: the lowest offset allowed. Offsets must ascend.

@@ -211,12 +211,12 @@ class Log:
 
     @property
     def truncation(self) -> LogTruncation:
-        """Drops the newest records, or all of them."""
+        """A LogTruncation, whose methods drop this log's newest records or all of them."""
         return LogTruncation(self)
 
     @property
     def replacer(self) -> SegmentReplacer:
-        """Swaps compacted segments in."""
+        """A SegmentReplacer, which swaps compacted segments into this log."""
         return SegmentReplacer(self)
 
     def statistics(self) -> dict[str, int]:
@@ -426,7 +426,10 @@ class Log:
     def append_batches(
         self, batches: Sequence[Sequence[Buffer]], *, leader_epoch: int, origin: AppendOrigin
     ) -> AppendInfo:
-        """As `append`, for several batches in one write. A client may append only one (INVALID_RECORD)."""
+        """Append several batches in one write, otherwise as `append`.
+
+        A client may append only one (INVALID_RECORD).
+        """
         if origin is AppendOrigin.CLIENT and len(batches) > 1:
             raise ApiError(ErrorCode.INVALID_RECORD, "a client appends one batch at a time")
         with_headers = [(header_of(parts), parts) for parts in batches]
@@ -527,7 +530,7 @@ class Log:
                 self.update_first_unstable_offset()
 
     def _advance_end(self, first_offset: int, last: BatchHead, size: int) -> AppendInfo:
-        """Move the log end offset past a write that ended with the batch `last`."""
+        """Move the log end offset past a write whose last batch is `last`, and return its AppendInfo."""
         segment, end_before = self.segments.active, self.log_end_offset_metadata
         next_offset = last.last_offset + 1
         self.log_end_offset_metadata = LogOffsetMetadata(next_offset, segment.base_offset, segment.size)
@@ -551,7 +554,7 @@ class Log:
         self.flushes.flush_soon(self)
 
     def prepare_append(self) -> None:
-        """Sync the topic id now, for a caller that is about to append to many logs in one step."""
+        """Make partition.metadata durable now, for a caller that will append to many logs in one step."""
         if not self.topic_id_durable:
             self.directory.check()
             try:
@@ -560,7 +563,7 @@ class Log:
                 raise self.directory.failed(error, f"appending to {self.name}") from error
 
     def store_topic_id(self, is_wanted: Callable[[], bool]) -> Steps[None]:
-        """As `prepare_append`, with the syncs on a worker thread.
+        """Make partition.metadata durable before the first append, with the syncs on a worker thread.
 
         Args:
             is_wanted: checked after each wait; it must be false once another call has begun.
@@ -595,7 +598,7 @@ class Log:
     # Rolling -----------------------------------------------------------------------------------
 
     def _roll_for(self, first_offset: int, size: int) -> LogSegment:
-        """Roll for batches of `size` bytes, unless no segment can hold them."""
+        """Roll and return the new segment. Raise RECORD_LIST_TOO_LARGE if `size` exceeds segment.bytes."""
         segment_bytes = self.config.segment_bytes
         if size > segment_bytes:
             raise ApiError(
@@ -821,7 +824,7 @@ class Log:
             self.finish_flush(work, work.try_run())
 
     def begin_cut_sync(self) -> FlushWork | None:
-        """As `begin_flush`, for `sync_cut`."""
+        """Return the work that syncs the last truncation, for `finish_flush`; None if it is synced."""
         return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
 
     def _release(self, synced_end: LogOffsetMetadata | None) -> None:
@@ -852,7 +855,10 @@ class Log:
         self.abandon()
 
     def begin_close(self, replacements: FileReplacements | None = None) -> FlushWork | None:
-        """As `begin_flush`, for a clean shutdown. Call `abandon` last."""
+        """Write the final snapshot and indexes for a clean shutdown, and return the syncs left, or None.
+
+        The argument and the result are as for `begin_flush`. Call `abandon` last.
+        """
         self.directory.check()
         try:
             if self.is_idle:
@@ -872,7 +878,10 @@ class Log:
         return work
 
     def _write_idle(self) -> None:
-        """Close an idle log with few syncs. If an empty log is lost, the metadata recreates it."""
+        """Write what an unchanged log needs at shutdown, with few syncs.
+
+        If an empty log is lost, the metadata recreates it.
+        """
         if not self._topic_id_stored and self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)
         self.leader_epochs.persist(self.directory.disk, self.log_end_offset)

@@ -76,6 +76,8 @@ class LogDirectory:
     def failed(self, error: OSError, doing: str) -> ApiError:
         """Take the directory offline and return the error to raise. Only the first failure is reported.
 
+        A shortage of descriptors or memory leaves the directory online.
+
         Args:
             doing: the operation that failed, such as "appending to t-0".
         """

@@ -46,7 +46,7 @@ _STARTUP_BYTES_RANGE = 2 * 1024 * 1024, 1024 * 1024 * 1024
 
 
 class LogManager:
-    """The lifecycle of the log directories.
+    """Locks and loads the log directories, runs their periodic tasks, and closes them at shutdown.
 
     Args:
         directories: `log.dirs`, in order.
@@ -235,7 +235,7 @@ class LogManager:
             self.registry.checkpoints.write_recovery_points_now(directory)
 
     def _sync_recovered(self, directory: LogDirectory) -> None:
-        """Enforce `flush.messages` on what a killed process wrote, before it is read or acknowledged."""
+        """Sync the recovered logs that exceed `flush.messages`, before they are read or acknowledged."""
         due = [
             known
             for known in self.registry.logs_of(directory).values()
@@ -334,7 +334,9 @@ class LogManager:
         broker_epoch: int = -1,
         deadline_ms: int | None = None,
     ) -> bool:
-        """Flush the logs, write the checkpoints, then the marker. Return whether every directory got one.
+        """Flush and close the logs, write the checkpoints, then each directory's clean shutdown marker.
+
+        Return whether every directory got a marker.
 
         Args:
             high_watermarks: None leaves their checkpoint as it is.
@@ -374,7 +376,7 @@ class LogManager:
         self._locks.clear()
 
     def release(self) -> None:
-        """Close everything without flushing or a marker, after a failed startup."""
+        """Close the logs and unlock the directories after a failed startup, without syncing anything."""
         for known in self.registry.logs.values():
             known.abandon()
         self.registry.logs.clear()

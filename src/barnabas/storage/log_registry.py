@@ -174,7 +174,7 @@ class LogRegistry:
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
 
     def _forget_stale(self, key: TopicPartition) -> None:
-        """A new log must not inherit the checkpointed offsets of an older one of its name."""
+        """Rewrite the checkpoints if needed, so that a new log inherits no offsets from an old namesake."""
         if self._is_any_stale or key in self._stale:
             for directory in self.directories:
                 if directory.online:
@@ -224,11 +224,11 @@ class LogRegistry:
         gone.abandon()
 
     def lower_recovery_point(self, changed: Log, offset: int, then: Callable[[None], None]) -> None:
-        """See `LogCheckpoints.lower_recovery_point`."""
+        """Checkpoint a recovery point below `offset` in the background, then call back."""
         self.checkpoints.lower_recovery_point(changed, offset, lambda: then(None))
 
     def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
-        """As `Log.sync_cut`, on a worker thread. Calls back also if that takes its directory offline.
+        """Sync a log's last truncation on a worker thread, then call back, even if the sync failed.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -246,7 +246,7 @@ class LogRegistry:
         self._run_syncs(work.run, done)
 
     def store_topic_id(self, new: Log, is_wanted: Callable[[], bool], then: Callable[[None], None]) -> None:
-        """Run `Log.store_topic_id` on the sync threads. Calls back also if its directory goes offline."""
+        """Make a log's partition.metadata durable on a sync thread, then call back, even after an error."""
 
         def steps() -> Steps[None]:
             with suppress(ApiError):

@@ -69,7 +69,10 @@ _AGES_PER_STEP = 32
 def find_offset_for_timestamp(
     log: Log, timestamp: int, scan_bytes: int | None = None, progress: SearchProgress | None = None
 ) -> TimestampOffset | None:
-    """See `Log.offset_for_timestamp`. Return None if no record is that late."""
+    """Return the ListOffsets result from local segments, or None if no record is that late.
+
+    The arguments are those of `Log.offset_for_timestamp`.
+    """
     epochs = log.leader_epochs
     if timestamp >= 0 or timestamp == MAX_TIMESTAMP:
         unknown = [segment for segment in log.segments if not segment.knows_max_timestamp]

@@ -55,12 +55,12 @@ def read_topic_id(disk: Disk, directory: str) -> bytes | None:
 
 
 def topic_id_content(topic_id: bytes) -> bytes:
-    """Return the content of the file."""
+    """Return the content of partition.metadata for a topic id."""
     return _HEAD + uuid_text(topic_id).encode("ascii")
 
 
 def write_topic_id(disk: Disk, directory: str, topic_id: bytes, *, durable: bool = True) -> None:
-    """Write the file, durably unless no record depends on it."""
+    """Write partition.metadata. `durable` may be False only if no record depends on it."""
     path = f"{directory}/{FILE_NAME}"
     if durable:
         write_file_durably(disk, path, topic_id_content(topic_id))

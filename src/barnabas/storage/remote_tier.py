@@ -31,7 +31,10 @@ class RemoteTier(Protocol):
         include_aborted: bool,
         may_wait: bool,
     ) -> FetchDataInfo:
-        """As `Log.read`. While a download is pending there are no records; its end wakes the partition."""
+        """Read from the remote tier, as `Log.read`. Returns no records while a download is pending.
+
+        The end of the download wakes the partition's fetches.
+        """
 
     def is_ready(self, offset: int) -> bool:
         """Return whether `read` would now give records or an error, and start the download if not."""
@@ -39,7 +42,7 @@ class RemoteTier(Protocol):
     def offset_for_timestamp(
         self, timestamp: int, search_local: Callable[[], TimestampOffset | None]
     ) -> TimestampOffset | None:
-        """As `Log.offset_for_timestamp`, across both tiers. May raise RemotePendingError."""
+        """Return the first record at or after a timestamp in either tier. May raise RemotePendingError."""
 
     def retry_later(self, retry: Callable[[None], None]) -> None:
         """Call back when it is worth repeating a call that raised RemotePendingError."""
@@ -48,7 +51,10 @@ class RemoteTier(Protocol):
         """Return a test for whether a lookup that starts now has timed out; 0 uses the broker's timeout."""
 
     def expire_before(self, offset: int) -> None:
-        """Advance the log start once the store has it, so that nothing expires during an outage."""
+        """Request that the log start advance to `offset`.
+
+        It moves only once the remote store has recorded that, so nothing expires during an outage.
+        """
 
     def after_checkpoint(self, then: Callable[[], object]) -> None:
         """Call back once the current log start is on disk, if the partition is still online."""

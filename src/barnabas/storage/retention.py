@@ -167,7 +167,7 @@ class Retention:
     Args:
         logs: a live view of the open logs.
         high_watermark: nothing expires in a partition for which it returns None.
-        run_blocking: reads segment ages on a worker thread.
+        run_blocking: reads the segments' largest timestamps on a worker thread.
     """
 
     def __init__(
@@ -192,7 +192,7 @@ class Retention:
 
     @property
     def has_step(self) -> bool:
-        """Whether a step is ready. While ages are being read, the check continues by itself."""
+        """Whether `run_step` has work now. False while a worker thread reads segment timestamps."""
         return bool(self._left) and not self._reading
 
     def begin(self) -> None:
@@ -210,7 +210,7 @@ class Retention:
         self._left.move_to_end(key, last=False)
 
     def run_step(self) -> None:
-        """Run one step of the check. An I/O error takes its directory offline."""
+        """Apply retention to the next few queued logs. An I/O error takes its directory offline."""
         rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
         dropped = 0
         unknown: list[tuple[TopicPartition, Log, list[LogSegment]]] = []

@@ -193,7 +193,7 @@ class LogSegment:
         return self._index_at(BY_OFFSET, offset, may_wait)
 
     def index_at_position(self, position: int, may_wait: bool = True) -> OffsetIndex:
-        """As `index_at_offset`, for a position."""
+        """Return the offset index, or the page of it for a file position. Raises ColdReadError as `find`."""
         return self._index_at(BY_POSITION, position, may_wait)
 
     def _index_at(self, field: int, value: int, may_wait: bool) -> OffsetIndex:
@@ -206,7 +206,10 @@ class LogSegment:
         return self.offset_index
 
     def _read_page(self, field: int, value: int, may_wait: bool) -> OffsetIndex | None:
-        """Return None for an index that is small, or that loading must trim or rebuild."""
+        """Read and cache one page of the offset index; None if the whole index must be loaded instead.
+
+        That is so if it is small, or needs trimming or rebuilding.
+        """
         try:
             leased = LeasedFile(self._disk.open_readonly(self.path(INDEX_SUFFIX)))
         except FileNotFoundError:

@@ -23,7 +23,10 @@ class SegmentAge(NamedTuple):
 
 
 def read_age(disk: Disk, directory: str, base_offset: int, size: int) -> SegmentAge:
-    """Return the age of a segment whose batches end at position `size`. Raises OSError."""
+    """Return a sealed segment's largest timestamp and its offset, for retention. Raises OSError.
+
+    They come from the time index, or else from the batches, which end at position `size`.
+    """
     stem = file_stem(directory, base_offset)
     floor = _first_timestamp(disk, stem + LOG_SUFFIX, size)
     for read in (_last_entry, _whole_index):

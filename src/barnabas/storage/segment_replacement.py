@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 
 class NewSegment(Protocol):
-    """A compacted segment."""
+    """A segment that compaction wrote to replace one or more old ones."""
 
     @property
     def base_offset(self) -> int:
-        """That of the first segment it replaces."""
+        """The base offset of the first segment that it replaces."""
 
     @property
     def replaced(self) -> Sequence[int]:
@@ -67,7 +67,7 @@ class SegmentReplacer:
         return log.replacement
 
     def step(self) -> bool:
-        """As `SegmentReplacement.step`.
+        """Swap in the synced segment and prepare the next. Return whether any are left.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.

@@ -7,7 +7,7 @@ from barnabas.storage.segment import LogSegment
 
 
 class Segments:
-    """A list sorted by base offset.
+    """The segments of a log, sorted by base offset.
 
     Attributes:
         active: the last segment, which is appended to. Unset while the list is empty.
@@ -60,7 +60,7 @@ class Segments:
 
     @property
     def base_offsets(self) -> list[int]:
-        """Ascending. Read-only."""
+        """The base offsets of all segments, ascending. Read-only."""
         return self._bases
 
     def floor(self, offset: int) -> LogSegment | None:

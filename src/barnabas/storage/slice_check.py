@@ -42,7 +42,7 @@ _unpack_head = Struct(">qiibIhi").unpack_from
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SliceToCheck:
-    """A slice to verify, with its context.
+    """A byte range of a segment to verify before it is served, with what is known of its offsets.
 
     Attributes:
         position, length: the slice's byte range, which starts with a batch.
@@ -197,7 +197,7 @@ class _Walk:
         self._left = self._size = self._crc = self._stored = 0  # of a batch that spans two pieces
 
     def feed(self, data: memoryview) -> None:
-        """Verify the next piece."""
+        """Verify the next bytes of the slice. They may begin or end inside a batch."""
         at = 0
         got = len(data)
         order = self._order

@@ -65,7 +65,7 @@ class LogTruncation:
             self._log.sync_cut()
 
     def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
-        """Do one step of `truncate_to` without syncing. Return False if nothing was left to truncate.
+        """Truncate the log by one step towards `offset`, without syncing. Return False if none was needed.
 
         Args:
             prepared: from `prepare`, with no append or truncation since.
@@ -128,7 +128,7 @@ class LogTruncation:
         self._log.sync_cut()
 
     def restart_step(self, new_start_offset: int) -> None:
-        """As `truncate_fully`, without syncing."""
+        """Delete all segments and continue, empty, at `new_start_offset`. The caller syncs."""
         log = self._log
         log.directory.check()
         log.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name
@@ -167,10 +167,11 @@ class LogTruncation:
         batches: bytes,
         is_wanted: Callable[[], bool],
     ) -> Steps[None]:
-        """The part of `restart_after_remote` that follows `restart_step`, with the syncs on a worker thread.
+        """Move an emptied log to `offset`, and write its leader epochs and producer state durably.
 
-        Leaves the sync of the new segment's name to the caller, as `truncate_step` does. Does nothing if the
-        log changes meanwhile or `is_wanted` becomes false. Calls must not overlap.
+        This is the part of `restart_after_remote` that follows `restart_step`. The caller syncs the new
+        segment's name, as after `truncate_step`. Does nothing if the log changes meanwhile or `is_wanted`
+        becomes false. Calls must not overlap.
         """
         log = self._log
         directory, path, end = log.directory, log.path, log.log_end_offset_metadata
@@ -212,7 +213,10 @@ class LogTruncation:
             raise directory.failed(error, f"restarting {log.name}") from error
 
     def _abandon_restore(self, offset: int) -> None:
-        """Delete the producer state that it wrote. The temporary epoch file may have another writer now."""
+        """Delete the producer state files of an abandoned restore from the remote tier.
+
+        The temporary epoch file stays, because it may have another writer now.
+        """
         log = self._log
         if offset not in log.producers.snapshot_offsets:
             log.producers.drop_snapshot(offset)

@@ -62,7 +62,7 @@ def write_lines(disk: Disk, path: str, entries: Iterable[str]) -> None:
 
 
 def content_of(entries: Iterable[str]) -> bytes:
-    """Return a checkpoint's content."""
+    """Return the bytes of a checkpoint file: the version, the number of entries, then one per line."""
     lines = list(entries)
     return ("\n".join([_VERSION, str(len(lines)), *lines]) + "\n").encode("utf-8")
 

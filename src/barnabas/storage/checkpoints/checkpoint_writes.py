@@ -31,7 +31,7 @@ class CheckpointWrites:
         self._is_stopping = False
 
     def stop(self) -> None:
-        """Write inline from now on, because no clients are being served."""
+        """Make later checkpoint writes synchronous, for shutdown, when no clients are being served."""
         self._is_stopping = True
 
     def write_later(

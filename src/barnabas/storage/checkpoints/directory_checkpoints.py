@@ -69,7 +69,7 @@ def log_starts(
 def high_watermarks(
     logs: Mapping[TopicPartition, Log], known: Mapping[tuple[str, int], int]
 ) -> dict[TopicPartition, int]:
-    """Return the high watermarks of the given logs."""
+    """Return the entries of `known` for the partitions in `logs`."""
     return {key: offset for key in logs if (offset := known.get(key)) is not None}
 
 

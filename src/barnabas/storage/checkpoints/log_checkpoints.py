@@ -68,7 +68,7 @@ class LogCheckpoints:
             self._write_cleaner_offsets(directory)  # or a new log of that name would count as clean
 
     def cleaned_to(self, key: TopicPartition, directory: LogDirectory, offset: int) -> None:
-        """Set a log's first dirty offset, and schedule a write."""
+        """Record that a log is compacted up to `offset`, and schedule a write of the cleaner checkpoint."""
         self.cleaner_offsets[key] = offset
         self._write_cleaner_offsets(directory)
 
@@ -78,7 +78,7 @@ class LogCheckpoints:
             self._write_cleaner_offsets(directory)
 
     def cleaned_part_moved(self, key: TopicPartition, origin: LogDirectory, target: LogDirectory) -> None:
-        """Schedule writes after a log has moved between directories."""
+        """Schedule a write of both directories' cleaner checkpoints after a compacted log has moved."""
         if key in self.cleaner_offsets:
             self._write_cleaner_offsets(target)
             self._write_cleaner_offsets(origin)
@@ -198,7 +198,9 @@ class LogCheckpoints:
             raise directory.failed(error, f"writing {checkpoint_file.RECOVERY_POINT_FILE}") from error
 
     def lower_recovery_point(self, log: Log, offset: int, then: Callable[[], None]) -> None:
-        """Prepare a truncation to `offset` on a worker thread, so that it has no checkpoint to write.
+        """Lower a log's recovery point below `offset`, checkpoint it in the background, then call back.
+
+        A truncation to `offset` then has no checkpoint to write.
 
         Args:
             then: also called if the directory has gone offline.

@@ -29,7 +29,7 @@ def send(line: bytes) -> None:
 
 
 def main() -> None:
-    """Compact one log after another."""
+    """Run the compaction process: read tasks from the broker, and report progress and results."""
     clock = SystemClock()
     reported_ms = clock.monotonic_ms()
 

@@ -33,7 +33,7 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 
 class BatchFilter:
-    """Filters a log's batches, in order from its start.
+    """Decides which records of each batch survive compaction. Takes a log's batches in order.
 
     Attributes:
         aborted_kept: aborted transactions whose markers were kept. The caller moves them to the new segment's
@@ -65,7 +65,7 @@ class BatchFilter:
         self.aborted_kept: list[AbortedTransaction] = []
 
     def filter(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
-        """Return what is kept of a batch, or None. Raise DecodeError if its records are malformed."""
+        """Return a batch without its obsolete records, or None to drop it. Raises DecodeError."""
         if header.is_control:
             return self._filter_control(batch, header)
         is_aborted = self._transactions.on_data_batch(
@@ -126,7 +126,7 @@ class BatchFilter:
     def _filter_by_verdicts(
         self, batch: bytes, header: BatchHeader, verdicts: bytearray
     ) -> WrittenBatch | None:
-        """As `_filter_data`, using the verdicts from building the map instead of looking up keys."""
+        """As `_filter_data`, using the keep-or-remove marks from the first pass instead of key lookups."""
         count = header.records_count
         keyless = verdicts.count(Verdicts.KEYLESS)
         self._statistics.invalid_records += keyless
@@ -144,7 +144,7 @@ class BatchFilter:
         return self._rewritten(section, header, kept, self._horizon_ms if has_tombstone else None)
 
     def _choose(self, places: RecordPlaces, base_offset: int, kept: Kept, *, tombstones_stay: bool) -> None:
-        """Add the surviving records of `places` to `kept`."""
+        """Add the records of `places` that survive compaction to `kept`."""
         deltas, keys, valueless = places.offset_deltas, places.keys, places.valueless
         latest_delta = self._map.latest_offset - base_offset
         if deltas[0] > latest_delta:
@@ -170,7 +170,7 @@ class BatchFilter:
     # Outcomes ----------------------------------------------------------------------------------
 
     def _must_keep(self, header: BatchHeader) -> bool:
-        """Whether a batch is kept even without records."""
+        """Whether an emptied batch must stay: the last before the high watermark, or a producer's last."""
         if header.next_offset == self._high_watermark:
             return True
         if header.producer_id == NO_PRODUCER_ID:

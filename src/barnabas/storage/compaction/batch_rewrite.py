@@ -57,7 +57,7 @@ class Kept:
         self.has_tombstone = self.has_tombstone or any(stays[number] for number in places.valueless)
 
     def add_by_verdicts(self, places: RecordPlaces, verdicts: bytearray) -> None:
-        """Keep the records that the batch's verdicts retain."""
+        """Keep the records that `verdicts`, one byte per record, marks as the latest of their keys."""
         starts, first = places.starts, places.first_index
         stays = verdicts[first : first + len(starts) - 1].translate(_STAYS)
         chosen = list(chosen_of(starts[:-1], stays))

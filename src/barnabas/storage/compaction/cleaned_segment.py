@@ -33,7 +33,7 @@ class CleaningDamageError(Exception):
 
 
 class WrittenBatch(NamedTuple):
-    """A batch for the new segment."""
+    """A batch that survived compaction, ready to be appended to the new segment."""
 
     content: Buffer
     last_offset: int
@@ -112,7 +112,10 @@ class CleanedSegment:
         self._transaction_index.append(transaction)
 
     def finish(self, replaced: Sequence[SegmentToClean]) -> CleanedGroup:
-        """Write the indexes and sync the files, but not the directory. The last old segment's mtime stays."""
+        """Write the indexes, sync the files but not the directory, and describe the finished segment.
+
+        It takes the mtime of the last segment in `replaced`.
+        """
         self._time_index.maybe_append(self._max_timestamp, self._max_timestamp_offset)
         paths = [self._stem + suffix + CLEANED_SUFFIX for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX)]
         self._offset_index.write(self._disk, paths[0])

@@ -50,7 +50,7 @@ _BURST_S = 0.3
 
 
 class CleaningAbortedError(Exception):
-    """The run was aborted."""
+    """The compaction was aborted."""
 
 
 class InProcessCleaning:
@@ -96,7 +96,7 @@ class InProcessCleaning:
         self._is_aborted = True
 
     def run(self) -> CleaningResult:
-        """Clean the log; see `task.Cleaning`."""
+        """Compact the log and return the new segments. Errors and aborts are returned as a failure."""
         task = self._task
         try:
             cleaned_to_offset, groups = self._clean()
@@ -196,7 +196,10 @@ class InProcessCleaning:
     # The offset map ----------------------------------------------------------------------------
 
     def _build_map(self, aborted: Sequence[AbortedTransaction]) -> tuple[OffsetMap, Verdicts]:
-        """Read the dirty range into an offset map, until it is full."""
+        """Map each key of the uncompacted range to its latest offset, until the map is full.
+
+        Also return the keep-or-remove marks of the records that were read.
+        """
         task, statistics = self._task, self._statistics
         first_dirty = task.first_dirty_offset
         offsets_count = max(task.first_uncleanable_offset - first_dirty, 1)
@@ -253,7 +256,7 @@ class InProcessCleaning:
     # Writing -----------------------------------------------------------------------------------
 
     def _clean_group(self, group: Sequence[SegmentToClean], batch_filter: BatchFilter) -> CleanedGroup | None:
-        """Write one new segment, or return None if it would equal the old one."""
+        """Compact adjacent segments into one new segment. Return None if it would equal the old one."""
         task = self._task
         cleaned = CleanedSegment(self._disk, task.path, group[0].base_offset, task.index_interval_bytes)
         try:

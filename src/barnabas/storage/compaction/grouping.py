@@ -26,7 +26,7 @@ def group_segments(
     index_bytes_max: int,
     first_uncleanable_offset: int,
 ) -> list[list[SegmentToClean]]:
-    """Return the segments in groups, in order; each has at least one.
+    """Split the segments into consecutive groups, each small enough to be merged into one segment.
 
     Args:
         first_uncleanable_offset: bounds the offsets of the last segment.

@@ -141,7 +141,7 @@ class OffsetMap:
         return taken
 
     def _note_latest(self, keys: Sequence[bytes | None], offsets: Sequence[int]) -> None:
-        """Remember the offset of the last key."""
+        """Set `latest_offset` to the offset of the last record that has a key."""
         for number in range(len(keys) - 1, -1, -1):
             if keys[number] is not None:
                 self.latest_offset = offsets[number]
@@ -207,7 +207,7 @@ class OffsetMap:
                 bucket = bucket + 1 if bucket + 1 < buckets else 0
 
     def note_read_to(self, offset: int) -> None:
-        """Extend the map's coverage to `offset`, inclusive."""
+        """Raise `latest_offset`, the last offset that the map covers, to `offset`."""
         self.latest_offset = max(self.latest_offset, offset)
 
     def offsets_of(self, keys: Sequence[bytes | None]) -> list[int]:

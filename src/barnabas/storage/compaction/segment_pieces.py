@@ -24,7 +24,7 @@ def read_pieces(
     buffer_bytes: int,
     count_bytes: Callable[[int], None],
 ) -> Iterator[Piece]:
-    """Yield all batches of a segment.
+    """Yield a segment's verified batches as lists of (bytes, header), one list per read.
 
     Args:
         size: the position where the batches end.

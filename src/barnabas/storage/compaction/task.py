@@ -19,7 +19,7 @@ SMALL_TASK_BYTES_MAX = 16 * 1024 * 1024
 
 
 class SegmentToClean(NamedTuple):
-    """A sealed segment.
+    """A sealed segment, as input to compaction.
 
     Attributes:
         size_bytes: the position where its batches end.
@@ -93,7 +93,7 @@ class CleaningTask:
 
     @property
     def is_small(self) -> bool:
-        """Whether it runs at normal priority, in a process that is kept for the next run."""
+        """Whether the task is small enough to run at normal priority, in a process that is reused."""
         return self.size_bytes <= SMALL_TASK_BYTES_MAX
 
 
@@ -208,14 +208,14 @@ class CleaningProgress(NamedTuple):
 
 
 class Cleaning(Protocol):
-    """One run of a task."""
+    """An abortable compaction of one log, in this process or in a child process."""
 
     @property
     def progress(self) -> CleaningProgress:
         """The bytes read so far and expected. Thread-safe."""
 
     def run(self) -> CleaningResult:
-        """Run once, on a worker thread. I/O errors and corruption are returned as a failure."""
+        """Compact the log; call once, on a worker thread. I/O errors and corruption yield a failure."""
 
     def abort(self) -> None:
         """Make `run` return ABORTED soon, unless it has finished. Thread-safe."""

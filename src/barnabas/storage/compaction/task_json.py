@@ -19,7 +19,7 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 
 def encode_task(task: CleaningTask) -> bytes:
-    """Return a task as one line."""
+    """Return a compaction task as one line of JSON."""
     return _line(_values(task))
 
 
@@ -33,12 +33,12 @@ def decode_task(line: bytes) -> CleaningTask:
 
 
 def encode_progress(progress: CleaningProgress) -> bytes:
-    """Return a progress report as one line."""
+    """Return a progress report as one line of JSON."""
     return _line({"progress": progress})
 
 
 def encode_result(result: CleaningResult) -> bytes:
-    """Return a result as one line."""
+    """Return a compaction result as one line of JSON."""
     values = _values(result) | {"statistics": _values(result.statistics)}
     if result.failure is not None:
         values["failure"] = _values(result.failure) | {"kind": result.failure.kind.value}

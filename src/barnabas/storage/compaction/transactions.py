@@ -11,7 +11,7 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 
 class CleanedTransactions:
-    """The transactions that are open at the pass's current offset.
+    """Tracks open transactions while compaction reads a log, to find aborted batches and obsolete markers.
 
     Args:
         aborted: those with a record or marker in the range of the pass, in any order.

@@ -12,7 +12,7 @@ VERDICTS_BYTES_MAX = 32 * 1024 * 1024
 
 
 class Verdicts:
-    """The verdicts for up to `count` offsets from `first_offset`.
+    """What compaction does with each record: one byte for up to `count` offsets from `first_offset`.
 
     Attributes:
         of_offsets: indexed by offset minus `first_offset`.
@@ -43,7 +43,7 @@ class Verdicts:
             self.of_offsets[start : start + count] = b"\1" * count
 
     def mark_tombstones(self, offsets: Iterable[int]) -> None:
-        """Mark those of these records that stay as tombstones."""
+        """Mark as tombstones those of these records that are the latest for their keys."""
         verdicts, first = self.of_offsets, self.first_offset
         for offset in offsets:
             if offset - first < len(verdicts) and verdicts[offset - first] == Verdicts.STAYS:
@@ -57,7 +57,7 @@ class Verdicts:
                 verdicts[offset - first] = Verdicts.KEYLESS
 
     def of_batch(self, base_offset: int, count: int) -> bytearray | None:
-        """Return the verdicts of consecutive records, or None unless all have one."""
+        """Return the keep-or-remove marks of `count` consecutive records, or None if any is unknown."""
         start = base_offset - self.first_offset
         if start < 0 or start + count > len(self.of_offsets):
             return None

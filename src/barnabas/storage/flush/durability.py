@@ -130,7 +130,7 @@ class Durability:
             self.checkpointed_point = min(self.checkpointed_point, self.recovery_point)
 
     def begin(self, end: int, producers: ProducerStates) -> FlushWork | None:
-        """Collect the syncs that make the log durable below `end`, or return None. Raises OSError."""
+        """Return the syncs that make the log durable below `end`, or None if it is. Raises OSError."""
         if end <= self.recovery_point and not self.names_unsynced:
             return None
         work = FlushWork(

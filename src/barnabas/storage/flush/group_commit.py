@@ -47,7 +47,7 @@ class GroupCommitStatistics:
 
 
 class GroupCommit:
-    """The FlushTaker of a broker's logs. Used only on the event loop.
+    """Syncs the logs that reach `flush.messages`; many appends share one sync. Event loop only.
 
     Args:
         logs: the open logs; any other is not synced.
@@ -100,7 +100,7 @@ class GroupCommit:
     # Called by logs
 
     def flush_soon(self, appended: Log) -> None:
-        """See FlushTaker."""
+        """Queue a sync of the log, shared with other appends. During shutdown it syncs at once."""
         self._appends += 1
         if self._is_stopping:
             appended.flush()
@@ -115,7 +115,7 @@ class GroupCommit:
             self._call_at_turn_end(self._begin_round)
 
     def released(self, synced: Log) -> None:
-        """See FlushTaker."""
+        """Call `on_released`, because a sync lets more of the log be read and acknowledged."""
         if self.on_released is not None:
             self.on_released(synced)
 

@@ -29,7 +29,7 @@ ReadAt = Callable[[int, int], Buffer]
 
 
 class _Page(NamedTuple):
-    """Entries that serve the offsets and positions after `low`, up to and including `high`."""
+    """Consecutive index entries, for lookups of offsets and positions in (`low`, `high`]."""
 
     low: tuple[int, int]
     high: tuple[int, int]
@@ -37,7 +37,7 @@ class _Page(NamedTuple):
 
 
 class IndexPages:
-    """The pages of one index that were read last. Each also has the first entry of the next."""
+    """A cache of the recently read pages of an offset index. Each includes the next page's first entry."""
 
     __slots__ = ("_base_offset", "_pages")
 
@@ -58,7 +58,10 @@ class IndexPages:
         return None
 
     def read(self, read_at: ReadAt, file_bytes: int, field: int, value: int) -> OffsetIndex:
-        """As `get`, by bisecting the file, which must have entries and no padding."""
+        """Read and cache the index page for an offset or position, by bisecting the file.
+
+        The file must have entries and no padding.
+        """
         page_bytes = PAGE_ENTRIES * ENTRY_BYTES
 
         def first_value(start: int) -> int:

@@ -18,7 +18,7 @@ _WORD_BYTES = 4
 
 
 class SparseIndex(ABC):
-    """The entries of one segment, ascending by offset. Offsets are stored relative to `base_offset`."""
+    """The base of the offset and time indexes: entries that ascend by offset, relative to `base_offset`."""
 
     __slots__ = ("_offsets", "_written", "base_offset")
 

@@ -36,7 +36,7 @@ class TimeIndex(SparseIndex):
 
     @classmethod
     def load_last(cls, disk: Disk, path: str, base_offset: int) -> tuple[int, int] | None:
-        """Return `last_entry` of a file, or None if that takes `load`. Raises OSError."""
+        """Read only the file's last (timestamp, offset); None if it needs a full `load`. Raises OSError."""
         with closing(disk.open_readonly(path)) as file:
             file_bytes = file.size()
             if not file_bytes or file_bytes % ENTRY_BYTES:

@@ -33,7 +33,7 @@ class AbortedTransaction(NamedTuple):
 
 
 class TransactionIndex:
-    """The entries of one segment, ascending by last offset."""
+    """The aborted transactions of one segment, ascending by the offset of their markers."""
 
     __slots__ = ("_entries", "_written")
 
@@ -108,7 +108,10 @@ def collect_aborted(
     upper_offset: int,
     found: list[AbortedTransaction],
 ) -> bool:
-    """As `TransactionIndex.collect`, for any entries in the order of their markers."""
+    """Add the transactions that overlap [fetch_offset, upper_offset) to `found`.
+
+    `entries` are in marker order. Return True if no later segment can have any.
+    """
     for number in range(bisect_left(entries, fetch_offset, key=attrgetter("last_offset")), len(entries)):
         entry = entries[number]
         if entry.first_offset < upper_offset:

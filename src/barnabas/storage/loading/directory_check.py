@@ -128,7 +128,7 @@ def _check_first_batch(disk: Disk, path: str) -> None:
 
 
 def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
-    """Whether this broker was the last to register on these directories.
+    """Whether every directory's lock file names `broker_epoch`, so this broker used them last.
 
     Args:
         locks: the open lock files.

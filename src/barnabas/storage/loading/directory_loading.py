@@ -190,7 +190,10 @@ class DirectoryLoading:
         recovery_points: Mapping[TopicPartition, int] | None,
         cleaned: Mapping[TopicPartition, int],
     ) -> int | None:
-        """See OpeningLog. Compaction touches only offsets below a checkpointed recovery point."""
+        """Return the offset from which compaction cannot have left gaps in a log, or None if unknown.
+
+        Compaction touches only offsets below a checkpointed recovery point.
+        """
         if recovery_points is None or (self._opening.logs_move and key not in recovery_points):
             return None
         return max(recovery_points.get(key, 0), cleaned.get(key, 0))

@@ -72,7 +72,10 @@ def _remove_all(disk: Disk, path: str, suffix: str) -> None:
 
 
 def _delete_as_in(trial: Log, disk: Disk) -> None:
-    """Delete the segments before the trial's first, and store its producer state in the space they leave."""
+    """Repeat on disk the segment deletions that retention made in `trial`, a dry run of the log.
+
+    The producer state of the new first segment is stored in the freed space.
+    """
     path, first_offset = trial.path, trial.segments.first.base_offset
     first = file_stem(path, first_offset)
     stems = (name.removesuffix(LOG_SUFFIX) for name in disk.list_dir(path) if name.endswith(LOG_SUFFIX))

@@ -208,7 +208,7 @@ class OpeningLog:
 
     @contextmanager
     def _translating_errors(self) -> Iterator[None]:
-        """An I/O error fails the directory. Corruption in trusted data fails only this log."""
+        """Translate errors: an I/O error fails the directory, corruption in synced data only this log."""
         try:
             yield
         except OSError as error:
@@ -221,13 +221,13 @@ class OpeningLog:
             ) from error
 
     def _discard(self, path: str) -> None:
-        """Unlink a leftover `.deleted` file in the background."""
+        """Queue a leftover `.deleted` file for unlinking in the background."""
         self._deletions.add(path, self._factory.clock.monotonic_ms())
 
     # Finding -----------------------------------------------------------------------------------
 
     def _allow_swap_gaps(self, names: Sequence[str]) -> None:
-        """Allow gaps in segments that were being replaced, because no checkpoint may cover them yet."""
+        """Accept offset gaps in segments that compaction was replacing; the checkpoints might predate it."""
         if self._config.compact and self._gapless_from is not None:
             for name in names:
                 stem = name[:OFFSET_DIGITS]
@@ -418,7 +418,7 @@ class OpeningLog:
                 self._drop(segment)
 
     def _result(self, start: int, end: int) -> OpenResult:
-        """Assemble the log."""
+        """Build the Log, and return it with the numbers of bytes truncated and checked."""
         clean, fresh, stored = self._clean, self._fresh, self._stored_topic_id
         # Shutdown syncs neither the names nor the topic id of an empty log, so its first append must.
         unsynced = fresh or not clean or not self._segments.size

@@ -47,7 +47,7 @@ class RecoveryProgress:
         return self._bytes_taken + sum(list(self._scanned.values()))
 
     def add_log(self, directory: str, requests: Sequence[ScanRequest]) -> None:
-        """Add a log, if it has segments to scan."""
+        """Add a log's segments to the work that recovery has left."""
         if requests:
             self.logs_left[directory] = self.logs_left.get(directory, 0) + 1
             self.segments_left[directory] = self.segments_left.get(directory, 0) + len(requests)
@@ -58,7 +58,7 @@ class RecoveryProgress:
         self._scanned[path] = count
 
     def log_done(self, directory: str, requests: Sequence[ScanRequest]) -> None:
-        """Remove a log that was opened or failed to open."""
+        """Count a log's segments as done, once it was opened or failed to open."""
         if requests:
             self.logs_left[directory] -= 1
             self.segments_left[directory] -= len(requests)
@@ -76,7 +76,7 @@ def _ignore_progress(_: RecoveryProgress) -> None:
 
 
 class LogScans:
-    """The scans of one directory. Must be closed.
+    """Runs the crash recovery scans of one directory's segments, inline or on threads. Must be closed.
 
     Args:
         requests: in the order in which `scan` will be called. Those after a corrupt segment are skipped.

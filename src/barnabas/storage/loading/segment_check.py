@@ -78,7 +78,7 @@ class ScanRequest(NamedTuple):
 
 
 class SegmentScan(NamedTuple):
-    """The result of a scan.
+    """The result of verifying a segment after a crash: where its valid batches end, and their state.
 
     Attributes:
         valid_bytes: the position of the first corrupt batch, or the size.
@@ -110,7 +110,7 @@ def scan_request(disk: Disk, segment: LogSegment, before: int | None) -> ScanReq
 
 
 def scan_segment(request: ScanRequest, progress: Callable[[int], None]) -> SegmentScan:
-    """Verify every batch of a segment, on any thread.
+    """Verify every batch of a segment; return where the valid ones end, and its indexes. Thread-safe.
 
     Args:
         progress: called with the number of bytes scanned so far.
@@ -223,7 +223,7 @@ class _Run:
 
     Attributes:
         second_sequence: where the batches after the first one start.
-        last: the position and header of the last of those.
+        last: the positions and headers of the last five of those.
     """
 
     __slots__ = ("key", "last", "max_timestamp", "next_sequence", "second_sequence")
@@ -235,7 +235,7 @@ class _Run:
         self.last: deque[tuple[int, bytearray]] = deque(maxlen=BATCHES_REMEMBERED)
 
     def middle(self) -> tuple[int, bytes] | None:
-        """Return a position and one header that stand for the batches between the first and the last."""
+        """Return (position, header) of one stand-in batch for those between the first and the last five."""
         if not self.last:
             return None
         position, header = self.last[0]
@@ -251,8 +251,8 @@ class _Run:
 class _ProducerBatches:
     """Collects the batches that determine the producer state at the end of a segment.
 
-    The first batch of a run may start a transaction and is always kept. The rest is needed to detect
-    duplicates: the last five batches, and the sequences of those between.
+    Of a producer's consecutive batches, the first may start a transaction and is always kept. The rest is
+    needed to detect duplicates: the last five batches, and the sequences of those between.
     """
 
     __slots__ = ("_runs", "packed")
@@ -332,7 +332,7 @@ def apply_scan(
 
 
 def _refill(file: DiskFile | None, size: int, view: memoryview, position: int) -> int:
-    """Fill the buffer from `position`, reading ahead on a cache miss."""
+    """Fill `view` from `position` and return the bytes read. Reads ahead on a page cache miss."""
     wanted = min(len(view), size - position)
     if file is None or wanted <= 0:
         return 0

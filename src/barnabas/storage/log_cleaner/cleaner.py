@@ -113,11 +113,11 @@ class LogCleaner:
     # Control -------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start the periodic scans."""
+        """Start searching periodically for logs to compact."""
         self._call_soon(self._begin_scan)
 
     def stop(self) -> None:
-        """Abort all runs and start no more."""
+        """Abort all running compactions and start no more."""
         self._is_stopped = True
         for run in list(self.running.values()):
             self._abort(run)
@@ -133,13 +133,13 @@ class LogCleaner:
         self._call_soon(self._begin_scan)
 
     def policies_changed(self) -> None:
-        """Abort the runs of logs that are no longer compacted, as Kafka does."""
+        """Abort the compaction of logs whose cleanup.policy no longer has `compact`, as Kafka does."""
         for run in list(self.running.values()):
             if not run.log.config.compact:
                 self._abort(run)
 
     def abort(self, key: TopicPartition) -> None:
-        """Abort a log's run, if any. Raises KAFKA_STORAGE_ERROR if its files cannot be removed."""
+        """Abort a log's compaction, if any. Raises KAFKA_STORAGE_ERROR if its files cannot be removed."""
         run = self.running.get(key)
         if run is not None and run.log.cleaning is run:
             run.log.end_cleaning()
@@ -152,7 +152,7 @@ class LogCleaner:
                 run.flush = None
 
     def directory_failed(self, directory: LogDirectory) -> None:
-        """Abort the runs in an offline directory."""
+        """Abort the compactions in a directory that went offline."""
         for run in list(self.running.values()):
             if run.log.directory is directory:
                 self._abort(run)
@@ -198,7 +198,7 @@ class LogCleaner:
         self._choose()
 
     def _clean_next(self) -> None:
-        """Continue with the last scan's candidates while it is recent, because a scan visits every log."""
+        """Start the next compactions, from the last scan's candidates if recent: a scan visits all logs."""
         is_recent = self._clock.monotonic_ms() - self._last_scan_ms < self._config.backoff_ms
         for _ in range(LOGS_PER_PIECE if is_recent and not self._is_stopped else 0):
             if not self._waiting or len(self.running) >= self._config.threads:
@@ -211,7 +211,7 @@ class LogCleaner:
         self._begin_scan()
 
     def _scan_logs(self) -> Iterator[None]:
-        """Collect the candidates, yielding to the event loop between groups of logs."""
+        """Collect the logs that need compaction, yielding to the event loop between groups of logs."""
         room = 0
         for key, known in list(self._registry.logs.items()):
             room += 1
@@ -254,7 +254,7 @@ class LogCleaner:
             self._candidates.append((key, known, found))
 
     def _choose(self) -> None:
-        """Start runs for the dirtiest candidates, and schedule the next scan."""
+        """Start compacting the dirtiest logs that the scan found, and schedule the next scan."""
         self._start_candidates()
         wait_ms = self._config.backoff_ms
         wait_ms = min(wait_ms, self.trouble.next_try_in_ms(wait_ms))
@@ -284,7 +284,7 @@ class LogCleaner:
     # Cleaning ------------------------------------------------------------------------------------
 
     def _clean(self, key: TopicPartition, known: Log, found: LogToClean) -> None:
-        """Claim a log and flush it."""
+        """Reserve a log for compaction, flush it on a worker thread, then start compacting."""
         assert known.cleaning is None, f"{known.name} is being cleaned"
         run = CleaningRun(key, known, found, self._clock.monotonic_ms())
         self.running[key] = known.cleaning = run
@@ -355,7 +355,7 @@ class LogCleaner:
         self._run_cleaning(run.work, partial(self._on_cleaned, run))
 
     def _on_cleaned(self, run: CleaningRun, error: OSError | None) -> None:
-        """Handle the end of the compaction process."""
+        """Record a compaction's failure, or swap in its segments after the queued checkpoint writes."""
         result = run.result
         if result is None:
             self._failed(run, FailureKind.CRASHED, str(error))
@@ -383,7 +383,7 @@ class LogCleaner:
         self._step(run)
 
     def _step(self, run: CleaningRun) -> None:
-        """Swap in the next segment."""
+        """Swap the next compacted segment into the log, or complete the compaction after the last."""
         if run.is_ended:
             self._finish(run)
             return
@@ -432,7 +432,7 @@ class LogCleaner:
         self._finish(run)
 
     def _abort(self, run: CleaningRun) -> None:
-        """Abort a run at any stage. Startup removes whatever this cannot."""
+        """Abort a compaction at any stage. Startup removes any files that this cannot."""
         if run.log.cleaning is run:
             try:
                 run.log.end_cleaning()

@@ -24,5 +24,5 @@ class CleanerConfig:
     io_bytes_per_second_max: float = 1.7976931348623157e308
 
     def share_of(self, amount: int) -> int:
-        """Return one run's share of a total."""
+        """Return one cleaner thread's share of `amount`."""
         return amount // max(1, self.threads)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class CleaningRun:
-    """A compaction run, which is also the log's CleaningClaim.
+    """One log's compaction, from the flush to the swap of segments. It is the log's CleaningClaim.
 
     Attributes:
         began_ms: monotonic time.

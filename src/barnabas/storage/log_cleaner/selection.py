@@ -46,7 +46,7 @@ class LogToClean(NamedTuple):
 
     @property
     def total_bytes(self) -> int:
-        """The bytes that a run would read."""
+        """The bytes that compacting the log would read."""
         return self.clean_bytes + self.cleanable_bytes
 
     @property
@@ -62,9 +62,9 @@ class LogToClean(NamedTuple):
 
 
 def dirty_range(cleaned: Log, checkpointed: int | None, high_watermark: int, now_ms: int) -> DirtyRange:
-    """Return the dirty range.
+    """Return the offsets of a log that may be compacted now and have not been yet.
 
-    It ends at the last stable offset, the active segment, or the first segment younger than
+    The range ends at the last stable offset, the active segment, or the first segment younger than
     min.compaction.lag.ms.
 
     Args:
@@ -105,7 +105,7 @@ def _last_stable_offset(cleaned: Log, high_watermark: int) -> int:
 
 
 def measure(cleaned: Log, checkpointed: int | None, high_watermark: int, now_ms: int) -> LogToClean:
-    """Return a log as a candidate; arguments as `dirty_range`."""
+    """Return a log's clean and dirty bytes and how overdue its compaction is. See `dirty_range`."""
     dirty = dirty_range(cleaned, checkpointed, high_watermark, now_ms)
     first_dirty = dirty.first_dirty_offset
     first_uncleanable = _first_uncleanable_segment(cleaned, dirty.first_uncleanable_offset).base_offset

@@ -10,7 +10,7 @@ from barnabas.storage.log_cleaner.run import CleaningRun
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningCleaning:
-    """The progress of one run. `bytes_expected` is an upper bound."""
+    """The progress of a running compaction. `bytes_expected` is an upper bound."""
 
     name: str
     elapsed_ms: int
@@ -86,7 +86,7 @@ class CleanerStatistics:
 
 
 def describe(run: CleaningRun, result: CleaningResult, now_ms: int) -> str:
-    """Return the log line for a completed run. `now_ms` is monotonic."""
+    """Return the log message for a completed compaction. `now_ms` is monotonic."""
     did = result.statistics
     replaced = sum([len(group.replaced) for group in result.groups])
     text = (

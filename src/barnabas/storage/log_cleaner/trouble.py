@@ -23,7 +23,7 @@ RESOURCE_SHORTAGES: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOM
 
 
 class CleanerTrouble:
-    """The logs that are skipped or waiting for a retry.
+    """The logs whose compaction failed: skipped until a restart, or waiting for a retry.
 
     Args:
         now_ms: reads the monotonic clock.
@@ -46,11 +46,11 @@ class CleanerTrouble:
         return len(self._failures)
 
     def is_uncleanable(self, key: TopicPartition, known: Log) -> bool:
-        """Whether a log is skipped."""
+        """Whether a log is excluded from compaction until a restart."""
         return self.uncleanable.get(key) is known
 
     def may_try(self, key: TopicPartition) -> bool:
-        """Whether a log's backoff has elapsed."""
+        """Whether a log may be compacted now: no backoff after a failure is pending."""
         return self._now_ms() >= self._try_at_ms.get(key, 0)
 
     def next_try_in_ms(self, otherwise_ms: int) -> int:
@@ -60,7 +60,7 @@ class CleanerTrouble:
         return min(waits, default=otherwise_ms)
 
     def mark_uncleanable(self, key: TopicPartition, known: Log, why: str) -> None:
-        """Skip a log until a restart."""
+        """Exclude a log from compaction until a restart, and log why."""
         if not self.is_uncleanable(key, known):
             log.error("%s will not be cleaned until the broker restarts: %s", key, why)
             self.uncleanable[key] = known
@@ -68,7 +68,10 @@ class CleanerTrouble:
     def run_failed(
         self, key: TopicPartition, known: Log, kind: FailureKind, message: str, errno: int
     ) -> None:
-        """Handle a failed run."""
+        """Handle a failed compaction: skip a corrupt log, or retry later after a crash or a shortage.
+
+        Any other I/O error takes the directory offline.
+        """
         if kind is FailureKind.CORRUPT:
             self.mark_uncleanable(key, known, message)
         elif kind is FailureKind.CRASHED or errno in DISK_FULL or errno in RESOURCE_SHORTAGES:

@@ -20,7 +20,7 @@ class SourceReadError(OSError):
 
 
 class CopyStep:
-    """File operations in the target directory. Call `release` on the event loop afterwards.
+    """One step of copying a log to another directory. Call `release` on the event loop afterwards.
 
     Attributes:
         copied_bytes: the size of the ranges, for throttling.
@@ -56,29 +56,29 @@ class CopyStep:
         return not (self._removals or self._ranges or self._files or self._contents or self._syncs)
 
     def remove(self, paths: Iterable[str]) -> None:
-        """Unlink files first. Missing ones are skipped."""
+        """Add files to unlink at the start of the step. Missing ones are skipped."""
         self._removals.extend(paths)
 
     def copy_range(self, leased: LeasedFile, position: int, length: int, target: str) -> None:
-        """Copy a range to the same position in `target`, creating that if needed."""
+        """Add a range to copy to the same position in `target`, which is created if needed."""
         leased.acquire()
         self._ranges.append((leased, position, length, target))
         self.copied_bytes += length
 
     def copy_file(self, source: str, target: str) -> None:
-        """Copy a whole file after the ranges. A missing source is skipped."""
+        """Add a whole file to copy after the ranges. A missing source is skipped."""
         self._files.append((source, target))
 
     def write(self, target: str, content: bytes) -> None:
-        """Write a file with this content."""
+        """Add a file to write with this content."""
         self._contents.append((target, content))
 
     def sync(self, paths: Iterable[str]) -> None:
-        """Sync files after all writes. Missing ones are skipped."""
+        """Add files to sync after all writes. Missing ones are skipped."""
         self._syncs.update(dict.fromkeys(paths))
 
     def sync_dir(self, path: str) -> None:
-        """Sync a directory last."""
+        """Add a directory to sync at the end of the step."""
         self._sync_dirs.append(path)
 
     def run(self) -> None:

@@ -100,7 +100,7 @@ class FutureLog:
     # Steps -------------------------------------------------------------------------------------
 
     def next_step(self, bytes_max: int = STEP_BYTES) -> CopyStep | None:
-        """Return the next step, or None if `finish` can do the rest. Raises KAFKA_STORAGE_ERROR."""
+        """Return the next copy step, or None if `finish` can do the rest. Raises KAFKA_STORAGE_ERROR."""
         self.source.directory.check()
         self.directory.check()
         step = CopyStep(self.directory.disk)

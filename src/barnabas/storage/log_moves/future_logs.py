@@ -47,7 +47,7 @@ STEP_BYTES_MIN = 64 * 1024
 
 
 class Move:
-    """One move.
+    """The move of one log to another log directory.
 
     Attributes:
         is_over: completed or cancelled. The result of a running step is discarded.
@@ -62,7 +62,7 @@ class Move:
 
 
 class FutureLogs:
-    """The moves of a broker. Used only on the event loop.
+    """Moves a broker's logs between log directories (KIP-113). Used only on the event loop.
 
     Args:
         config_for: returns a topic's effective LogConfig.

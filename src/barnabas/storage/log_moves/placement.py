@@ -14,7 +14,7 @@ PREFERRED_MAX = 100_000
 
 
 class LogPlacement:
-    """Chooses among `directories`, some of which may be offline."""
+    """Chooses the log directory for a new log. Some of `directories` may be offline."""
 
     __slots__ = ("_directories", "_preferred")
 
@@ -28,7 +28,10 @@ class LogPlacement:
             self._preferred[key] = directory
 
     def candidates(self, key: TopicPartition) -> list[LogDirectory]:
-        """Return the online directories to try, in order."""
+        """Return the online directories for a new log: the requested one alone, or fewest logs first.
+
+        Cordoned directories come last.
+        """
         preferred = self._preferred.pop(key, None)
         if preferred is not None:
             return [preferred] if preferred.online else []

@@ -36,7 +36,7 @@ class BatchMetadata(NamedTuple):
 
 
 class ProducerState:
-    """One producer.
+    """What a partition remembers of one idempotent producer: epoch, last batches and open transaction.
 
     Attributes:
         batches: its most recent batches, oldest first.
@@ -76,7 +76,7 @@ class ProducerState:
             self.epoch = epoch
 
     def add_batch(self, batch: BatchMetadata) -> None:
-        """Remember the newest batch. After a gap in the sequences, it starts a new run."""
+        """Remember the newest batch, and update `run_start`, where the gapless sequences begin."""
         previous = self.last_sequence
         if not self.batches or batch.first_sequence != (previous + 1) & SEQUENCE_MAX:
             self.run_start = batch.last_sequence - batch.offset_delta
@@ -107,7 +107,7 @@ class ProducerState:
         return start + head.last_offset - head.base_offset <= older.offset_delta and not is_new
 
     def _older_batches(self) -> BatchMetadata | None:
-        """Return the part of the run before the remembered batches, as if it were one batch."""
+        """Return one stand-in for the consecutive batches before the remembered ones, or None."""
         if len(self.batches) < BATCHES_REMEMBERED:
             return None
         oldest = self.batches[0]
@@ -120,7 +120,7 @@ class ProducerState:
         )
 
     def batch_entries(self) -> list[SnapshotEntry]:
-        """Return the known batches, or none if `snapshot` has all that can be retried."""
+        """Return the entries that store the recent batches; none if the snapshot's one entry suffices."""
         if len(self.batches) < 2 or self.last_sequence < 0:
             return []
         return [
@@ -130,7 +130,10 @@ class ProducerState:
         ]
 
     def restore_batches(self, entries: Sequence[SnapshotEntry]) -> None:
-        """Load `batch_entries`, unless they end elsewhere: Apache Kafka may have replaced the snapshot."""
+        """Restore the recent batches from `batch_entries`, unless they do not match the loaded snapshot.
+
+        Apache Kafka may have replaced the snapshot.
+        """
         batches = [
             BatchMetadata(e.last_sequence, e.last_offset, e.offset_delta, e.timestamp) for e in entries
         ]

@@ -16,7 +16,7 @@ _COUNT_INTERVAL_MS: Final = 5000
 
 
 class ProducerLimit:
-    """Adds new ids to an estimate, and counts again now and then to see what expired or was replicated.
+    """Enforces producer.id.max.count over all logs, with an estimate that is recounted periodically.
 
     Args:
         count: returns the true number; it visits every log.
@@ -30,7 +30,7 @@ class ProducerLimit:
         self._count_from_ms = 0
 
     def admit(self) -> None:
-        """Count a client's first batch in a partition, or raise POLICY_VIOLATION."""
+        """Count a producer id that is new to a partition, or raise POLICY_VIOLATION at the limit."""
         now_ms = self._clock.monotonic_ms()
         if now_ms >= self._count_from_ms:
             self._estimate, self._count_from_ms = self._count(), now_ms + _COUNT_INTERVAL_MS

@@ -61,7 +61,7 @@ def pack(entries: Iterable[SnapshotEntry]) -> bytes:
 
 
 def header_for(packed: bytes) -> bytes:
-    """Return what precedes these entries in a file."""
+    """Return a snapshot file's header for these packed entries: version, CRC and count."""
     count = _COUNT.pack(len(packed) // _ENTRY.size)
     return _HEADER.pack(VERSION, crc32c(packed, crc32c(count, 0))) + count
 

@@ -118,7 +118,7 @@ def parse_marker(batch: Buffer) -> EndTransactionMarker | None:
 
 
 class ProducerStates:
-    """The producers of one log.
+    """The idempotent producers and open transactions of one log, and their snapshots.
 
     Args:
         disk, directory: where the snapshots are stored.
@@ -160,7 +160,7 @@ class ProducerStates:
 
     @property
     def awaits_high_watermark(self) -> bool:
-        """Whether a marker is not yet below the high watermark."""
+        """Whether a completed transaction's marker is not yet below the high watermark."""
         return bool(self._completed)
 
     @property
@@ -369,7 +369,7 @@ class ProducerStates:
             pass
 
     def remove_expired_in_steps(self, now_ms: int) -> Steps[None]:
-        """As `remove_expired`. Batches may be applied between the steps."""
+        """Remove the expired producers, a few per step. Batches may be applied between the steps."""
         for number, producer_id in enumerate(list(self._producers)):
             if number % _PRODUCERS_PER_STEP == 0:
                 yield None
@@ -398,7 +398,7 @@ class ProducerStates:
         return file_stem(self._directory, offset) + snapshots.BATCHES_SUFFIX
 
     def paths(self, offset: int) -> list[str]:
-        """Return both files of the state at an offset."""
+        """Return the paths of the recent batches file and of the snapshot at an offset."""
         return [self.batches_path(offset), self.path(offset)]
 
     def move(self, directory: str) -> None:
@@ -537,7 +537,7 @@ class ProducerStates:
             self._open[state.txn_first_offset] = OpenTransaction(entry.producer_id, place)
 
     def log_start_advanced(self, log_start_offset: int) -> None:
-        """Drop the state that concerns only deleted records."""
+        """Forget the completed transactions below the new log start, and raise `map_end_offset` to it."""
         self.high_watermark_advanced(log_start_offset)
         self.map_end_offset = max(self.map_end_offset, log_start_offset)
 
