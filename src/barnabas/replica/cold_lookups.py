@@ -21,7 +21,7 @@ class _Deferred:
 
 
 class ColdLookups:
-    """The deferred requests.
+    """The requests that wait while a worker thread loads file pages for their lookups.
 
     Args:
         cold_reads: None makes lookups block on the disk.
@@ -35,7 +35,7 @@ class ColdLookups:
 
     @property
     def tries_max(self) -> int:
-        """How often a request may be deferred."""
+        """The most times that a request may wait for a disk read; 0 without worker threads."""
         return 0 if self._cold_reads is None else COLD_READ_TRIES_MAX
 
     def __len__(self) -> int:
@@ -52,7 +52,7 @@ class ColdLookups:
         self._cold_reads.read_all(cold, partial(self._resume, deferred, owner))
 
     def wait(self, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
-        """`try_later` for work that runs in steps."""
+        """Suspend work that runs in steps until the pages are in memory; see `try_later`."""
         return wait_for(lambda resume: self.try_later(cold, lambda: resume(None), owner))
 
     def cancel_owner(self, owner: Hashable) -> int:

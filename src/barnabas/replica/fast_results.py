@@ -11,7 +11,7 @@ from barnabas.system.region import FileSlice
 
 
 class Appended:
-    """A Produce request whose batches were appended.
+    """The fast path's result for a Produce request whose batches it appended.
 
     Attributes:
         waiting: for each partition that awaits its replicas, the position of its error code in the response,
@@ -31,7 +31,7 @@ class Appended:
 
 
 class FirstBatches:
-    """A Produce request that begins a transaction in some partitions. Nothing was appended.
+    """The fast path's result for a Produce request that begins a transaction. Nothing was appended.
 
     Attributes:
         heads: of the first batches, whose records are not checked yet. All have one producer and epoch.
@@ -45,7 +45,7 @@ class FirstBatches:
 
 
 class DecodedFetch:
-    """A Fetch request."""
+    """A Fetch request, as the C extension decodes it."""
 
     __slots__ = ("has_rack", "params", "requests", "session_epoch", "session_id")
 
@@ -57,7 +57,7 @@ class DecodedFetch:
 
 
 class Read:
-    """One read of a fetch's partitions.
+    """The fast path's result of reading a fetch's partitions once.
 
     The lists and tuples are set only if the fetch must wait, has a session or is a follower's.
 

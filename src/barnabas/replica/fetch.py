@@ -252,7 +252,7 @@ class FetchOutcome:
     """The results of a fetch.
 
     Attributes:
-        partitions: those that were read, in order. A session's quiet ones are left out (F37).
+        partitions: those that were read, in order. A session's unchanged ones are left out (F37).
         results: one for each of them.
         records_bytes: the total of all results.
         parked_us, answered_us: monotonic start and end of the wait (Kafka's remote time); -1 if not parked.

@@ -70,7 +70,7 @@ class Decline(StrEnum):
 
 
 class Grant:
-    """What the fast path may do with one partition.
+    """The fast path's cached permissions and limits for one partition, valid until the partition changes.
 
     Attributes:
         segment: the active one.
@@ -108,7 +108,10 @@ class Grant:
         self.produce_decline = decline or self._allow_producers()
 
     def _allow_appends(self) -> Decline | None:
-        """Set the limits within which an append is one write and changes nothing else about the log."""
+        """Set the limits within which the fast path may append, or return why it may not.
+
+        Within them, an append is one write and changes nothing else about the log.
+        """
         log, config, segment = self.log, self.config, self.segment
         if config.flush_messages != INT64_MAX:
             return Decline.CONFIG
@@ -133,7 +136,7 @@ class Grant:
         return None
 
     def _allow_producers(self) -> Decline | None:
-        """Set what batches must satisfy to be appended with their records unchanged."""
+        """Set the rules under which the fast path accepts produced batches, or return why it accepts none."""
         partition, config = self.partition, self.config
         replicas = partition.replica_set
         self.is_only_replica = not replicas.followers
@@ -157,7 +160,7 @@ class Grant:
     # Called by the extension
 
     def write(self, parts: list[bytes]) -> OSError | None:
-        """Write at the end of the segment where one system call did not suffice; return the error."""
+        """Write at the segment's end when one system call did not suffice. Return the OSError or None."""
         try:
             self.segment.leased.file.write_at(self.segment.size, parts)
         except OSError as error:
@@ -176,7 +179,7 @@ class Grant:
             self.segment.leased.file.truncate(self.segment.size)
 
     def fail(self, error: OSError) -> None:
-        """Take the log directory offline."""
+        """Take the log directory offline after a failed append."""
         self.log.directory.failed(error, f"appending to {self.log.name}")
 
     def aborted(self, segment: LogSegment, start: LogOffsetMetadata, length: int) -> list[AbortedTransaction]:
@@ -192,7 +195,7 @@ class Grant:
 
 
 class Grants:
-    """Issues grants, and holds the tables, classes and limits that the extension works with.
+    """Creates each partition's Grant (cached fast path permissions), and holds what the C extension needs.
 
     Args:
         partitions: the hosted ones, by topic and number.
@@ -253,7 +256,10 @@ class Grants:
         self.visit = 0
 
     def append_fetched(self, partition: Partition, records: Buffer) -> int:
-        """As `Partition.append_as_follower`, but return 0 and change nothing unless a grant covers it."""
+        """Append fetched batches in the C extension and return their size; 0 if it declines.
+
+        The effect is that of `Partition.append_as_follower`. A declined append changes nothing.
+        """
         size_bytes = 0 if extension is None else extension.append_fetched(self, partition, records)
         if size_bytes:
             partition.log.watch.advanced()
@@ -262,14 +268,14 @@ class Grants:
     # Called by the extension
 
     def issue(self, partition: Partition) -> Grant | None:
-        """Return a new grant; None for a partition that is not online."""
+        """Compute, cache and return what the fast path may do with a partition; None unless it is online."""
         if partition.state is not PartitionState.ONLINE:
             return None
         grant = partition.log.watch.grant = Grant(self, partition)
         return grant
 
     def decompress(self, codec: int, stored: bytes, count: int) -> Buffer | None:
-        """Return the records of a batch; None if they need more than a quick check on the event loop."""
+        """Return a batch's decompressed records; None if they are malformed or too slow to check inline."""
         # Size does not bound the time: a stream can consist of thousands of empty blocks.
         now_us = self._clock.monotonic_us()
         if self._decompressing[0] != self.visit:

@@ -53,7 +53,7 @@ class LogStore(Protocol):
 
     @property
     def high_watermarks(self) -> Mapping[tuple[str, int], int]:
-        """From the checkpoints at startup."""
+        """The high watermarks that were read from the checkpoints at startup."""
 
     @property
     def logs(self) -> Mapping[TopicPartition, Log]:
@@ -86,7 +86,7 @@ class LogStore(Protocol):
         """
 
     def lower_recovery_point(self, changed: Log, offset: int, then: Callable[[None], None]) -> None:
-        """Call back once the checkpoint allows a truncation to `offset`."""
+        """Lower and checkpoint a log's recovery point for a truncation to `offset`, then call back."""
 
     def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
         """Sync a truncation on a worker thread and call back."""
@@ -322,7 +322,7 @@ class HostedPartitions:
             yield None
 
     def _open_next(self, topic_id: bytes) -> list[tuple[bytes, int]]:
-        """Open the first queued partition of a topic and return it, unless it is gone by now."""
+        """Open a topic's first queued partition. Return [(topic id, number)], or [] if it is gone."""
         number = next(iter(self._waiting[topic_id]))
         self._stop_waiting(topic_id, number)
         topic = self._image.topics_by_id.get(topic_id)
@@ -426,7 +426,10 @@ class HostedPartitions:
         return made
 
     def _check_directory(self, topic: TopicImage, number: int) -> None:
-        """Refuse a partition whose directory was left out of `log.dirs`, or is not mounted (KIP-858)."""
+        """Raise KAFKA_STORAGE_ERROR if a partition's assigned directory is not among `log.dirs`.
+
+        It may have been left out, or not be mounted (KIP-858).
+        """
         partition = topic.partitions[number]
         directory = partition.directories[partition.replicas.index(self._local_id)]
         if (
@@ -482,7 +485,7 @@ class HostedPartitions:
             self._to_delete[name] = not delta.is_snapshot
 
     def delete_waiting(self) -> None:
-        """Delete all queued logs now, so that a clean shutdown leaves none behind."""
+        """Delete now the logs that are queued for deletion, so that a clean shutdown leaves none behind."""
         for _ in self._delete_in_steps():
             pass
 

@@ -8,7 +8,10 @@ from barnabas.replica.fetch import CONSUMER_REPLICA_ID
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListOffsetsPartition:
-    """`timestamp` is in ms since 1970, or a negative constant from `storage/offset_lookup.py`."""
+    """One partition of a ListOffsets request.
+
+    `timestamp` is in ms since 1970, or a negative constant from `storage/offset_lookup.py`.
+    """
 
     topic: str
     partition: int
@@ -18,7 +21,7 @@ class ListOffsetsPartition:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListOffsetsResult:
-    """Offset, timestamp and epoch are -1 when nothing matches or on errors."""
+    """One partition's ListOffsets result. Offset, timestamp and epoch are -1 without a match or on errors."""
 
     error_code: ErrorCode = ErrorCode.NONE
     timestamp: int = -1
@@ -63,7 +66,7 @@ class EpochEndOffset:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeleteRecordsPartition:
-    """Delete the records before `offset`; -1 stands for the high watermark."""
+    """One partition of a DeleteRecords request: delete before `offset`, or the high watermark if -1."""
 
     topic: str
     partition: int
@@ -71,7 +74,7 @@ class DeleteRecordsPartition:
 
 
 class DeleteRecordsResult:
-    """`low_watermark` is the lowest log start offset of all replicas; -1 on errors."""
+    """One partition's DeleteRecords result: the lowest log start offset of all replicas; -1 on errors."""
 
     __slots__ = ("error_code", "low_watermark")
 

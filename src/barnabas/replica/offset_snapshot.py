@@ -4,7 +4,7 @@ from barnabas.storage.offset_metadata import LogOffsetMetadata
 
 
 class OffsetSnapshot:
-    """The four offsets of a partition at one moment (F13)."""
+    """A partition's log start, log end, high watermark and last stable offset at one moment (F13)."""
 
     __slots__ = ("high_watermark", "last_stable_offset", "log_end_offset", "log_start_offset")
 

@@ -175,7 +175,10 @@ class Partition:
             self.replica_set.policy.leader_failed(self, reason)
 
     def check_leader_epoch(self, current_leader_epoch: int) -> ErrorCode:
-        """Compare a client's leader epoch with the current one. -1 skips the check (F11)."""
+        """Return FENCED_LEADER_EPOCH for an older epoch, UNKNOWN_LEADER_EPOCH for a newer, else NONE.
+
+        -1 skips the check (F11).
+        """
         if current_leader_epoch in (NO_LEADER_EPOCH, self.leader_epoch):
             return ErrorCode.NONE
         if current_leader_epoch < self.leader_epoch:
@@ -183,7 +186,7 @@ class Partition:
         return ErrorCode.UNKNOWN_LEADER_EPOCH
 
     def access_error(self, current_leader_epoch: int, only_leader: bool) -> ErrorCode:
-        """Return why a request may not be served here, in the order of F10: state, epoch, leadership."""
+        """Return the error code for a request here, or NONE. Checks state, epoch, then leadership (F10)."""
         if self.state is not PartitionState.ONLINE:
             return state_error(self.state)
         if current_leader_epoch not in (NO_LEADER_EPOCH, self.leader_epoch):
@@ -271,7 +274,7 @@ class Partition:
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
 
     def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
-        """As `LogTruncation.truncate_step`."""
+        """Do one unsynced truncation step and cap the high watermark. Return False if nothing was left."""
         has_cut = self.log.truncation.truncate_step(offset, prepared)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
         return has_cut
@@ -421,7 +424,7 @@ class Partition:
         return info, len(self.replica_set.isr) < 2 and self.maybe_advance_high_watermark()
 
     def has_synced(self, required_offset: int) -> ErrorCode | None:
-        """Return the error code for an append that `flush.messages` holds, or None until it is synced."""
+        """Return the error code for an append that waits for a `flush.messages` sync; None until then."""
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if error is not ErrorCode.NONE:
             return error
@@ -490,7 +493,7 @@ class Partition:
         self.log.sync_cut()
 
     def restart_step(self, offset: int) -> None:
-        """As `restart_at`, leaving the sync to the caller."""
+        """Drop all records and continue at `offset`. The caller syncs."""
         self.log.truncation.restart_step(offset)
         self._set_high_watermark(offset)
 

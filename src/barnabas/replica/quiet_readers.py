@@ -6,13 +6,13 @@ from typing import Any, Protocol
 
 
 class ChangeListener(Protocol):
-    """Makes the sessions read the partition again."""
+    """Is notified when a partition changes, and makes the fetch sessions that skip it read it again."""
 
     def notify(self, readers: QuietReaders) -> None: ...
 
 
 class QuietReaders:
-    """The sessions that skip a partition until it changes.
+    """The fetch sessions that skip a partition until it changes.
 
     Attributes:
         by_session: each session's entry for the partition.

@@ -60,7 +60,7 @@ class ReplicaManager:
         partitions: those that this broker hosts.
         fetch_purgatory: parked fetches, keyed by partition.
         fetch_reasons: how many fetches completed for each reason.
-        grants: what the fast path may do.
+        grants: the fast path's cached permissions for each partition.
         append: see `Appends.append`.
         list_offsets: see `OffsetsByTime.list_offsets`.
     """
@@ -148,7 +148,7 @@ class ReplicaManager:
         self.checkpoint_high_watermarks()
 
     def statistics(self) -> ReplicaManagerStatistics:
-        """Return gauges; walks the partitions."""
+        """Return the numbers of hosted, led, offline and under-min-ISR partitions. Visits each."""
         leading = [partition for partition in self.partitions if partition.is_leader]
         return ReplicaManagerStatistics(
             partition_count=len(self.partitions),

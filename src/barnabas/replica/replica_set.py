@@ -20,10 +20,10 @@ class IsrPolicy(Protocol):
         """Whether the follower keeps up and may join, so that the high watermark waits for it."""
 
     def outsider_fetched(self, partition: "Partition", follower: FollowerState) -> None:
-        """A follower outside the ISR has fetched."""
+        """Called when a follower outside the ISR has fetched, since it may now be able to join."""
 
     def leader_failed(self, partition: "Partition", reason: str) -> None:
-        """The leader's log is corrupt."""
+        """Called when the leader's log is corrupt, so that another replica may take over."""
 
 
 class ReplicaSet:

@@ -9,7 +9,7 @@ from barnabas.timing.steps import Steps, wait_for
 
 
 def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Callable[[], bool]) -> Steps[None]:
-    """As `Partition.truncate_to`, with the checkpoint write and the syncs on worker threads.
+    """Truncate a partition to `offset`, with the checkpoint write and the syncs on worker threads.
 
     Args:
         is_wanted: checked after each wait, because the leader may have changed.
@@ -27,7 +27,7 @@ def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Calla
 
 
 def restart(partition: Partition, offset: int, logs: LogStore, is_wanted: Callable[[], bool]) -> Steps[None]:
-    """Empty the log and continue at `offset`, in the manner of `truncate`."""
+    """Empty the log and continue at `offset`, with the checkpoint write and the sync on worker threads."""
     if offset < partition.log.log_end_offset:
         yield from wait_for(partial(logs.lower_recovery_point, partition.log, offset))
     if is_wanted():
