@@ -36,7 +36,7 @@ class _LogEntry(Protocol):
 
 
 class FetchQuota(Protocol):
-    """A client's `consumer_byte_rate`; see `handlers/metering.py`."""
+    """Charges fetched bytes to a client's `consumer_byte_rate`; see `handlers/metering.py`."""
 
     def fetch_bytes_max(self) -> int: ...
 
@@ -46,7 +46,7 @@ class FetchQuota(Protocol):
 
 
 class FetchContext(Protocol):
-    """A Fetch request in flight, apart from its body."""
+    """What serving a Fetch needs besides its body: the header, the connection and ways to respond."""
 
     api_version: int
     client_id: str

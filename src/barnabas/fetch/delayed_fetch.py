@@ -133,13 +133,16 @@ class DelayedFetch(DelayedOperation):
 class DelayedSessionFetch(DelayedFetch):
     """A parked fetch of a session. It watches the partitions that it read, and the session for the others.
 
-    A quiet partition that changes joins the watched ones, at the position that the session remembers.
+    A skipped partition that changes joins the watched ones, at the position that the session remembers.
     """
 
     __slots__ = ("_fetch_purgatory", "_followed", "_marks_seen", "_session")
 
     def follow(self, session: SessionPartitions, purgatory: Purgatory) -> None:
-        """Watch the session's quiet partitions too. Call once, before parking with the session as a key."""
+        """Also watch the partitions that the session skips as unchanged.
+
+        Call once, before parking with the session as a key.
+        """
         self._session = session
         self._fetch_purgatory = purgatory
         self._marks_seen = session.marks
@@ -178,7 +181,7 @@ def reason_to_respond_now(
     """Return why to respond after the first read (F15), or None if the fetch must be parked.
 
     Args:
-        asked: the number of partitions, including a session's quiet ones.
+        asked: the number of partitions, including those that a session skips as unchanged.
         notable: an error, a diverging epoch or a preferred replica, from `FetchReader.read`.
     """
     if params.max_wait_ms <= 0:

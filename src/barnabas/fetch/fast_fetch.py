@@ -33,7 +33,7 @@ Requests = Sequence[FetchPartition] | bytes
 
 
 class FastFetches:
-    """Serves the fetches that the extension accepts.
+    """The fast path for Fetch: serves the requests that the C extension accepts.
 
     Attributes:
         paths: counts finished fetches by their `Decline`; None is the fast path.
@@ -51,7 +51,10 @@ class FastFetches:
     def serve(
         self, context: FetchContext, frame: memoryview, offset: int, fetch_max_bytes: int
     ) -> str | None:
-        """Serve or park a request whose body starts at `offset`, or return a `Decline`."""
+        """Serve or park a Fetch on the fast path and return None, or return why the fast path declines.
+
+        The request's body starts at `offset`.
+        """
         version = context.api_version
         decoded = self.native.decode_fetch(self.grants, frame, offset, version, fetch_max_bytes)
         if isinstance(decoded, str):
@@ -128,7 +131,7 @@ class FastFetches:
         permitted: Permitted | None,
         may_wait: bool,
     ) -> Read | str:
-        """Read the partitions, or return a `Decline`."""
+        """Read the partitions in the C extension. Return the result, or the reason why it declines."""
         pay = None if (quota := context.fetch_quota) is None else quota.pay_for_fetch
         try:
             return self.native.fetch(

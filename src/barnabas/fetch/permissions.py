@@ -34,7 +34,10 @@ _EVERYTHING: Final = _Constant(allowed=True)
 
 
 def permitted_topics(context: FetchContext, from_follower: bool) -> Permitted:
-    """A follower needs ClusterAction and no more; a consumer needs Read on each topic."""
+    """Return a map from topic name to whether this client may fetch it.
+
+    A follower needs ClusterAction and no more; a consumer needs Read on each topic.
+    """
     if from_follower:
         return _EVERYTHING if context.allows(Operation.CLUSTER_ACTION, Resource.CLUSTER) else NOTHING
     authorizer, connection = context.services.authorizer, context.connection

@@ -159,7 +159,10 @@ class FetchReader:
     def _urgent_reason(
         self, request: FetchPartition, result: FetchPartitionResult, so_far: FetchReason | None
     ) -> FetchReason | None:
-        """Return why a result without a position ends the fetch (F15). An error takes precedence."""
+        """Return why to respond at once: an error, else a diverging epoch or a preferred replica (F15).
+
+        Also adds the current leader to errors that report it.
+        """
         if result.error_code is not ErrorCode.NONE:
             if result.error_code in _ERRORS_WITH_LEADER:
                 leader = self._partitions.leader_of(request.topic, request.partition)
@@ -245,7 +248,10 @@ class FetchReader:
 
 
 def _has_local_records(result: FetchPartitionResult) -> bool:
-    """Remote records need no CRC check: they were verified on upload and again on download."""
+    """Whether a result has records from a local segment, which need a CRC check.
+
+    Remote records were verified on upload and again on download.
+    """
     return result.records is not None and result.offset_metadata.segment_base_offset != REMOTE_SEGMENT
 
 

@@ -217,7 +217,7 @@ class FetchService:
         self._respond(fetch, fetch.reason or FetchReason.ERROR)
 
     def _serve_in_steps(self, fetch: _Fetch, disk_wait: Steps[None] | None = None) -> Steps[None]:
-        """As `_serve`, while other requests run during disk waits (F44) and between steps."""
+        """Read for a fetch in steps, then respond or park. Other requests run meanwhile (F44)."""
         with closing_on_error(fetch.owner):
             try:
                 yield from disk_wait or next_iteration()
@@ -314,14 +314,14 @@ class FetchService:
         return self._purgatory.complete_owner(owner, FetchReason.NEXT_REQUEST)
 
     def settle(self, session: SessionPartitions, outcome: FetchOutcome) -> None:
-        """Make the idle partitions of a response quiet, so they are skipped until they change (F37)."""
+        """Make the session skip the response's fully read partitions until they change (F37)."""
         if len(outcome.results) > INLINE_FETCH_PARTITIONS_MAX:
             self._replicas.steps.run(self._settle_in_steps(session, outcome))
         else:
             session.settle(outcome.partitions, outcome.results, self._partitions.by_name, self.quiet_changes)
 
     def _settle_in_steps(self, session: SessionPartitions, outcome: FetchOutcome) -> Steps[None]:
-        """Settle the partitions that have not changed since they were read, until the next fetch begins."""
+        """As `settle`, in steps. Leaves out partitions changed since the read; stops at the next fetch."""
         by_name, fetches = self._partitions.by_name, session.fetches
         for request, result in zip(outcome.partitions, outcome.results, strict=True):
             yield None

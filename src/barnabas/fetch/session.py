@@ -151,7 +151,7 @@ class FetchSession:
             self.partitions = partitions = shrunk(partitions)
 
     def move(self, named: Iterable[FetchPartition]) -> bool:
-        """As `update`, for a request that adds and forgets nothing. False at the first unknown partition."""
+        """Update the fetch offsets and limits of a session's partitions. False at the first unknown one."""
         for one in named:
             cached = self.partitions.get(self._key(one))
             if cached is None:
@@ -199,7 +199,10 @@ class FetchSession:
         return self._failed
 
     def read_by(self, params: FetchParams, *, all_of_them: bool) -> None:
-        """Begin a fetch. Versions before 11 may only read from the leader, so they skip no partition."""
+        """Begin a fetch of this session, and decide whether it may skip unchanged partitions.
+
+        Versions before 11 may only read from the leader, so they skip none.
+        """
         may_skip = params.client_metadata is not None
         self.reading.read_as(params.isolation if may_skip and not all_of_them else None, params.replica_id)
 

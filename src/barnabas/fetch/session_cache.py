@@ -199,7 +199,7 @@ class FetchSessionCache:
 
 
 class _Shard:
-    """An eighth of the slots and of the ids.
+    """An eighth of the fetch session cache, with its own slots and range of session ids.
 
     Attributes:
         sessions: by id, least recently used first.

@@ -43,7 +43,7 @@ class SessionPartition(FetchPartition):
 
     Attributes:
         turn: its place in the read order.
-        hosted: the partition when it last became quiet; None if it never was.
+        hosted: the partition when it last became quiet (skipped until it changes); None if it never was.
         position: the position of its fetch offset at that time.
         readers: where it is registered while it is quiet.
     """
@@ -59,12 +59,14 @@ class SessionPartition(FetchPartition):
 
     @property
     def reads_spared(self) -> int:
-        """The number of fetches that have skipped this quiet partition."""
+        """The number of fetches that have skipped this partition since it was last read."""
         return self._session._reads - self._reads
 
 
 class QuietChanges:
-    """Marks a changed partition in its sessions: a few at once, many over several event loop iterations.
+    """Makes the fetch sessions that skip a partition read it again once it changes.
+
+    A few sessions are updated at once, many over several event loop iterations.
 
     Args:
         call_soon: runs a function at the end of this iteration or in the next, never at once.
@@ -77,7 +79,7 @@ class QuietChanges:
         self._waiting: deque[QuietReaders] = deque()
 
     def readers_of(self, partition: Partition) -> QuietReaders:
-        """Return the list in which sessions register a partition that becomes quiet now."""
+        """Return the list that a session joins to skip a partition until its next change."""
         readers = partition.quiet_readers
         if readers is None or readers.has_changed:
             before = readers if readers is not None and readers.by_session else None
@@ -86,7 +88,7 @@ class QuietChanges:
         return readers
 
     def notify(self, readers: QuietReaders) -> None:
-        """Mark the partition in all registered sessions."""
+        """Make the sessions that skip a changed partition read it again; if many, in later iterations."""
         if len(readers.by_session) <= MARKED_AT_ONCE_MAX:
             for session, partition in readers.by_session.items():
                 session._changed(partition)
@@ -99,7 +101,7 @@ class QuietChanges:
         self._waiting.append(readers)
 
     def catch_up(self, session: SessionPartitions) -> None:
-        """Apply the pending marks of a session that is about to read."""
+        """Apply the queued partition changes to one session now, because it is about to read."""
         for readers in self._waiting:
             partition = readers.by_session.pop(session, None)
             if partition is not None:
@@ -118,11 +120,13 @@ class QuietChanges:
 
 
 def _no_wake(_: Hashable) -> None:
-    """No fetch of the session has been parked yet."""
+    """Do nothing; the wakeup callback of a session until one of its fetches is parked."""
 
 
 class SessionPartitions:
-    """The readable partitions of one session. Iteration yields the marked ones in read order.
+    """The readable partitions of one session: marked (to be read) or quiet (skipped until they change).
+
+    Iteration yields the marked ones in read order.
 
     Attributes:
         fetches: counts the fetches that have begun.
@@ -158,7 +162,7 @@ class SessionPartitions:
         self.wake: Callable[[Hashable], None] = _no_wake
 
     def __len__(self) -> int:
-        """The number of partitions, quiet or marked."""
+        """The number of partitions, including those that are skipped as unchanged."""
         return len(self._marked) + len(self._quiet)
 
     def __iter__(self) -> Iterator[SessionPartition]:
@@ -168,7 +172,7 @@ class SessionPartitions:
     # Membership and order
 
     def add(self, partition: SessionPartition) -> None:
-        """Add a marked partition at the end of the read order."""
+        """Add a partition at the end of the read order. The next fetch reads it."""
         partition.turn = self._next_order
         self._next_order += 1
         partition.hosted = None
@@ -176,7 +180,7 @@ class SessionPartitions:
         self._marked[partition] = None
 
     def replace(self, partitions: Sequence[SessionPartition]) -> None:
-        """Replace all partitions with these, marked and in this order."""
+        """Replace all partitions with these, in this order. The next fetch reads them all."""
         self.mark_all()
         self._marked.clear()
         for partition in partitions:
@@ -208,7 +212,7 @@ class SessionPartitions:
             self.mark(partition)
 
     def read_as(self, isolation: FetchIsolation | None, replica_id: int = -1) -> None:
-        """Begin a fetch. An `isolation` of None means that no partition may be skipped."""
+        """Begin a fetch. It reads every partition if `isolation` is None or either argument changed."""
         self.fetches += 1
         if isolation is None or isolation is not self._isolation or replica_id != self._replica_id:
             self._isolation, self._replica_id = isolation, replica_id
@@ -220,19 +224,19 @@ class SessionPartitions:
         self.mark_all()
 
     def to_read(self) -> list[SessionPartition]:
-        """Return the marked partitions in read order, and count a read of the quiet ones."""
+        """Return the partitions to read, in order, and count a skipped read for the unchanged ones."""
         changed = self.changed()
         self.count_read()
         return changed
 
     def changed(self) -> list[SessionPartition]:
-        """Return the marked partitions in read order."""
+        """Return the partitions that the next fetch must read, in read order."""
         if self._changes is not None:
             self._changes.catch_up(self)
         return list(self)
 
     def count_read(self) -> None:
-        """Count one read of the quiet partitions, for their metrics."""
+        """Count one read for the partitions that are skipped as unchanged, for their metrics."""
         self._reads += 1
 
     def settle(
@@ -242,7 +246,7 @@ class SessionPartitions:
         hosted: Mapping[tuple[str, int], Partition],
         changes: QuietChanges,
     ) -> None:
-        """Make partitions quiet where the results sent to the client allow it.
+        """Skip, until they change, the partitions in which the client has read all that it may.
 
         The partitions must not have changed since they were read.
         """

@@ -51,7 +51,7 @@ class VerifyStatistics:
 
 
 class FetchVerifier:
-    """Checks slices before they are sent. All calls come from the event loop."""
+    """Checks the CRCs and offsets of batches before a fetch sends them. Used only on the event loop."""
 
     __slots__ = ("_reported", "statistics")
 
@@ -153,7 +153,7 @@ class FetchVerifier:
     def _cut(
         self, result: FetchPartitionResult, records: FileSlice, checked: CheckedSlice
     ) -> FetchPartitionResult:
-        """Shorten the slice to its valid batches."""
+        """Return the result cut down to its valid batches, or CORRUPT_MESSAGE if there are none."""
         good_bytes = min(checked.good_end - records.position, records.length)
         if good_bytes <= 0:
             records.release()
@@ -210,5 +210,5 @@ def _first_batch_bytes(records: FileSlice) -> int:
 def _check_for(
     checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], question: SliceToCheck
 ) -> None:
-    """Runs on a worker thread. The fetch does not read `checked` until this has finished."""
+    """Verify a slice on a worker thread, and store the result in `checked`, unread until this ends."""
     checked[key] = check_slice(key[0].file, question)

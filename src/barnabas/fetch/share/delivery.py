@@ -35,7 +35,7 @@ _CHECKED_BYTES_MAX: Final = 1024 * 1024
 
 
 class Delivered(NamedTuple):
-    """The result for one partition. The receiver owns `records`."""
+    """One partition's result of a ShareFetch. The receiver owns `records`."""
 
     share: SharePartition
     error: ErrorCode
@@ -44,7 +44,7 @@ class Delivered(NamedTuple):
 
 
 class Delivery:
-    """One fetch. `respond` is called once, unless `owner`, the connection, closes first.
+    """One ShareFetch in progress. `respond` is called once, unless `owner`, the connection, closes first.
 
     `may_read` is called before each acquisition, because ACLs can change during the wait.
     """
@@ -85,7 +85,7 @@ class Delivery:
         return self._params, {one: one.state.fetch_offset(locks) for one in self._shares if one.state}
 
     def start(self) -> None:
-        """Respond now or park."""
+        """Try to acquire records, then respond, or park the ShareFetch until some are available."""
         is_due = self._context.clock.monotonic_ms() >= self._deadline_ms
         if self.attempt(is_last=is_due) or is_due:
             self.finish()

@@ -22,7 +22,7 @@ from barnabas.fetch.share.batches import Batches
 
 
 class RecordState(IntEnum):
-    """The values are those in `__share_group_state`."""
+    """A record's delivery state in a share group. The values are those in `__share_group_state`."""
 
     AVAILABLE = 0
     ACQUIRED = 1
@@ -64,7 +64,7 @@ class Range:
 
 
 class Demand(NamedTuple):
-    """What a fetch asks for. Unless `is_strict` (record_limit mode), it is rounded up to whole batches."""
+    """The number of records that a ShareFetch wants; whole batches unless `is_strict` (record_limit mode)."""
 
     member: str
     max_records: int
@@ -77,7 +77,7 @@ _Take = tuple[int, int, range]
 
 
 class InFlight:
-    """The offsets from `start` up to but excluding `end`, which `ranges` covers without holes.
+    """The delivery state of a share partition's offsets in [`start`, `end`), as `ranges` without holes.
 
     Attributes:
         complete_count: how many of them are acknowledged or archived.
@@ -165,7 +165,10 @@ class InFlight:
     def acknowledge(
         self, member: str, acks: Sequence[Acknowledgement], config: ShareGroupConfig, now_ms: int
     ) -> list[Range]:
-        """Apply all of `acks`, which ascend, or raise and apply none. Returns the pending ranges."""
+        """Apply a member's acknowledgements, all or none. Return the ranges whose state must be stored.
+
+        `acks` must ascend. Raises ApiError if one is invalid.
+        """
         acks = [ack for ack in acks if ack[1] >= self.start]
         previous = -1
         for first, last, outcome in acks:
@@ -196,7 +199,10 @@ class InFlight:
         return [one for one in self.ranges if one.state is ACQUIRED]
 
     def unlock(self, ranges: list[Range], outcome: RecordState, config: ShareGroupConfig) -> list[Range]:
-        """Begin the transition of acquired ranges, and return them."""
+        """Set acquired ranges to `outcome`, pending until that is stored, and return them.
+
+        A released range that has reached the delivery limit is archived instead.
+        """
         for one in ranges:
             is_exhausted = outcome is AVAILABLE and one.delivery_count >= config.delivery_count_limit
             self._set(one, ARCHIVED if is_exhausted else outcome)
@@ -204,7 +210,7 @@ class InFlight:
         return ranges
 
     def commit(self, ranges: Sequence[Range]) -> None:
-        """Finish transitions that are stored."""
+        """Make the pending state of these ranges final, once it is stored, and advance the start offset."""
         for one in ranges:
             one.is_pending = False
             if one.state is AVAILABLE:
@@ -212,7 +218,7 @@ class InFlight:
         self._advance()
 
     def roll_back(self, ranges: Sequence[Range], not_before_ms: int) -> None:
-        """Give ranges back to their holders, with locks that last at least until `not_before_ms`."""
+        """Undo a pending state change: the ranges are acquired again, until `not_before_ms` or later."""
         for one in ranges:
             self._set(one, ACQUIRED)
             one.is_pending, one.deadline_ms = False, max(one.deadline_ms, not_before_ms)
@@ -300,7 +306,7 @@ def _suspect_count(limit: int) -> int:
 
 
 def _redelivery(ranges: Sequence[Range], unit: range, reach: int, most: int, limit: int) -> list[_Take]:
-    """Choose up to `most` offsets of one unit, none above `reach`.
+    """Choose up to `most` offsets to redeliver from ranges first acquired together, none above `reach`.
 
     From half the delivery limit on, each attempt halves the portion, and the last attempt is for one record.
     A record that crashes its worker thus does not exhaust its neighbours' attempts.

@@ -51,7 +51,9 @@ class ShareContext:
 
 
 class SharePartition:
-    """Valid for one leader epoch. It is also the purgatory key of the fetches that wait for it.
+    """One share group's state of one partition, valid for one leader epoch.
+
+    It is also the purgatory key of the fetches that wait for it.
 
     Attributes:
         state: None until loaded.
@@ -159,7 +161,10 @@ class SharePartition:
             done(None)
 
     def release(self, select: Callable[[Range], bool], done: Done) -> int:
-        """Release some locks and count their records. `done` also waits for all earlier writes."""
+        """Release the record locks that `select` picks, and return the number of records.
+
+        `done` is called once this and all earlier changes are stored.
+        """
         state = self.state
         ranges = [] if state is None or self.check() else list(filter(select, state.locked()))
         if state is not None and (ranges or self.is_writing):
@@ -169,7 +174,7 @@ class SharePartition:
         return sum(one.last - one.first + 1 for one in ranges)
 
     def expire_at(self, deadline_ms: int) -> None:
-        """Look for expired locks no later than this."""
+        """Schedule a check for expired record locks, no later than `deadline_ms`."""
         if self._timer is not None:
             if self._timer.deadline_ms <= deadline_ms:
                 return

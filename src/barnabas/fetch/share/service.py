@@ -26,7 +26,7 @@ PartitionKey = tuple[bytes, int]
 
 @dataclass(slots=True, eq=False)
 class ShareSession:
-    """One member's session.
+    """The share session of one member of a share group.
 
     Attributes:
         partitions: with the name of their topic, empty if the id was never known.
@@ -45,7 +45,7 @@ class ShareSession:
 
 
 class ShareService:
-    """All calls come from the event loop.
+    """A broker's share sessions and share partitions. All calls come from the event loop.
 
     Attributes:
         partitions: the loaded share partitions by group id.
@@ -140,7 +140,7 @@ class ShareService:
         return None if share is None or share.check() else share
 
     def load(self, group_id: str, key: PartitionKey) -> SharePartition:
-        """Begin to load a share partition; raises as `led`."""
+        """Create a share partition, begin to load its state, and return it. Raises as `led`."""
         share = SharePartition(self.context, group_id, self.led(key))
         self.partitions.setdefault(group_id, {})[key] = share
         return share
