@@ -68,7 +68,10 @@ class DownloadCache:
     def get(
         self, key: Hashable, size: int, load: Callable[[], Any], wake: Callable[[], None]
     ) -> Entry | None:
-        """Return a finished entry, or queue its download if there is room and call `wake` when it ends."""
+        """Return a finished download, or else None and call `wake` when it ends.
+
+        A new download is queued only if there is room.
+        """
         entry = self.entries.pop(key, None)
         if entry is not None:
             self.entries[key] = entry
@@ -83,7 +86,7 @@ class DownloadCache:
         return None
 
     def read_ahead(self, key: Hashable, size: int, load: Callable[[], Any]) -> Entry | None:
-        """Return an entry in any state, starting it if there is capacity to spare."""
+        """Start a download if there is spare capacity. Return its entry, finished or not, or None."""
         if key not in self.entries and not self.queued and self._running < max(1, self.running_max - 1):
             now_ms = self.clock.monotonic_ms()
             in_use = sum(

@@ -39,7 +39,9 @@ def _releasing_gil(batches: Iterable[T]) -> Iterator[T]:
 
 
 def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> Chunk:
-    """Return the chunk that starts at a position. Its batches must be intact, in order and within `offsets`.
+    """Verify the next batches of a segment, up to CHUNK_BYTES, and describe them as one object to upload.
+
+    They start at `position`, and must be intact, in order and within `offsets`.
 
     Raises:
         ApiError: CORRUPT_MESSAGE.
@@ -59,7 +61,10 @@ def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> 
 
 
 class CachedChunk:
-    """A chunk and its sparse index. The file is unlinked, so a crash cannot leave it behind."""
+    """A downloaded part of a remote segment, with a sparse index.
+
+    The file is unlinked, so a crash cannot leave it behind.
+    """
 
     def __init__(self, content: Buffer, directory: str, page_cache: PageCache) -> None:
         self.size = len(content)

@@ -49,12 +49,14 @@ class Counters:
 
 @dataclass(slots=True, kw_only=True)
 class TieredContext:
-    """Attributes:
-    tasks, copies: run manifest operations and uploads, on separate threads so that neither delays the other.
-    chunks: downloaded records, on disk.
-    lookups: segment indexes and the results of searches by time, in memory.
-    store_chunk: writes a cache file, given the content and the partition's log directory.
-    lower_recovery_point: prepares a truncation on a worker thread; by default the truncation does that work.
+    """The threads, caches and settings that all tiered partitions share.
+
+    Attributes:
+        tasks, copies: run manifest operations and uploads, on separate threads so neither delays the other.
+        chunks: downloaded records, on disk.
+        lookups: segment indexes and the results of searches by time, in memory.
+        store_chunk: writes a cache file, given the content and the partition's log directory.
+        lower_recovery_point: prepares a truncation on a worker thread; by default the truncation does that.
     """
 
     clock: Clock

@@ -17,7 +17,7 @@ end_offset_of = attrgetter("end_offset")
 
 
 class History:
-    """A manifest as one replica sees it.
+    """A partition's remote segments, split by whether they match this replica's leader epoch history.
 
     Attributes:
         epochs: the replica's, preceded by the manifest's where it has lost them.
@@ -52,13 +52,16 @@ class History:
         return next((s for s in reversed(self.segments) if s.snapshot_crc32c >= 0), None)
 
     def copied_end(self, offset: int) -> int:
-        """Return the first offset from `offset` on that has no copy."""
+        """Return the first offset from `offset` on that is in no remote segment."""
         while (segment := self.segment_at(offset)) is not None:
             offset = segment.end_offset
         return offset
 
     def log_start(self, local_start: int) -> int:
-        """Return the manifest's log start; one from another history never deletes local records."""
+        """Return the manifest's log start, capped at `local_start` unless a matching segment holds it.
+
+        So a log start from a diverged history never deletes local records.
+        """
         start = self.manifest.log_start_offset
         return start if self.segment_at(start) else min(start, local_start)
 

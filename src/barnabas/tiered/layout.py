@@ -24,12 +24,12 @@ BATCHES_NAME: Final = "producers.batches"
 
 
 def topic_prefix(cluster_id: str, topic_id: bytes) -> str:
-    """Return the prefix of everything that belongs to a topic."""
+    """Return the key prefix of a topic's objects: `CLUSTER_ID/TOPIC_ID/`."""
     return f"{re.sub('[^A-Za-z0-9_-]', '_', cluster_id)}/{uuid_text(topic_id)}/"
 
 
 class Chunk(NamedTuple):
-    """One object of whole record batches. `end_offset` is exclusive."""
+    """A part of a remote segment: one object of whole record batches. `end_offset` is exclusive."""
 
     base_offset: int
     end_offset: int
@@ -43,7 +43,7 @@ class Chunk(NamedTuple):
 
 
 class RemoteSegment(NamedTuple):
-    """A copy of the offsets from `base_offset` up to `end_offset`, exclusive.
+    """A segment in the remote store, with the offsets from `base_offset` up to `end_offset`, exclusive.
 
     Attributes:
         sequence: of the only manifest that may add it.
@@ -70,7 +70,7 @@ class RemoteSegment(NamedTuple):
         return f"{self.base_offset:020d}-{self.sequence}-{self.nonce:016x}"
 
     def disowned(self) -> Self:
-        """Return it with an epoch that no log has, so that it is never served or taken for a copy."""
+        """Return this segment with an impossible leader epoch, so it is never served or counted as copied."""
         return self._replace(leader_epoch=2**31 - 1)
 
 
@@ -102,7 +102,7 @@ class SegmentIndex:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """All that the store holds of a partition. Sequence 0 stands for no manifest.
+    """The list of a partition's remote segments, with its log start. Sequence 0 stands for no manifest.
 
     Attributes:
         leader_epoch, epochs: the current epoch and the epoch history of the leader that wrote it.

@@ -49,7 +49,10 @@ class PartitionObjects:
         return content
 
     def recent_batches(self, segment: RemoteSegment) -> bytes:
-        """Return what accompanies a segment's producer snapshot, if anything. It has its own checksum."""
+        """Download the producers' recent batches that go with a segment's snapshot; b"" without any.
+
+        The content has its own checksum.
+        """
         try:
             return bytes(self._store.get(self.key(segment, BATCHES_NAME)))
         except MissingObjectError:
@@ -78,7 +81,7 @@ class PartitionObjects:
         return manifest
 
     def commit(self, manifest: Manifest) -> None:
-        """Make a manifest the newest.
+        """Upload a manifest as the newest, with an exclusive write, and delete old manifests.
 
         Raises:
             ObjectExistsError: another writer came first.

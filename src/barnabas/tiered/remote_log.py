@@ -83,7 +83,10 @@ class RemoteLog:
     # Fetches
 
     def _locate(self, offset: int) -> tuple[SegmentIndex, Chunk, Entry] | None:
-        """Return the first chunk that reaches an offset; None if compaction removed all later records."""
+        """Return the segment index, chunk and finished download of the first chunk that reaches `offset`.
+
+        None if compaction removed all later records. Raises RemotePendingError during a download.
+        """
         chunks, lookups = self._context.chunks, self._context.lookups
         while offset < self._log.local_log_start_offset:
             segment = self._segment_at(offset)

@@ -119,7 +119,7 @@ class DirectoryStore:
 
 
 def _remove(path: Path) -> None:
-    """Unlike `shutil.rmtree`, tolerate another broker that deletes the same files."""
+    """Delete a file or tree. Unlike `shutil.rmtree`, tolerate another broker deleting it too."""
     with suppress(FileNotFoundError):
         if path.is_dir() and not path.is_symlink():
             for child in path.iterdir():

@@ -33,7 +33,9 @@ class _InterruptedError(Exception):
 
 
 class PartitionTask:
-    """Args:
+    """Uploads, expires and restores the remote segments of one partition, in periodic rounds.
+
+    Args:
         is_online: whether the broker still hosts this replica.
         wake: checks the fetches that wait for the partition.
 
@@ -67,12 +69,12 @@ class PartitionTask:
 
     @property
     def is_outdated(self) -> bool:
-        """Whether leadership, configuration or log history have changed since the last round began."""
+        """Whether leadership, configuration or log history have changed since `run` last began."""
         return self._round != self._state()
 
     @property
     def copied_end(self) -> int:
-        """The first local offset that has no copy."""
+        """The first local offset that is not in the remote tier."""
         start = self.log.local_log_start_offset
         return start if self.history is None else self.history.copied_end(start)
 
@@ -93,7 +95,7 @@ class PartitionTask:
         }
 
     def expire_before(self, offset: int) -> None:
-        """Make the next round commit this log start offset, unless the partition changes first."""
+        """Make the next `run` write this log start to the manifest, unless the partition changes first."""
         self._expired = self._state(), offset
 
     def _state(self) -> object:
@@ -110,7 +112,10 @@ class PartitionTask:
         return result
 
     def run(self, *, may_write: bool) -> Steps[bool]:
-        """Run one round, which uploads one segment at most; return whether the next should follow at once."""
+        """Load the manifest, delete expired segments and, as the leader, upload at most one segment.
+
+        Return whether to run again at once.
+        """
         self._round, again = self._state(), False
         if self._is_restarting:
             return False
@@ -165,7 +170,7 @@ class PartitionTask:
         )
 
     def _has_other_records(self, history: History) -> Steps[bool]:
-        """Return whether the last supposed copy of a local segment ends with another batch than the log.
+        """Return whether the newest remote segment ends with another batch than the log has there.
 
         A broker that was restored from a backup reuses leader epochs, so they no longer identify records.
         """
@@ -218,7 +223,10 @@ class PartitionTask:
         return (yield from self._adopt(manifest))
 
     def _expire(self, history: History) -> Steps[History]:
-        """Commit this leader's epoch and log start if they are new, and delete what is no longer listed."""
+        """Apply retention to the remote tier, delete the expired segments, and return the new history.
+
+        A manifest is committed if the leader epoch, the log start or the list of segments has changed.
+        """
         log, config, manifest = self.log, self.log.config, history.manifest
         rules = RetentionRules(
             now_ms=self.context.clock.wall_ms(), trusts_future=self.context.trusts_future_timestamps
@@ -308,7 +316,7 @@ class PartitionTask:
         return keep_ms, keep_bytes
 
     def _is_due(self, offset: int) -> bool:
-        """Return whether the segment at an offset has reached either `remote.copy.lag.*` (KIP-1241)."""
+        """Whether the segment at an offset is due for upload under either `remote.copy.lag.*` (KIP-1241)."""
         config, (keep_ms, keep_bytes) = self.log.config, self._local_retention()
         lag_ms = keep_ms if config.remote_copy_lag_ms < 0 else config.remote_copy_lag_ms
         lag_bytes = keep_bytes if config.remote_copy_lag_bytes < 0 else config.remote_copy_lag_bytes
@@ -318,7 +326,10 @@ class PartitionTask:
         return lag_ms > 0 and not 0 <= self.context.clock.wall_ms() - segment.largest_timestamp < lag_ms
 
     def _delete_local(self, history: History) -> Steps[None]:
-        """Apply `local.retention.*` to the segments that have a copy."""
+        """Delete the local segments that are uploaded and past `local.retention.*`.
+
+        An active segment that is past it is rolled.
+        """
         log = self.log
         if not self._is_copying:
             return

@@ -22,11 +22,13 @@ DELETIONS_FILE_NAME = "tiered-deletions-checkpoint"
 
 
 class TieredTopics:
-    """Attributes:
-    recorded: the topic ids in the file.
-    deleted: those whose deletion was seen, and whose objects may still be in the store.
-    store_is_checked: the store has passed `check_store`.
-    error: why the last update failed.
+    """Records which topics have remote data, and deletes the objects of deleted ones.
+
+    Attributes:
+        recorded: the topic ids in the file.
+        deleted: those whose deletion was seen, and whose objects may still be in the store.
+        store_is_checked: the store has passed `check_store`.
+        error: why the last update failed.
     """
 
     def __init__(self, disk: Disk, directory: str, store: ObjectStore, cluster_id: str) -> None:
@@ -48,7 +50,7 @@ class TieredTopics:
             return set()
 
     def note_deleted(self, topic_ids: set[bytes]) -> None:
-        """Store deletions at once, because the next metadata snapshot will not show them."""
+        """Write deleted topic ids to disk at once, because the next metadata snapshot will not show them."""
         if topic_ids - self.deleted:
             self._store_deleted(self.deleted | topic_ids)
 

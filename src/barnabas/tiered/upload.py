@@ -113,7 +113,10 @@ def _put_chunk(
 
 
 def _put_snapshot(objects: PartitionObjects, segment: RemoteSegment, name: str, disk: Disk, path: str) -> int:
-    """Return the checksum, or -1 without a usable snapshot: new followers then start at another segment."""
+    """Upload a producer snapshot and return its CRC; -1 if it is missing or corrupt.
+
+    New followers then start at another segment.
+    """
     try:
         content = bytes(read_entries(disk, path))
         snapshots.decode(content)
