@@ -61,7 +61,10 @@ class ChildProcess:
             self.close()
 
     def ask(self, message: bytes) -> Iterator[bytes]:
-        """Like `run`, but keep the child for more messages. The caller stops at the response's last line."""
+        """Send a message to the child, starting it if needed, and yield its lines. The child stays alive.
+
+        The caller stops at the response's last line.
+        """
         with self._lock:
             if self._is_killed:
                 return
@@ -154,7 +157,7 @@ def _write_all(fd: int, message: bytes) -> None:
 
 
 def read_message() -> bytes:
-    """In the child: return the first of `read_messages`."""
+    """In the child: wait for the parent's first message and return it."""
     return next(read_messages())
 
 

@@ -180,7 +180,7 @@ class ColdReads:
         return True
 
     def was_ready(self, leased: LeasedFile, position: int, length: int) -> None:
-        """Record a page cache hit, and advance read-ahead if the range continues a stream."""
+        """Record a page cache hit, and read further ahead if the range continues a sequential read."""
         self.hits += 1
         if leased in self._streams:
             stream = self._find_stream(leased, position, length)
@@ -188,7 +188,7 @@ class ColdReads:
                 self._read_ahead(leased, stream, position + length)
 
     def were_ready(self, slices: list[FileSlice]) -> None:
-        """As `was_ready`, for whole slices."""
+        """Record a page cache hit for each slice, and read further ahead for sequential readers."""
         if not self._streams:
             self.hits += len(slices)
             return
@@ -299,7 +299,7 @@ class ColdReads:
     # Streams
 
     def _read_ahead(self, leased: LeasedFile, stream: _Stream, read_end: int) -> None:
-        """Advance a stream, and read further ahead once half of the last step is consumed."""
+        """Record a sequential reader's progress; read further once it has used half of the last step."""
         stream.read_end = read_end
         stream.ahead_end = max(stream.ahead_end, read_end)
         if (
@@ -318,7 +318,7 @@ class ColdReads:
         self._start(ticket, partial(self._is_read_ahead, ticket, stream))
 
     def _find_stream(self, leased: LeasedFile, position: int, length: int) -> _Stream | None:
-        """Return the stream that a range continues, if any."""
+        """Return the state of the sequential reader that a range continues, or None."""
         for stream in self._streams.get(leased, ()):
             if stream.read_end - BACK_BYTES_MAX <= position <= stream.ahead_end and (
                 position + length > stream.read_end

@@ -95,7 +95,7 @@ class Descriptor:
 
 
 class FileEntry:
-    """An open file in the table.
+    """An open file whose descriptor may be suspended: closed for now, and reopened on its next use.
 
     Attributes:
         descriptor: None while it is suspended. Keep a reference for as long as the number is in use.
@@ -113,7 +113,7 @@ class FileEntry:
 
 
 class DescriptorTable:
-    """The open files of the process. Thread-safe."""
+    """Keeps open files within the descriptor limit by closing and reopening them. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
@@ -124,14 +124,14 @@ class DescriptorTable:
         self._next_warning_s = 0.0
 
     def add(self, entry: FileEntry, flags: int) -> None:
-        """Put a file that was just opened with `flags` under the budget."""
+        """Register a file just opened with `flags`, so that it can be closed and reopened as needed."""
         entry.flags = flags & ~(os.O_CREAT | os.O_EXCL)
         with self._lock:
             self._index(entry)
             self._opened(entry)
 
     def resume(self, entry: FileEntry) -> Descriptor:
-        """Return a file's descriptor, reopening the file if it is suspended."""
+        """Return a file's descriptor, reopening the file if it was closed to save descriptors."""
         with self._lock:
             if entry.descriptor is None:
                 entry.descriptor = Descriptor(os.open(entry.path, entry.flags))
@@ -169,7 +169,7 @@ class DescriptorTable:
         os.unlink(path)
 
     def make_room_for_connection(self, listener_fd: int) -> None:
-        """Ensure that the next descriptor is below the connections' ceiling, suspending files if needed.
+        """Close idle files until a new connection's descriptor leaves the files their reserved share.
 
         Raises:
             OSError: EMFILE, connections have used up their share; or another shortage.
@@ -194,7 +194,7 @@ class DescriptorTable:
                 self._spares.append(Descriptor(os.open(os.devnull, os.O_RDONLY)))
 
     def relieve(self, error: OSError) -> None:
-        """Give up every descriptor that can be reopened."""
+        """Close the spare descriptors and all that can be reopened, after a shortage, and log a warning."""
         with self._lock:
             self._spares.clear()
             for entry in list(self._suspendable):

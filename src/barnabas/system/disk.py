@@ -260,7 +260,7 @@ class OsFile:
 
 
 def open_descriptor(file: DiskFile) -> Descriptor | None:
-    """Return the descriptor of a plain file; None if it is suspended or must be used through its methods."""
+    """Return an OsFile's descriptor; None if it is closed for now, or for any other kind of file."""
     return file._entry.descriptor if type(file) is OsFile else None
 
 
@@ -418,7 +418,7 @@ def write_file_durably(disk: Disk, path: str, content: bytes) -> None:
 
 
 def replace_file(disk: Disk, path: str, content: bytes) -> None:
-    """Like `write_file_durably`, but the rename is durable only once the directory is synced."""
+    """Write and sync `path`.tmp, then rename it over `path`. The caller syncs the directory."""
     temporary = path + TEMPORARY_SUFFIX
     _write_whole(disk, temporary, content, sync=True)
     disk.rename(temporary, path)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 
 def install_hint(extra: str) -> str:
-    """Return "the NAME extra: COMMAND", to follow "needs"."""
+    """Return "the NAME extra: COMMAND", with the command that installs it, for an error message."""
     from importlib import metadata  # noqa: PLC0415 - slow to import
 
     try:

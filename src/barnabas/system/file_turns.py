@@ -12,7 +12,7 @@ from threading import Lock
 
 
 class FileTurns:
-    """Orders the writes to one file."""
+    """Orders the writes to one file from several threads, so that older content never replaces newer."""
 
     __slots__ = ("_lock", "_number", "_written")
 

@@ -18,7 +18,7 @@ _PACKAGES: Final = frozenset(
 
 
 def retry_lazy_imports() -> None:
-    """From now on, retry the broker's imports like its other file operations. Others are left alone."""
+    """Make imports of the broker's modules retry during a descriptor shortage. Others are left alone."""
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())
 

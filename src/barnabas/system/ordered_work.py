@@ -17,7 +17,7 @@ _WAIT_S = 0.25
 
 
 class OrderedWork(Generic[T]):
-    """A list of calls that run in worker threads.
+    """Runs a list of calls ahead in worker threads, and hands out their results in order.
 
     Args:
         calls: must not share mutable state with each other or with the caller.

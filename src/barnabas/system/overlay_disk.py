@@ -279,7 +279,7 @@ class OverlayFile:
         return self.read_into(position, buffer)
 
     def is_cached(self, position: int, length: int) -> bool:
-        """Ask the underlying file. A changed file always counts as cached."""
+        """Return whether a range is in the page cache. A changed file always counts as cached."""
         if self._content.is_changed or self._content.below is None:
             return position + length <= self.size()
         return self._content.below.is_cached(position, length)

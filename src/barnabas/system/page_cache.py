@@ -36,7 +36,7 @@ _BRING_IN_BYTES: Final = 1024 * 1024
 
 
 class PageCache:
-    """The kernel's page cache, by descriptor. `holds` is for one thread, `bring_in` for any."""
+    """Queries and fills the kernel's page cache. `holds` is for one thread, `bring_in` for any."""
 
     __slots__ = ("_call", "_range", "_range_address", "_result", "_result_address")
 
@@ -121,7 +121,7 @@ class PageCache:
 
 
 def _read_through(fd: int, position: int, length: int) -> int:
-    """Like `bring_in`, with plain reads, for file systems that cannot splice."""
+    """Load a range into the page cache with plain reads, where sendfile fails; return the bytes read."""
     scratch = memoryview(bytearray(min(length, _BRING_IN_BYTES)))
     done = 0
     while done < length:

@@ -33,12 +33,12 @@ class Poller(Protocol):
 
 
 def make_poller() -> Poller:
-    """Return the best poller for this system."""
+    """Return an epoll object where the system has epoll, and otherwise a SelectorPoller."""
     return select.epoll() if features.HAS_EPOLL else SelectorPoller()
 
 
 class SelectorPoller:
-    """The portable poller.
+    """A Poller built on `selectors`, for systems without epoll.
 
     Selectors have no event for a closed peer, so EPOLLRDHUP is found by peeking. A close that follows unread
     bytes is noticed only when reading resumes.

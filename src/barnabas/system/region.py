@@ -111,7 +111,7 @@ class FileSlice:
         return self.leased.file.read_at(self.position, self.length)
 
     def try_read_into(self, offset: int, buffer: memoryview) -> int | None:
-        """Like `read_into`, but return None instead of blocking on the disk (F44)."""
+        """Fill `buffer` from `offset` in the slice; return the bytes read, or None if not cached (F44)."""
         wanted = min(len(buffer), self.length - offset)
         file = self.leased.file
         if self.guard is not None:
