@@ -11,7 +11,7 @@ from typing import Protocol, runtime_checkable
 
 @runtime_checkable
 class Disconnecting(Protocol):
-    """An owner that can go away during a wait."""
+    """The owner of a request, usually a connection, that can close while the request waits."""
 
     @property
     def is_open(self) -> bool: ...
@@ -19,7 +19,7 @@ class Disconnecting(Protocol):
 
 @runtime_checkable
 class AwaitingResponses(Protocol):
-    """An owner that waits until each request has a response or it is closed."""
+    """The owner of a request, usually a connection, that must be closed if a response is lost."""
 
     requests_in_flight: int
 
@@ -28,7 +28,7 @@ class AwaitingResponses(Protocol):
 
 @runtime_checkable
 class HalfClosing(Protocol):
-    """An owner whose peer may stop sending and still wait for its response."""
+    """The owner of a request, usually a connection, whose peer may stop sending and still read."""
 
     def outlive_peer(self) -> None: ...
 
@@ -36,12 +36,15 @@ class HalfClosing(Protocol):
 
 
 def is_gone(owner: object) -> bool:
-    """Return whether the owner can no longer receive a response."""
+    """Return whether a request's owner, usually its connection, has closed."""
     return isinstance(owner, Disconnecting) and not owner.is_open
 
 
 def outlive_peer(owner: object) -> Callable[[], None] | None:
-    """Let the owner's request survive a half-close, and return the function that undoes this."""
+    """Keep a connection's request alive if the peer half-closes. Return the function that undoes this.
+
+    Return None for an owner that cannot be half-closed.
+    """
     if not isinstance(owner, HalfClosing):
         return None
     owner.outlive_peer()
@@ -49,14 +52,17 @@ def outlive_peer(owner: object) -> Callable[[], None] | None:
 
 
 def close_if_waiting(owner: object) -> None:
-    """Close an owner whose request an internal error has left without a response, so that it retries."""
+    """Close a connection that an internal error left waiting for a response, so that the client retries."""
     if isinstance(owner, AwaitingResponses) and owner.requests_in_flight:
         owner.close("an internal error left a request without a response")
 
 
 @contextmanager
 def closing_on_error(owner: object) -> Iterator[None]:
-    """Guard work that continues a request after a wait, when the dispatcher can no longer respond for it."""
+    """If the block raises, close the owner's connection if it awaits a response, and re-raise.
+
+    For work that continues a request after a wait, when the dispatcher can no longer respond for it.
+    """
     try:
         yield
     except Exception:

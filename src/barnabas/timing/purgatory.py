@@ -197,7 +197,7 @@ class Purgatory:
         return False
 
     def watch_also(self, operation: DelayedOperation, keys: Sequence[Hashable]) -> None:
-        """Add keys that a waiting operation does not watch yet."""
+        """Make a waiting operation also watch these keys, which it must not watch yet."""
         if operation._purgatory is self:
             _link(self._watchers, keys, operation)
             operation._keys = (*operation._keys, *keys)
@@ -268,7 +268,10 @@ class Purgatory:
         return sum([operation.complete(reason) for operation in waiting])
 
     def owned(self, start: int = 0, stop: int | None = None) -> Iterator[DelayedOperation]:
-        """Yield the operations of a range of owners, oldest first. Some may end during the iteration."""
+        """Yield the waiting operations of the owners (connections) at positions [start, stop), oldest first.
+
+        Some may end during the iteration.
+        """
         for operations in list(islice(self._owned.values(), start, stop)):
             yield from list(operations)
 

@@ -25,14 +25,17 @@ _ITEMS_PER_STEP = 256
 
 
 def wait_for(start: Callable[[Callable[[Any], None]], object]) -> Steps[Any]:
-    """Call `start` with a callback and return what that callback receives."""
+    """Call `start` with a callback, suspend until that is called, and return its argument."""
     return (yield lambda _, resume: start(resume))
 
 
 def gather(
     keys: Iterable[Item], start: Callable[[Item, Callable[[Any], None]], object]
 ) -> Steps[dict[Item, Any]]:
-    """As `wait_for`, for each distinct key at once. The results keep the order of the keys."""
+    """Call `start(key, callback)` for each distinct key, wait for all, and return the results by key.
+
+    The results keep the order of the keys.
+    """
     results: dict[Item, Any] = dict.fromkeys(keys)
     left = len(results)
     resume: list[Callable[[Any], None]] = []
@@ -53,7 +56,7 @@ def gather(
 
 
 def next_iteration() -> Steps[None]:
-    """Give up the rest of the time slice, for a caller that has already worked for a while."""
+    """Suspend until the next event loop iteration, for a caller that has already worked for a while."""
     yield lambda runner, resume: runner.call_soon(partial(resume, None))
 
 
@@ -77,7 +80,7 @@ def in_thread(work: Callable[[], T]) -> Steps[T]:
 
 
 def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[list[T]]:
-    """Apply a function that takes microseconds to any number of items."""
+    """Return `function(item)` for all items, pausing between groups. Each call must take microseconds."""
     results: list[T] = []
     for start in range(0, len(items), _ITEMS_PER_STEP):
         if start:
@@ -102,7 +105,10 @@ def run_in_slices(
     now_us: Callable[[], int] = lambda: 0,
     slice_us: int = STEP_US,
 ) -> None:
-    """Run one slice now and one in every iteration, for work that must not queue in a `StepRunner`."""
+    """Run a generator to its end, one time slice now and one in each later loop iteration.
+
+    For work that must not queue in a `StepRunner`.
+    """
     if not run_slice(steps, now_us, slice_us, steps_max):
         call_soon(
             partial(run_in_slices, steps, call_soon, steps_max=steps_max, now_us=now_us, slice_us=slice_us)
@@ -153,7 +159,7 @@ class StepRunner:
             return
 
     def _start(self, wait: Wait, steps: Steps[None]) -> list[object]:
-        """Return the awaited value in a list, or an empty list if it will arrive later."""
+        """Begin a generator's wait. Return [result] if it is ready now, or [] if `steps` resumes later."""
         ready: list[object] = []
         deliver: Callable[[object], None] = ready.append
         wait(self, lambda value: deliver(value))  # noqa: PLW0108 - rebound below

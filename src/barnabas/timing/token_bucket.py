@@ -15,9 +15,9 @@ _WAIT_MS_MAX: Final = 2**31 - 1
 
 
 class Bucket:
-    """Credit that grows by `rate` per second, up to `window_s` seconds' worth. Times are monotonic.
+    """A token bucket: credit grows by `rate` per second, up to `window_s` seconds' worth.
 
-    The default has no limit and, once it is given a rate, allows no burst.
+    Times are monotonic. The default has no limit and, once it is given a rate, allows no burst.
 
     Attributes:
         reservations: how many consumers have paid for a fetch that they have not received yet.
