@@ -15,7 +15,7 @@ BUCKETS: Final = 128
 
 
 def bucket_end_us(bucket: int) -> int:
-    """Return the first duration above a bucket."""
+    """Return the exclusive upper bound of a histogram bucket, in microseconds."""
     if bucket < 4:
         return bucket + 1
     exponent = bucket // 4 - 1

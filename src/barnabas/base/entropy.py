@@ -15,7 +15,7 @@ class Entropy(Protocol):
 
 
 class SystemEntropy:
-    """The kernel's generator."""
+    """Random numbers from the operating system."""
 
     __slots__ = ()
 

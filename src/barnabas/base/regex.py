@@ -137,7 +137,7 @@ def _to_rust(pattern: str) -> str:
 
 
 def _operand(text: str) -> str:
-    """Translate one character, escape sequence or named class."""
+    """Translate one RE2 character, escape sequence or named class to the syntax of Rust's regex."""
     if not text.startswith("\\"):
         return _literal(ord(text)) if len(text) == 1 else text
     letter = text[1:2]
