@@ -201,7 +201,7 @@ class Acceptor:
         return self._handshakes
 
     def _throttle_if_over_rate(self, listener: Listener, now_ms: int) -> bool:
-        """Return whether a creation rate is exceeded, and if so suspend the listener until it is not."""
+        """If a connection creation rate is exceeded, pause the listener until it is not and return True."""
         wait_ms = max(self._rate.wait_ms(now_ms, 1), listener.traffic.rate.wait_ms(now_ms, 1))
         if wait_ms == 0:
             return False
@@ -228,7 +228,7 @@ class Acceptor:
             self._pause(listener, error)
 
     def _drop_peer(self, address: str) -> None:
-        """Release the slot of a peer that never became a connection."""
+        """Stop counting a peer that never became a connection against the connection limits."""
         self.counts.release(address)
         self._poll_listeners()
 

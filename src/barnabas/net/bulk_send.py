@@ -23,7 +23,9 @@ send_spans: Callable[[int, list[Span], bool], tuple[int, bool]] | None = (
 
 
 class BulkSend:
-    """One such call. Its owner keeps the socket and the leases until it has run or is cancelled.
+    """One send of a connection's queued output, usually on a sender thread.
+
+    Its owner keeps the socket and the leases until it has run or is cancelled.
 
     Attributes:
         sent_bytes: how much the socket took.
@@ -59,7 +61,7 @@ class BulkSend:
         self.is_blocked = False
 
     def run(self) -> None:
-        """Send, on any thread."""
+        """Send the parts until the socket is full or a slice is not cached; set `sent_bytes`. Any thread."""
         assert send_spans is not None
         with self._lock:
             spans: list[Span] = []

@@ -8,7 +8,7 @@ UNKNOWN: Final = "unknown"
 
 
 class ClientInformation(NamedTuple):
-    """Stored as the connection's `context`."""
+    """The client's software name and version from ApiVersions, stored as the connection's `context`."""
 
     name: str = UNKNOWN
     version: str = UNKNOWN

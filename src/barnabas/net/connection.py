@@ -432,7 +432,7 @@ class Connection:
     # Input
 
     def _read(self, into: memoryview) -> int:
-        """Return the bytes read. After 0 the connection may be closed."""
+        """Receive into a buffer and return the number of bytes. After 0 the connection may be closed."""
         transport = self.transport
         try:
             count = transport.receive_into(into)
@@ -462,7 +462,7 @@ class Connection:
         self._watch(0 if self._output.queue is None else self._interest & EPOLLOUT)
 
     def _receive_rest(self, reader: FrameReader) -> None:
-        """Continue an incomplete frame: a large one in its own memory, a small one through the loop's."""
+        """Receive more of an incomplete request: a large one in its own memory, else in the loop's buffer."""
         budget = self._budget
         if budget is not None and (length := reader.large_frame_bytes) and not budget.reserve(self, length):
             self.pause()
@@ -597,7 +597,7 @@ class Connection:
             self._loop.advance_soon(self)
 
     def _wake(self) -> None:
-        """Resume after a wait on the broker's side, which does not count as idle time."""
+        """Restart the idle timer and schedule processing, after a wait on the broker's side."""
         self.active_ms = self._loop.now_ms
         self._schedule()
 

@@ -14,7 +14,7 @@ TASK_BYTES_MIN = 64 * 1024
 
 
 class ConnectionMemory:
-    """The buffers and the requests in flight of a connection.
+    """Counts the memory of a connection's buffers and requests in flight against the broker's limit.
 
     Attributes:
         counted_bytes: the size last reported to the limit.
@@ -47,20 +47,20 @@ class ConnectionMemory:
         self._tasks += (ref(task),)
 
     def end_task(self, task: Task) -> None:
-        """Note that a task has finished."""
+        """Stop counting memory for a task from `add_task` that has finished."""
         self._tasks = tuple([one for one in self._tasks if one() not in (task, None)])
         if self._connection is None:
             self.count()
 
     def set_logging_in(self, is_logging_in: bool) -> None:
-        """Count against the limit for logins, or against the ordinary one again."""
+        """Count the connection's memory against the limit for logins, or against the ordinary one again."""
         if self._connection is not None:
             self._report(0)
             self._login_from = self._connection.bytes_received if is_logging_in else None
             self.count()
 
     def connection_closed(self) -> None:
-        """From now on, count only unfinished tasks."""
+        """Stop counting the closed connection's buffers; only its unfinished tasks still count."""
         self._connection = None
         self.count()
 
@@ -75,7 +75,7 @@ class ConnectionMemory:
                 task.abort()
 
     def count(self, *, is_new: bool = False) -> None:
-        """Report the current size. See `MemoryLimit.note` for `is_new`."""
+        """Report the connection's memory use to the limit, which may evict it. See `MemoryLimit.note`."""
         connection, size_bytes = self._connection, self._request_bytes
         if connection is None:
             is_busy = any(one() is not None for one in self._tasks)

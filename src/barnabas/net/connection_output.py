@@ -114,7 +114,7 @@ class ConnectionOutput:
             callback()
 
     def flush(self, active_ms: int) -> int:
-        """Send what the socket and this iteration's share allow, and return the bytes sent.
+        """Send as much as the socket and the per-iteration limit allow, and return the bytes sent.
 
         Args:
             active_ms: when the connection last transferred bytes.

@@ -98,7 +98,7 @@ class ClientConnection(Protocol):
         """
 
     def complete_without_response(self) -> None:
-        """As `respond`, but send nothing (acks=0)."""
+        """Complete the oldest request in flight without sending anything (acks=0)."""
 
     def close(self, reason: str, /) -> None:
         """Close now and drop queued output. The first call invokes `connection_closed` before it returns."""
@@ -108,9 +108,9 @@ class ClientConnection(Protocol):
         raise error
 
     def defer(self, callback: Callable[[], None]) -> bool:  # noqa: ARG002
-        """From `request_received`: call once after the requests that arrived with this one are delivered.
+        """Schedule one call of `callback` after all requests received with this one; return True if so.
 
-        Returns False, and never calls, if the request must be served now.
+        Only from `request_received`. Returns False, and never calls, if the request must be served now.
         """
         return False
 
@@ -127,11 +127,14 @@ class ClientConnection(Protocol):
         return
 
     def deliver_ahead(self) -> None:
-        """From `request_waiting`: deliver that request now. The handler must respond in request order."""
+        """Deliver the waiting request now, although an earlier one is still in flight.
+
+        Only from `request_waiting`. The handler must respond in request order.
+        """
         raise RuntimeError(f"{self.id}: no request is waiting")
 
     def show_waiting(self) -> None:
-        """Call `request_waiting` again if a request waits."""
+        """Call the handler's `request_waiting` again, if a request waits behind one in flight."""
         return
 
     def pause(self, frame: memoryview | None = None) -> None:  # noqa: ARG002
@@ -199,7 +202,7 @@ class Task(Protocol):
     """Work on a request that continues after its connection has closed."""
 
     def abort(self) -> None:
-        """End it and free its memory."""
+        """Stop the work on the request and free its memory."""
 
 
 class Transport(Protocol):
@@ -235,10 +238,10 @@ class Transport(Protocol):
         """Return the bytes accepted."""
 
     def send_parts(self, parts: Sequence[bytes | bytearray | memoryview], more: bool) -> int:
-        """Send several buffers. With `more`, further bytes follow at once and may share the packet."""
+        """Send several buffers; return the bytes accepted. With `more`, later bytes may share the packet."""
 
     def send_file(self, fd: int, position: int, length: int) -> int:
-        """Send a file range from the page cache. Return 0 if the file ends before `position`."""
+        """Send a file range from the page cache and return the bytes sent; 0 if the file ends before it."""
 
     def cork(self, on: bool) -> None:
         """Delay partial packets, or send the delayed one."""
@@ -286,7 +289,7 @@ class ConnectionLoop(Protocol):
         """Deliver the received requests and send their responses."""
 
     def send_gathered(self) -> None:
-        """Flush the gathered connections."""
+        """Send the small responses that connections held back while a batch of requests was served."""
 
     def watch(self, connection: "Connection", interest: int) -> None:
         """Poll for these events from now on."""

@@ -13,7 +13,7 @@ POOL_BUFFERS_MAX = 16
 
 
 class FrameMemory:
-    """One loop's pool. Buffers are allocated on demand and kept."""
+    """One event loop's pool of buffers for large requests. They are allocated on demand and kept."""
 
     __slots__ = ("_buffers", "_lent")
 

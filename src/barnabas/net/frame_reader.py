@@ -58,7 +58,7 @@ def split_frames(
 
 
 class FrameReader:
-    """Assembles an incomplete frame and those after it.
+    """Splits received bytes into length-prefixed frames, and buffers an incomplete one.
 
     Attributes:
         failure: set by an invalid length, which ends the stream. Earlier frames are still returned.

@@ -52,7 +52,7 @@ class _Handshake:
 
 
 class Handshakes:
-    """The handshakes of one event loop.
+    """The TLS handshakes in progress on one event loop.
 
     Args:
         opened: receives the transport after a successful handshake, unregistered from the poller.

@@ -24,7 +24,7 @@ IdlerT = TypeVar("IdlerT", bound=Idler)
 
 
 class IdleConnections(Generic[IdlerT]):
-    """Connections bucketed by idle deadline."""
+    """Finds the connections that exceed connections.max.idle.ms, by grouping them by deadline."""
 
     __slots__ = ("_buckets", "_max_idle_ms", "_width_ms")
 
@@ -47,7 +47,7 @@ class IdleConnections(Generic[IdlerT]):
                 del self._buckets[connection.idle_bucket]
 
     def next_look_ms(self) -> int | None:
-        """Return when the next of at most 18 buckets expires, or None if there is none."""
+        """Return when to call `take_idle` next, or None without connections. Looks at 18 buckets at most."""
         return (min(self._buckets) + 1) * self._width_ms if self._buckets else None
 
     def take_idle(self, now_ms: int) -> list[IdlerT]:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class ListenerTraffic:
-    """Shared settings and counters."""
+    """The settings and traffic counters that the connections of one listener share."""
 
     __slots__ = (
         "bytes_received",

@@ -11,7 +11,7 @@ PERIOD_MS = 60_000
 
 
 class LogThrottle:
-    """Counts messages per format string, so its size is bounded by the call sites."""
+    """Limits how often each log message is written. It counts per format string, so its size is bounded."""
 
     __slots__ = ("_counts", "_now_ms", "_period_start_ms")
 
@@ -21,12 +21,12 @@ class LogThrottle:
         self._counts: dict[str, int] = {}
 
     def warning(self, logger: logging.Logger, message: str, *args: object) -> None:
-        """Log at WARNING unless the message is over its limit."""
+        """Log at WARNING, unless this message was logged too often lately."""
         if self._admit(logger, message):
             logger.warning(message, *args)
 
     def exception(self, logger: logging.Logger, message: str, *args: object) -> None:
-        """Log at ERROR with the current traceback unless the message is over its limit."""
+        """Log at ERROR with the current traceback, unless this message was logged too often lately."""
         if self._admit(logger, message):
             logger.exception(message, *args)
 

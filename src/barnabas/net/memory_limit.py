@@ -23,7 +23,7 @@ class Holder(Protocol):
 
 
 class MemoryLimit:
-    """What the connections of one event loop hold. `name` identifies the limit in the log."""
+    """Bounds the total memory of one event loop's connections, by closing some. `name` is for the log."""
 
     def __init__(self, bytes_max: int, name: str, now_ms: Callable[[], int], throttle: LogThrottle) -> None:
         self.held_bytes = 0
@@ -34,10 +34,10 @@ class MemoryLimit:
         self._held: dict[Holder, tuple[int, int]] = {}  # bytes held, and since when
 
     def note(self, holder: Holder, size_bytes: int, *, is_new: bool = False) -> None:
-        """Record what a holder has now. This may evict any holder, that one too.
+        """Record a connection's current memory use. Over the limit, any connection may be closed.
 
         Args:
-            is_new: it has completed a request, so its time starts over.
+            is_new: it has completed a request, so the time that it has held memory starts over.
         """
         before, since_ms = self._held.pop(holder, (0, 0))
         self.held_bytes += size_bytes - before

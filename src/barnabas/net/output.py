@@ -219,7 +219,9 @@ class OutputQueue:
         self._warm_end = 0
 
     def flush(self, share_bytes: int) -> tuple[Progress, int]:
-        """Send until done, blocked, cold or past `share_bytes`. Return which, and the bytes sent.
+        """Send queued parts, and return why sending stopped and the bytes sent.
+
+        It stops when all is sent, the socket is full, a slice is not cached, or after `share_bytes`.
 
         Raises:
             OSError: the peer is gone.
@@ -277,7 +279,7 @@ class OutputQueue:
         return Progress.DONE, sent_bytes
 
     def _start_bulk(self, is_shared: bool) -> bool:
-        """Give the head of the queue to a sender thread if it has enough in large slices."""
+        """Give the first parts to a sender thread if their large slices justify it. Return whether it did."""
         if self._run_sender is None or not self._transport.zero_copy:
             return False
         if self._read_error is not None or self._warm_end > self._offset:
@@ -355,7 +357,7 @@ class OutputQueue:
         return wanted, self._transport.send_parts(gathered, more)
 
     def _send_file(self, part: FileSlice, share_bytes: int) -> tuple[int, int]:
-        """Send from the page cache. Return the bytes offered (0 if they are cold) and accepted."""
+        """Send a slice with sendfile. Return the bytes offered (0 if not cached) and accepted."""
         offset = self._offset
         wanted = min(part.length - offset, share_bytes)
         if self._cold_reads is not None:
@@ -382,7 +384,7 @@ class OutputQueue:
         return wanted, sent
 
     def _send_staged(self, part: FileSlice) -> tuple[int, int]:
-        """Copy and send. Return the bytes offered (0 if they are cold) and accepted."""
+        """Copy a slice to memory and send it. Return the bytes offered (0 if not cached) and accepted."""
         staging = self._staging
         wanted = min(part.length - self._offset, len(staging))
         if part.guard is not None:
@@ -432,7 +434,7 @@ class OutputQueue:
         self._cold_reads.read(part.leased, part.position + offset, length, self._is_read)
 
     def _is_read(self, error: OSError | None) -> None:
-        """Continue after a cold read, unless the queue was discarded meanwhile."""
+        """Resume sending after a slice was loaded from disk, unless the queue was discarded meanwhile."""
         if self._reading is None:
             return
         self._reading = None

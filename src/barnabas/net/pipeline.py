@@ -18,7 +18,7 @@ BYTES_MAX: Final = 1024 * 1024
 
 
 class Pipeline:
-    """One connection's appended but unacknowledged requests, oldest first. Exists only while non-empty."""
+    """Keeps the responses to a connection's waiting Produce requests in order. Exists only while any wait."""
 
     __slots__ = ("_connection", "_requests_max", "_responses")
 
@@ -28,7 +28,7 @@ class Pipeline:
         self._responses: dict[Hashable, Callable[[], None] | None] = {}
 
     def add(self, request: Hashable, *, is_idempotent: bool = False) -> None:
-        """Note that the newest request has appended and now waits."""
+        """Reserve a place in the response order for a Produce request that has appended and now waits."""
         self._responses[request] = None
         if is_idempotent:
             self._requests_max = IDEMPOTENT_REQUESTS_MAX

@@ -284,7 +284,7 @@ class Reactor:
         self.send_gathered()
 
     def send_gathered(self) -> None:
-        """Send the small responses that wait."""
+        """Send the small responses that connections held back while a batch of requests was served."""
         gathered, self.gathered = self.gathered, []
         for connection in gathered:
             try:
@@ -314,7 +314,7 @@ class Reactor:
     # Called by connections
 
     def watch(self, connection: Connection, interest: int) -> None:
-        """Poll a connection for other events."""
+        """Change the events for which a connection is polled."""
         self._poller.modify(connection.fd, interest)
 
     def advance_soon(self, connection: Connection) -> None:
@@ -331,7 +331,7 @@ class Reactor:
         self._acceptor.closed(connection.peer_host)
 
     def slice_failed(self, failed: FileSlice, cause: OSError) -> None:
-        """Notify the owner of the file (F43)."""
+        """Call `on_slice_error`, if set, because a file could not be read for a response (F43)."""
         if self._on_slice_error is not None:
             hook = self._on_slice_error
             self._run_call(lambda: hook(failed, cause))
@@ -497,7 +497,7 @@ class Reactor:
             connection.close("the broker stops and its deadline has come")
 
     def _close_all(self) -> None:
-        """Release everything, also after an exception that ends the thread."""
+        """Close all connections, listeners, threads and the poller, also after an exception in the loop."""
         for connection in list(self._connections.values()):
             connection.close("the event loop has ended")
         self._acceptor.close()

@@ -18,7 +18,7 @@ default request.timeout.ms."""
 
 
 class Sender(Protocol):
-    """What the budget needs of a connection."""
+    """What the limit on `queued.max.request.bytes` needs of a connection."""
 
     id: str
     bytes_received: int
@@ -29,7 +29,7 @@ class Sender(Protocol):
 
 
 class RequestBudget:
-    """The reservations of one event loop, granted in order of arrival."""
+    """Enforces `queued.max.request.bytes`: large requests reserve their memory, in order of arrival."""
 
     def __init__(self, bytes_max: int, call_later: Callable[[int, Callable[[], None]], object]) -> None:
         self._free_bytes = bytes_max
@@ -53,7 +53,7 @@ class RequestBudget:
         return False
 
     def release(self, sender: Sender) -> None:
-        """End a sender's reservation or wait, if it has one."""
+        """End a connection's reservation or wait, and resume the waiting connections that now fit."""
         self._waiting.pop(sender, None)
         self._due_bytes.pop(sender, None)
         self._free_bytes += self._granted.pop(sender, 0)

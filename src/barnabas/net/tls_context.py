@@ -52,7 +52,7 @@ class ListenerTls:
         self._stamps = _stamps(config)
 
     def check(self, config: TlsConfig) -> None:
-        """Raise TlsConfigError if `renew` would."""
+        """Raise TlsConfigError if the settings or store files have changed and cannot be loaded."""
         if config != self.config or _stamps(config) != self._stamps:
             make_context(config)
 

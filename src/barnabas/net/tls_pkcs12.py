@@ -31,7 +31,7 @@ _AES_CBC_KEY_BYTES: Final = {
 
 
 def trusted_certificates(store: bytes, password: bytes, *, has_key: bool) -> list[bytes] | None:
-    """Return them in DER; None if the store is not in DER or uses an older cipher than AES."""
+    """Return the trusted certificates of a PKCS12 store in DER; None if it is not DER or predates AES."""
     marks = {_JAVA_TRUST, _LOCAL_KEY_ID} if has_key else {_JAVA_TRUST}
     found = []
     try:
@@ -46,9 +46,10 @@ def trusted_certificates(store: bytes, password: bytes, *, has_key: bool) -> lis
 
 
 def marks_all(store: bytes, certificates: Sequence[tuple[bytes, str]]) -> bool:
-    """Return whether a store under an older cipher has the size that keytool gives these trusted entries.
+    """Return whether all certificates of a PKCS12 store with a pre-AES cipher are marked as trusted.
 
-    No library decrypts RC2-40 for us, but a mark takes 24 bytes and the padding hides at most 8.
+    No library decrypts RC2-40 for us, so this compares the encrypted size with what keytool would write:
+    a mark takes 24 bytes and the padding hides at most 8.
 
     Args:
         certificates: all that it holds, each in DER and with its alias.
@@ -90,7 +91,7 @@ def _bags(store: bytes, password: bytes) -> Iterator[Element]:
 
 
 def _decrypt(algorithm: Element, encrypted: bytes, password: bytes) -> bytes:
-    """PBES2 with PBKDF2 and AES-CBC (RFC 8018)."""
+    """Decrypt a part of a PKCS12 store with PBES2, PBKDF2 and AES-CBC (RFC 8018)."""
     scheme, parameters = algorithm.children()
     if scheme.object_id() != _PBES2:
         raise ValueError("unsupported encryption")

@@ -106,7 +106,7 @@ class TlsTransport:
         return self._fd
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
-        """Fill the buffer for as long as full-size records keep arriving."""
+        """Fill the buffer while full-size TLS records keep arriving, and return the bytes received."""
         if self._is_shut:
             return self._socket.recv_into(buffer)  # the caller discards it
         self.wants_room = self.has_unread = False

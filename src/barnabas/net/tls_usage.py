@@ -19,7 +19,9 @@ def may_authenticate(certificate: bytes) -> bool:
 
 
 def is_improper_authority(certificate: bytes) -> bool:
-    """Whether only OpenSSL lets a trusted certificate issue others, since it has no basic constraints.
+    """Whether a certificate may sign others by its key usage, but lacks basicConstraints.
+
+    OpenSSL accepts such an authority, and Java does not.
 
     Raises:
         ValueError: the certificate is malformed.
