@@ -2,7 +2,7 @@
 
 
 class ManualClock:
-    """Starts at a given wall time; monotonic time starts at 0.
+    """A clock for tests that moves only when told to. Monotonic time starts at 0.
 
     Args:
         wall_ms: milliseconds since 1970 at the start.

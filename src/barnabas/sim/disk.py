@@ -236,7 +236,7 @@ class MemoryDisk:
             self.on_operation(what, path)
 
     def now_ms(self) -> int:
-        """The mtime a change gets; for MemoryFile."""
+        """Return the simulated wall time, or 0 without a clock; MemoryFile uses it for mtimes."""
         return self._clock.wall_ms() if self._clock is not None else 0
 
     def keep_all(self) -> None:
