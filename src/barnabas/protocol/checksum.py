@@ -18,7 +18,7 @@ Crc32c = Callable[[bytes | bytearray | memoryview, int], int]
 
 
 def _load_extension() -> ModuleType | None:
-    """Load the package's extension module by path; return None if that fails."""
+    """Load the C module of the `crc32c` package without importing the package; None if that fails."""
     loaded = sys.modules.get("crc32c")
     if loaded is not None:
         return loaded

@@ -38,7 +38,7 @@ class Fault(Exception):  # noqa: N818  # never leaves this package: it becomes a
 
 
 class _BudgetFault(Fault):
-    """Becomes a TooManyEntriesError."""
+    """A message has more array entries than the decoder may create. Becomes a TooManyEntriesError."""
 
 
 class VersionCompiler(Protocol):
@@ -129,7 +129,7 @@ def bad_length(length: int, left: int) -> NoReturn:
 
 
 def bad_count(count: int, left: int, budget: int) -> NoReturn:
-    """Raise the fault for an array count that is impossible or exceeds the budget."""
+    """Raise the fault for an array count that is impossible or exceeds the limit on decoded objects."""
     if count == -1:
         raise Fault("null where the version allows none")
     if count < 0:
@@ -205,7 +205,7 @@ def sorted_tags(tags: list[tuple[int, bytes]] | None) -> list[tuple[int, bytes]]
 
 
 def write_only_tags(write: Callable[[Any], object], tags: list[tuple[int, bytes]]) -> None:
-    """Write the tagged fields of a struct that has no known ones in this version."""
+    """Write the count and the unknown tagged fields of a struct that has no known ones in this version."""
     write(write_varint(len(tags)))
     write_unknown_tags(write, sorted_tags(tags), 0, NO_TAG)
 
@@ -287,7 +287,7 @@ def _where(error: BaseException, code: CodeType, paths: Sequence[str]) -> tuple[
 
 
 def fault_reason(error: BaseException) -> str:
-    """Return a readable reason for one of FAULTS."""
+    """Return a readable reason for an exception that a generated codec raised."""
     if isinstance(error, struct.error | IndexError):
         return "the bytes end early"
     return str(error)

@@ -145,7 +145,7 @@ class CodecCompiler:
         return native_decoder(self._head.name, version, self._classes, generated)
 
     def generate(self, version: int) -> Codec:
-        """Return the generated codec of a version, which the native one must equal."""
+        """Return the generated Python decoder or encoder of a version, which the native one must equal."""
         head = self._head
         if version not in head.versions:
             raise ValueError(
@@ -159,7 +159,7 @@ class CodecCompiler:
         return self._bind(code, version, tuple(writer.formats), GeneratedSource(lines))
 
     def _compiled(self, version: int) -> "tuple[CodeType, list[str], SourceWriter]":
-        """Return the code, which versions of equal layout share."""
+        """Return a version's compiled codec, its source lines and its writer. Equal layouts share them."""
         layout = _layout(self._message, version)
         known = self._by_layout.get(layout)
         if known is None:

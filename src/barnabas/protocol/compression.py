@@ -127,7 +127,7 @@ def decode(codec: Codec, data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
 
 
 def decode_quickly(codec: Codec, data: Buffer, records_count: int) -> tuple[Buffer | None, bool]:
-    """As `decode`, but the records are None if they are too much work for the event loop."""
+    """Decompress records as `decode` does, or return (None, False) if too much work for the event loop."""
     if records_count > limits.INLINE_BATCH_RECORDS_MAX or (
         codec and len(data) > limits.INLINE_COMPRESSED_BYTES_MAX
     ):
@@ -141,12 +141,12 @@ def decode_quickly(codec: Codec, data: Buffer, records_count: int) -> tuple[Buff
 def decompress(
     codec: Codec, data: Buffer, *, decompressed_bytes_max: int = limits.DECOMPRESSED_BATCH_BYTES_MAX
 ) -> Buffer:
-    """As `decode`, for readers to whom the framing does not matter."""
+    """Return the decompressed records. Raises DecodeError if they are malformed or exceed the limit."""
     return decode(codec, data, decompressed_bytes_max)[0]
 
 
 def decompress_quickly(codec: Codec, data: Buffer, records_count: int) -> Buffer | None:
-    """As `decode_quickly`, for readers to whom the framing does not matter. An emptied batch has none."""
+    """Return the decompressed records; None if too much work for the event loop, b"" if there are none."""
     return decode_quickly(codec, data, records_count)[0] if records_count else b""
 
 
@@ -170,7 +170,10 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
 
 
 def _decode_gzip(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Decompress gzip members, ignoring any trailing bytes. Only a single member is portable."""
+    """Return the decompressed gzip data, and whether all clients can read it: only a single member.
+
+    Trailing bytes are ignored.
+    """
     size, _ = gzip_size(data)
     # cramjam is faster. If the last member's size suffices and the first is not empty, there is only one.
     if size <= min(bytes_max, len(data) * _GZIP_LIKELY_RATIO_MAX):
@@ -208,7 +211,10 @@ def _inflate_member(data: bytes, position: int, output: bytearray, bytes_max: in
 
 
 def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Decompress the first frame. It is portable if it is well-formed and liblz4 accepts it unchanged."""
+    """Return the first lz4 frame decompressed, and whether all clients can read it.
+
+    They can if it is well-formed and liblz4 accepts it unchanged.
+    """
     size_max, start, blocks_end, is_well_formed = lz4_blocks(data)
     if is_well_formed:
         try:
@@ -222,7 +228,7 @@ def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
 
 
 def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
-    """Decompress all frames. Only a single frame is portable."""
+    """Return all zstd frames decompressed, and whether all clients can read them: only a single frame."""
     size_max, window, is_single, is_truncated = zstd_frames(data)
     if window > max(bytes_max, _ZSTD_WINDOW_BYTES_FREE):
         raise DecompressedTooLargeError(f"zstd window of {window} bytes, {bytes_max} are allowed")
@@ -241,9 +247,9 @@ def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
 
 
 def _decode_snappy(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Decompress a raw block or snappy-java streams.
+    """Return a raw snappy block or snappy-java streams decompressed, and whether all clients can read it.
 
-    A stream is portable only with the usual header and whole blocks.
+    They can read a stream only with the usual header and whole blocks.
     """
     view = memoryview(data)
     if is_xerial(data):
@@ -281,7 +287,7 @@ def _compress_snappy(data: Buffer) -> bytes:
 
 
 def _compress_lz4(data: Buffer, level: int) -> bytes:
-    """Write the frame that Java writes. As in Java, any level but the default uses high compression."""
+    """Compress into an lz4 frame as Java does, where any level but the default uses high compression."""
     view = memoryview(data)
     pack = _cramjam().lz4.compress_block
     if level == LEVEL_RANGES[Codec.LZ4][2]:

@@ -178,7 +178,7 @@ class ZstdFrames(NamedTuple):
 
 
 def zstd_frames(data: Buffer) -> ZstdFrames:
-    """Walk the frames that fill `data`."""
+    """Return a zstd stream's size bound and largest window, and whether it is one frame or truncated."""
     position = total = window_max = frames = magic = 0
     end = len(data)
     while position < end:

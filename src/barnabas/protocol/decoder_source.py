@@ -26,7 +26,7 @@ _TEXT = 'str(b[p : p + n], "utf-8", "replace") if n else ""'
 
 
 class DecoderSource:
-    """Writes one decoder; `writer` holds the result."""
+    """Generates the Python source that decodes one version of a message; `writer` holds the result."""
 
     def __init__(self, message: MessageSpec, version: int) -> None:
         self.message = message
@@ -41,7 +41,7 @@ class DecoderSource:
             writer.emit("except FAULTS as fault:", "    raise fail(fault) from None")
 
     def _flush(self) -> None:
-        """Emit the read of the pending run of fixed-size fields."""
+        """Emit one struct unpack for the fixed-size fields collected so far."""
         run = self.writer.take_run()
         if run is not None:
             targets = ", ".join(run.expressions) + ("," if len(run.expressions) == 1 else "")
@@ -69,7 +69,7 @@ class DecoderSource:
         )
 
     def _value(self, field: FieldSpec, target: str) -> None:
-        """Emit the read of one field. A fixed-size primitive is only added to the pending run."""
+        """Emit the code that reads one field. A fixed-size one is only collected, for `_flush`."""
         nullable = self.version in field.nullable
         compact = self.flexible and not field.never_compact
         if field.is_array and compact:  # most arrays of a request are empty
@@ -89,7 +89,7 @@ class DecoderSource:
             self._blob(field.type, target, nullable, compact)
 
     def _length(self, compact: bool, characters: str) -> None:
-        """Read a length or count into n; -1 is null."""
+        """Emit the code that reads a length or count into `n`; -1 is null."""
         if not compact:
             self.writer.add_fixed(characters, "n")
             self._flush()

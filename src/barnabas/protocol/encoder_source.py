@@ -15,7 +15,7 @@ from barnabas.protocol.source_writer import SourceWriter, absent_fields, tagged_
 
 
 class EncoderSource:
-    """Writes one encoder; `writer` holds the result."""
+    """Generates the Python source that encodes one version of a message; `writer` holds the result."""
 
     def __init__(self, message: MessageSpec, version: int) -> None:
         self.message = message
@@ -31,7 +31,7 @@ class EncoderSource:
             writer.emit("except FAULTS as fault:", "    raise fail(fault) from fault")
 
     def _flush(self) -> None:
-        """Emit the write of the pending run of fixed-size fields."""
+        """Emit one struct pack for the fixed-size fields collected so far."""
         run = self.writer.take_run()
         if run is not None:
             self.writer.emit(
@@ -56,13 +56,13 @@ class EncoderSource:
             writer.emit(f"if {source}.unknown_tags:", "    no_tags()")
 
     def _is_set(self, field: FieldSpec, source: str) -> str:
-        """Return `differs` for a field of the struct `source`, without creating a lazy default."""
+        """Return an expression for whether a field of `source` is set, without creating a lazy default."""
         if slot := self.message.lazy_slot(field):
             return f"({source}.{slot} is not UNSET and {differs(field, f'{source}.{slot}')})"
         return differs(field, f"{source}.{field.attribute}")
 
     def _value(self, field: FieldSpec, source: str) -> None:
-        """Emit the write of one field. A fixed-size primitive is only added to the pending run."""
+        """Emit the code that writes one field. A fixed-size one is only collected, for `_flush`."""
         nullable = self.version in field.nullable
         compact = self.flexible and not field.never_compact
         if field.is_array:
@@ -85,7 +85,7 @@ class EncoderSource:
         self.writer.add_fixed("16s", value)
 
     def _count(self, compact: bool, characters: str) -> None:
-        """Write the length or count n, together with the run before it."""
+        """Emit the code that writes the length or count `n`, after the fixed-size fields collected so far."""
         if compact:
             self._flush()
             self.writer.emit("parts.append(VARINTS[n + 1] if n < 127 else write_varint(n + 1))")

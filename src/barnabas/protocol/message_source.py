@@ -11,7 +11,10 @@ from barnabas.protocol.source_writer import SourceWriter, default_source
 
 
 def _class_lines(message: MessageSpec, struct_spec: StructSpec) -> list[str]:
-    """Return a struct's class. Keyword-only defaults are slower, so only the type stub has them."""
+    """Return the source lines of a struct's class.
+
+    Keyword-only defaults are slower, so only the type stub has them.
+    """
     slots, parameters, assignments, lazy = [], [], [], []
     for field in struct_spec.fields:
         name = value = field.attribute
@@ -35,7 +38,7 @@ def _class_lines(message: MessageSpec, struct_spec: StructSpec) -> list[str]:
 
 
 def _default_lines(struct_spec: StructSpec) -> list[str]:
-    """Return a function that makes a struct of defaults in a third of the time its constructor takes."""
+    """Return the source of a function that makes a default struct three times as fast as the constructor."""
     lines = [f"def default_{struct_spec.class_name}():", f"    made = new({struct_spec.class_name})"]
     lines += [f"    made.{field.attribute} = {default_source(field)}" for field in struct_spec.fields]
     return [*lines, "    made.unknown_tags = None", "    return made", ""]

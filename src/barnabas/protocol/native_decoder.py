@@ -33,7 +33,7 @@ _Step = tuple[int, object]
 
 
 def native_decoder(name: str, version: int, names: Mapping[str, Any], generated: Codec) -> Codec:
-    """Return the fastest decoder of a message that equals the generated one.
+    """Return the C extension's decoder for a message version, or `generated` if there is none.
 
     Args:
         names: the message's classes by name.

@@ -308,7 +308,7 @@ def stamp_max_timestamp(
 def restamped_header(
     header: BatchHeader, records: Buffer, timestamp_type: TimestampType, max_timestamp: int
 ) -> BatchHeader:
-    """Return the header that `stamp_max_timestamp` would leave, for a batch that must not be written to.
+    """Return the header with a new timestamp type, max timestamp and CRC, without modifying the batch.
 
     Args:
         records: the batch's bytes after the header, as stored.

@@ -16,7 +16,7 @@ _INT64_MAX = (1 << 63) - 1
 
 @dataclass(slots=True)
 class RecordsSummary:
-    """The result of a walk.
+    """The range of a batch's timestamp deltas, and its first keyless and misnumbered records.
 
     Attributes:
         keyless_index: the first record without a key; -1 when all have one.
@@ -30,7 +30,9 @@ class RecordsSummary:
 
 
 def summarize_records(section: Buffer, records_count: int) -> RecordsSummary:
-    """Check that exactly `records_count` records, at least one, fill the uncompressed `section`.
+    """Check that exactly `records_count` records, at least one, fill `section`, and summarize them.
+
+    `section` is uncompressed.
 
     Raises:
         DecodeError: malformed, truncated, or bytes left over.
@@ -39,7 +41,10 @@ def summarize_records(section: Buffer, records_count: int) -> RecordsSummary:
 
 
 def walk_records_in_python(section: Buffer, count: int, /) -> tuple[int, int, int, int]:
-    """As `summarize_records`, with the summary's fields as a tuple."""
+    """Check the records; return the max and min timestamp delta, and the first keyless and misnumbered index.
+
+    These are the fields of RecordsSummary; see `summarize_records`.
+    """
     highest, lowest = ~_INT64_MAX, _INT64_MAX
     keyless = misplaced = -1
     position, end = 0, len(section)

@@ -97,7 +97,7 @@ class StructSpec:
 
 
 class MessageHead(NamedTuple):
-    """The first line of a message's block.
+    """A message's name, kind, key and versions: the first line of its block in the catalogue.
 
     `kind` is request, response, header, data, metadata, coordinator-key or coordinator-value; `key` is
     the API key or, for records, their type; `listeners` says where a request is served.
@@ -232,7 +232,7 @@ class Index(Mapping[str, MessageHead]):
 
 @cache
 def index() -> Index:
-    """Return the index of the catalogue."""
+    """Return the names, kinds and versions of all messages in the protocol catalogue."""
     return Index()
 
 

@@ -62,11 +62,11 @@ class SourceWriter:
         return f"{prefix}{self._names}"
 
     def add_fixed(self, characters: str, expression: str) -> None:
-        """Add a fixed-size value of the current field to the pending run."""
+        """Collect a fixed-size value of the current field, to share one struct with its neighbours."""
         self._run.append((".".join(self._path), characters, expression))
 
     def take_run(self) -> "FixedRun | None":
-        """Return the pending run, if any, and start a new one."""
+        """Return the fixed-size values collected since the last call as one struct, or None."""
         run, self._run = self._run, []
         if not run:
             return None

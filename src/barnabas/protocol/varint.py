@@ -42,7 +42,7 @@ def decode_uvarint(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
 
 
 def decode_varint(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
-    """Read a zigzag varint of 32 bits, as `decode_uvarint` does."""
+    """Read a signed zigzag varint of 32 bits; return it and the next position, or raise DecodeError."""
     if position < end:
         raw = buffer[position]
         if raw < 0x80:
@@ -55,7 +55,7 @@ def decode_varint(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
 
 
 def decode_varlong(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
-    """Read a zigzag varint of 64 bits, at most ten bytes, as `decode_uvarint` does."""
+    """Read a signed zigzag varint of 64 bits; return it and the next position, or raise DecodeError."""
     if position < end and buffer[position] < 0x80:
         return _ONE_BYTE_SIGNED[buffer[position]], position + 1
     raw, position = _decode(buffer, position, end, _INT64_BITS)
