@@ -46,13 +46,16 @@ class Window(NamedTuple):
         return cls(settings.integer(f"{prefix}.num"), settings.integer(f"{prefix}.size.seconds"))
 
     def bucket(self, rate: float, now_ms: int, *, full: bool = False) -> Bucket:
-        """Return a bucket that holds all samples but the current one, and starts with one unless `full`."""
+        """Return a token bucket for `rate` whose capacity is the window less one sample (at least one).
+
+        It starts with one sample's credit, or with all of it if `full`.
+        """
         window_s = max(1, self.samples - 1) * self.sample_s
         return Bucket(rate, window_s=window_s, initial_s=window_s if full else self.sample_s, now_ms=now_ms)
 
 
 def applicable(image: MetadataImage, principal: str, client_id: str) -> dict[str, tuple[QuotaEntity, float]]:
-    """Return, for each key that limits a client, the entity it is set for and its value."""
+    """Return, for each quota key that limits a client, the most specific entity with it and its value."""
     found: dict[str, tuple[QuotaEntity, float]] = {}
     for entity in candidates(principal.partition(":")[2], client_id):
         for key, rate in image.security.quotas.get(entity, {}).items():
@@ -61,7 +64,10 @@ def applicable(image: MetadataImage, principal: str, client_id: str) -> dict[str
 
 
 class ClientQuotas:
-    """Usage on one broker. A default quota gives each user, client id or address a bucket of its own."""
+    """The token buckets of one broker's client quotas.
+
+    A default quota gives each user, client id or address a bucket of its own.
+    """
 
     def __init__(self, image: MetadataImage, clock: Clock, window: Window, mutation_window: Window) -> None:
         self.window = window
@@ -92,12 +98,15 @@ class ClientQuotas:
         return buckets
 
     def fetch_bytes_max(self, bucket: Bucket) -> int:
-        """Return the credit, but at least an equal share of one sample among the waiting fetches (F4)."""
+        """Return the most bytes that one fetch may read under a quota (F4).
+
+        That is the bucket's credit, but at least an equal share of one sample among the waiting fetches.
+        """
         share = bucket.rate * self.window.sample_s / (bucket.reservations + 1)
         return int(max(bucket.credit(self.clock.monotonic_ms()), share, 1))
 
     def admits(self, address: str) -> bool:
-        """Count a new connection, unless its address is over its rate (KIP-612)."""
+        """Count a new connection and return True; False if its address is over its rate (KIP-612)."""
         self._follow_image()
         rate = self._address_rates.get(address, self._address_rates.get(None))
         if rate is None:

@@ -24,7 +24,7 @@ _INTEGERS_MAX: Final = {PRODUCE: 2**63, FETCH: 2**63, CONNECTION: 2**31 - 1}
 
 
 def candidates(user: str, client_id: str) -> Iterator[QuotaEntity]:
-    """Yield the entities that a client belongs to, the most specific first."""
+    """Yield the quota entities that match a user and client id, the most specific first."""
     for name in (user, None):
         yield (CLIENT_ID, client_id), (USER, name)
         yield (CLIENT_ID, None), (USER, name)
@@ -49,7 +49,7 @@ def canonical_address(text: str) -> str | None:
 
 
 def check_types(types: Sequence[str]) -> None:
-    """Raise INVALID_REQUEST unless one entity can have these types."""
+    """Raise INVALID_REQUEST for an unknown or repeated entity type, or `ip` combined with another."""
     for one in types:
         if one not in ENTITY_TYPES:
             raise invalid(f"Quotas have no entity type {one}")
