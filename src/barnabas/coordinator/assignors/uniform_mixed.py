@@ -146,7 +146,8 @@ class _Loads:
     """
 
     def __init__(self, members: Sequence[int], sizes: Sequence[int]) -> None:
-        """
+        """Sort the members by load.
+
         Args:
             sizes: each member's partition count, which the caller keeps up to date.
         """

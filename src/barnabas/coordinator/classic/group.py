@@ -272,7 +272,7 @@ class ClassicGroup:
         return [CoordinatorRecord(key=messages.GroupMetadataKey(group=self.group_id), value=None)]
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Extend the session of a member that committed. Its timer rechecks the deadline on firing."""
+        """Treat an offset commit as a heartbeat: extend the session deadline, which its timer rechecks."""
         member = self.members.get(member_id)
         if member is not None and self.state in (_STABLE, _PREPARING):
             member.session_deadline_ms = self._clock.monotonic_ms() + member.session_timeout_ms
@@ -423,7 +423,7 @@ class ClassicGroup:
         return select_protocol(candidates, (member.protocols for member in self.members.values()))
 
     def note_subscriptions(self) -> None:
-        """Recompute `subscribed` from the members' metadata."""
+        """Recompute the group's subscribed topics (`subscribed`) from the members' metadata."""
         if not self.speaks_consumer_protocol or (self.members and self.protocol_name is None):
             self.subscribed = None
             return

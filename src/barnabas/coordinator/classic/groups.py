@@ -91,7 +91,7 @@ class ClassicGroups:
         return self._join_new_group(attempt, request.group_id, group)
 
     def check_join(self, request: messages.JoinGroupRequest) -> ErrorCode:
-        """Validate the group id and session timeout of a JoinGroup, for any group type."""
+        """Return the error code for a JoinGroup's group id and session timeout; NONE if both are valid."""
         if not request.group_id:
             return ErrorCode.INVALID_GROUP_ID
         config = self._context.config_of(request.group_id)
@@ -154,7 +154,7 @@ class ClassicGroups:
     # Called by offset management and consumer groups
 
     def make_empty(self, group_id: str) -> Group:
-        """Create a simple group that only holds offsets. No group record is written."""
+        """Create and return a memberless group that only holds offsets. No group record is written."""
         group = ClassicGroup(group_id, self._context.clock)
         self._groups[group_id] = group
         return group

@@ -101,7 +101,7 @@ class ClassicJoins:
         self._rebalances = rebalances
 
     def join(self, group: ClassicGroup, attempt: JoinAttempt) -> _Outcome:
-        """Respond immediately, or store the reply callback in the member until the join completes."""
+        """Handle a JoinGroup: respond at once, or defer the response until the join phase completes."""
         if not self._has_room(group, attempt.member_id):
             member = group.members.get(attempt.member_id)
             if member is not None:
@@ -202,7 +202,7 @@ class ClassicJoins:
     def _replace_without_rebalance(
         self, group: ClassicGroup, old: ClassicMember, member_id: str, attempt: JoinAttempt
     ) -> _Outcome:
-        """Store the member's new id without starting a rebalance."""
+        """Store a rejoining static member's new id, and respond once it is committed. No rebalance starts."""
         old_leader = group.leader_id
         is_leader = group.is_leader(old.member_id)
         assignments = {name: member.assignment for name, member in group.members.items()}

@@ -28,7 +28,7 @@ class MemberMemory:
         self._measure_from_ms = 0
 
     def admit(self, names: Iterable[str | None], protocols: GroupProtocols, is_new: bool) -> None:
-        """Count the memory of a joining member, or raise POLICY_VIOLATION."""
+        """Count a joining member against the memory limit, or raise POLICY_VIOLATION if it is used up."""
         limit, now_ms = self._limit, self._clock.monotonic_ms()
         if limit.used_bytes >= limit.bytes_max and now_ms >= self._measure_from_ms:
             limit.used_bytes = sum(_measure(one) for one in self._groups() if isinstance(one, ClassicGroup))

@@ -63,7 +63,7 @@ class ClassicRebalances:
         return self.complete_if_all_joined(group, now_ms)
 
     def prepare(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
-        """Move to PreparingRebalance and fail pending SyncGroup requests."""
+        """Start a rebalance: move to PreparingRebalance, fail pending SyncGroups and wait for joins."""
         if group.state is _COMPLETING:
             for member in group.members.values():
                 member.assignment = b""
@@ -133,7 +133,7 @@ class ClassicRebalances:
         return self._context.config_of(group.group_id).group_initial_rebalance_delay_ms
 
     def _wait_initial_delay(self, group: ClassicGroup, delay_ms: int, remaining_ms: int) -> None:
-        """Wait out the initial rebalance delay, which may be extended by up to `remaining_ms`."""
+        """Schedule the end of the first join phase; new members extend the delay by up to `remaining_ms`."""
 
         def look(now_ms: int) -> Outcome[None]:
             if not group.new_member_added or remaining_ms == 0:
@@ -273,7 +273,7 @@ class ClassicRebalances:
         return self._complete_without(group, now_ms)
 
     def pending_expired(self, group: ClassicGroup, member_id: str, now_ms: int) -> Outcome[Any]:
-        """Drop a pending member id that was not used in time."""
+        """Drop a member id that was issued but never joined, and complete a join phase that waited for it."""
         if member_id not in group.pending_join:
             return NOTHING
         group.remove(member_id)

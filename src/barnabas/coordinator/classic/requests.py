@@ -36,7 +36,7 @@ def sync(
     api_version: int,
     reply: Reply[messages.SyncGroupResponse],
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Return a member's assignment once the leader's is stored. The leader's request stores it."""
+    """Handle a SyncGroup: store the leader's assignment, and respond to each member with its part."""
     error_code = _check_sync(group, request, api_version)
     if error_code is ErrorCode.NONE and group.state is _PREPARING:
         error_code = ErrorCode.REBALANCE_IN_PROGRESS
@@ -88,7 +88,7 @@ def _assign(
     leader: ClassicMember,
     request: messages.SyncGroupRequest,
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Append the leader's assignment. Replay makes the group stable; the commit completes the syncs."""
+    """Return the outcome that stores the leader's assignment and, once committed, responds to SyncGroups."""
     assignments = {sent.member_id: bytes(sent.assignment) for sent in request.assignments}
     left_out = [name for name in group.members if name not in assignments]
     if left_out:

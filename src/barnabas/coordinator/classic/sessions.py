@@ -70,11 +70,11 @@ class ClassicSessions:
     def start_pending(
         self, group_id: str, member_id: str, timeout_ms: int, expired: Callable[[int], Outcome[None]]
     ) -> None:
-        """Start the timeout of a pending member id. The session timer replaces it when the member joins."""
+        """Start the timeout within which an issued member id must join; a session timer then replaces it."""
         self._timers.schedule(_key(group_id, member_id), timeout_ms, expired)
 
     def stop_pending(self, group_id: str, member_id: str) -> None:
-        """Cancel the timeout of a pending member id."""
+        """Cancel the join timeout of a member id that was issued but has not joined."""
         self._timers.cancel(_key(group_id, member_id))
 
     def _arm(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> None:

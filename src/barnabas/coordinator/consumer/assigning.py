@@ -33,7 +33,7 @@ class _Run:
 
 
 class Assigner:
-    """The assignor runs of one shard."""
+    """Runs the assignors of one shard's groups: inline, or on a worker thread for a large group."""
 
     def __init__(self, context: GroupContext) -> None:
         self._context = context
@@ -50,7 +50,7 @@ class Assigner:
         is_homogeneous: bool,
         counts: Mapping[bytes, int],
     ) -> dict[str, Partitions] | None:
-        """Return every member's target, or None while they are being computed."""
+        """Return the target assignment by member id, or None while a worker thread is computing it."""
         work = partial(ASSIGNORS[name], members, is_homogeneous, counts)
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
         return self.run(group_id, work, size)
@@ -58,7 +58,10 @@ class Assigner:
     def run(
         self, group_id: str, work: partial[dict[str, Partitions]], size: int
     ) -> dict[str, Partitions] | None:
-        """As `assign`, for any assignor. `size` counts partitions and subscriptions."""
+        """Return the target assignments that `work` computes, or None while a worker thread is running it.
+
+        `size` counts partitions and subscriptions; small work runs inline.
+        """
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
         inputs, runs = (work.func, work.args), self._runs
@@ -86,7 +89,7 @@ class Assigner:
         return run.targets
 
     def _make_room(self, size: int) -> bool:
-        """Drop old results until another run fits; False if it has to wait for a later heartbeat."""
+        """Drop old assignor results to fit work of `size`; False if it must wait for a later heartbeat."""
         runs = self._runs
         excess = size + sum([run.size for run in runs.values()]) - PENDING_ASSIGNMENTS_SIZE_MAX
         now_ms = self._context.clock.monotonic_ms()

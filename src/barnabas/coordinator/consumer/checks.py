@@ -79,7 +79,7 @@ def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instan
 
 
 def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions | None) -> None:
-    """Accept a join, the member's current epoch, or its previous epoch in case a response was lost.
+    """Check a heartbeat's epoch: 0 (join), the current one, or the previous if a response was lost.
 
     With the previous epoch, the client must own only assigned partitions; otherwise it is a zombie.
 

@@ -182,7 +182,6 @@ def _updated_member(
     request: messages.JoinGroupRequest,
     subscription: messages.ConsumerProtocolSubscription,
 ) -> ConsumerGroupMember:
-    """Return the member updated from its JoinGroup request."""
     timeout_ms = request.rebalance_timeout_ms
     return replace(
         before,

@@ -27,7 +27,10 @@ def check_commit(
     is_transactional: bool,
     api_version: int,
 ) -> OffsetCommitCheck | None:
-    """Validate an offset commit; see `Group.check_offset_commit`."""
+    """Validate the committer's member id and epoch; return a per-partition check for an older epoch.
+
+    None means that every partition may be committed. Raises as `Group.check_offset_commit`.
+    """
     if epoch < 0 and not members:
         return None  # the admin client, or a consumer that assigns partitions itself
     if is_transactional and epoch == -1 and not member_id and instance_id is None:

@@ -84,7 +84,7 @@ class ConsumerGroupCore:
         self.fence_after(SESSION, group_id, member_id, timeout_ms, "its session expired")
 
     def start_rebalance(self, group_id: str, member: ConsumerGroupMember) -> None:
-        """Fence the member unless it revokes its partitions within its rebalance timeout."""
+        """Start the timer that removes a member unless it revokes partitions within its rebalance timeout."""
         epoch = member.member_epoch
         timeout_ms = member.rebalance_timeout_ms
 
@@ -102,7 +102,7 @@ class ConsumerGroupCore:
         self.context.timers.cancel((REBALANCE, group_id, member_id))
 
     def fence_after(self, timer: str, group_id: str, member_id: str, timeout_ms: int, reason: str) -> None:
-        """Fence a member after `timeout_ms`, unless the timer is rescheduled or cancelled first."""
+        """Remove a member from its group after `timeout_ms`, unless the timer is reset or cancelled first."""
         self.context.timers.schedule(
             (timer, group_id, member_id),
             timeout_ms,

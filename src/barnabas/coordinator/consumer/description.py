@@ -47,11 +47,7 @@ def describe(
 def describe_in_steps(
     core: ConsumerGroupCore, group_id: str
 ) -> Steps[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-    """Describe a group as it is at this call, one member per step. Members and targets are immutable.
-
-    Raises:
-        ApiError: GROUP_ID_NOT_FOUND.
-    """
+    """Return the steps that describe a group as it is now, one immutable member and target per step."""
     group = core.group(group_id)
     described = _described(group, core.config(group_id).group_consumer_assignors)
     members = [(member, group.target(member.member_id)) for member in group.members.values()]

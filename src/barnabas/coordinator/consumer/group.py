@@ -225,7 +225,7 @@ class ConsumerGroup:
         )
 
     def check_offset_delete(self) -> None:
-        """Offsets of unsubscribed topics can be deleted at any time."""
+        """Do nothing: a consumer group allows deleting the offsets of unsubscribed topics at any time."""
 
     def check_delete(self) -> None:
         if self.members:
@@ -235,7 +235,7 @@ class ConsumerGroup:
         return topic in self.subscriptions.topics
 
     def offsets_expire_since_ms(self, commit_ms: int) -> int | None:
-        """Retention counts from the commit. Only called for topics without subscribers."""
+        """Return `commit_ms`, from which offset retention counts. Only for topics without subscribers."""
         return commit_ms
 
     def tombstones(self) -> list[CoordinatorRecord]:
@@ -255,7 +255,7 @@ class ConsumerGroup:
         ]
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """A commit does not extend the session: this protocol heartbeats from a background thread."""
+        """Do nothing: a commit does not extend the session, as clients heartbeat from a background thread."""
 
     # Mutators, called by replay
 

@@ -94,7 +94,7 @@ class ConsumerGroups:
         return describe(self._core, group_ids)
 
     def describe_in_steps(self, group_id: str) -> Steps[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-        """Describe one group of any size, or raise GROUP_ID_NOT_FOUND."""
+        """Return the steps that describe one group, a member at a time, or raise GROUP_ID_NOT_FOUND."""
         return describe_in_steps(self._core, group_id)
 
     def join(
@@ -156,7 +156,7 @@ class ConsumerGroups:
     # Shard lifecycle
 
     def replay(self, key: Message, value: Message | None) -> None:
-        """Apply a record of api key 3 to 8 or 16, when loading or when it was just appended.
+        """Apply a consumer group record (types 3 to 8 and 16), during loading or right after its append.
 
         Raises:
             ValueError: the record contradicts earlier ones.

@@ -48,7 +48,7 @@ Response = messages.ConsumerGroupHeartbeatResponse
 def heartbeat(
     core: ConsumerGroupCore, client: GroupClient, request: Request, api_version: int, now_ms: int
 ) -> Outcome[Response]:
-    """Handle a heartbeat.
+    """Handle a ConsumerGroupHeartbeat: a member joins, leaves or moves towards its target assignment.
 
     Raises:
         ApiError: the error for the response.

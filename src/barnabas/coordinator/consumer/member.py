@@ -163,7 +163,10 @@ class ConsumerGroupMember:
 def _partition_epochs(
     topics: list[messages.ConsumerGroupCurrentMemberAssignmentValueTopicPartitions], member_epoch: int
 ) -> PartitionEpochs:
-    """Read a type 8 record's partitions. Records before KIP-1251 have no epochs and use the member's."""
+    """Return topic id -> partition -> assignment epoch from a current assignment record.
+
+    Records before KIP-1251 have no epochs and use the member's.
+    """
     default = max(member_epoch, 0)
     made: dict[bytes, Mapping[int, int]] = {}
     for topic in topics:

@@ -28,7 +28,7 @@ OwnedPartitions = Mapping[bytes, Collection[int]]
 
 @dataclass(slots=True, kw_only=True)  # one per request, so not frozen
 class Goal:
-    """The target that a member is reconciled towards.
+    """The inputs for moving a member towards its target assignment.
 
     Attributes:
         target_epoch: of the group's targets.
@@ -45,7 +45,7 @@ class Goal:
 
 
 def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None) -> ConsumerGroupMember:
-    """Return the member after one reconciliation step, or the same object if there is none.
+    """Return the member moved one step towards its target assignment; the same object if nothing changes.
 
     Args:
         owned: from the request; None if omitted, which acknowledges nothing.
@@ -101,7 +101,7 @@ def _transition(
 def _without_unsubscribed(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
-    """Revoke the topics that the member just unsubscribed from, without waiting for a new target."""
+    """Return the member with its unsubscribed topics revoked, without waiting for a new target assignment."""
     leaving = member.assigned.keys() - goal.topic_ids
     if not leaving:
         return member
@@ -117,7 +117,7 @@ def _without_unsubscribed(
 def _next_assignment(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
-    """Revoke partitions outside the target; once that is done, assign the target's free partitions."""
+    """Return the member set to revoke partitions outside its target, or else given its target's free ones."""
     kept: dict[bytes, Mapping[int, int]] = {}
     revoked: dict[bytes, Mapping[int, int]] = {}
     free: dict[bytes, list[int]] = {}

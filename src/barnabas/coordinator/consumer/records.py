@@ -14,7 +14,7 @@ from barnabas.protocol import messages
 
 
 def group_epoch_record(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRecord:
-    """Record 3: the group epoch and the metadata hash of its subscribed topics."""
+    """Return the record (type 3) of the group epoch and the metadata hash of its subscribed topics."""
     return CoordinatorRecord(
         messages.ConsumerGroupMetadataKey(group_id=group_id),
         messages.ConsumerGroupMetadataValue(epoch=epoch, metadata_hash=metadata_hash),
@@ -26,12 +26,12 @@ def group_epoch_tombstone(group_id: str) -> CoordinatorRecord:
 
 
 def partition_metadata_tombstone(group_id: str) -> CoordinatorRecord:
-    """Record 4 held a group's topic metadata before Apache Kafka 4.1; the hash replaced it."""
+    """Return the tombstone of the topic metadata record (type 4), which a hash replaced in Kafka 4.1."""
     return CoordinatorRecord(messages.ConsumerGroupPartitionMetadataKey(group_id=group_id), None)
 
 
 def member_record(group_id: str, member: ConsumerGroupMember) -> CoordinatorRecord:
-    """Record 5: a member's metadata and subscription."""
+    """Return the record (type 5) of a member's metadata and subscription."""
     classic = None
     if member.classic is not None:
         classic = messages.ConsumerGroupMemberMetadataValueClassicMemberMetadata(
@@ -66,7 +66,7 @@ def member_tombstone(group_id: str, member_id: str) -> CoordinatorRecord:
 
 
 def target_epoch_record(group_id: str, epoch: int, assigned_at_ms: int) -> CoordinatorRecord:
-    """Record 6: the group epoch that the targets were computed for.
+    """Return the record (type 6) of the group epoch that the target assignments were computed for.
 
     Args:
         assigned_at_ms: wall time; 0 lets the next target be computed at once.
@@ -84,7 +84,7 @@ def target_epoch_tombstone(group_id: str) -> CoordinatorRecord:
 
 
 def target_record(group_id: str, member_id: str, target: Partitions) -> CoordinatorRecord:
-    """Record 7: a member's target assignment."""
+    """Return the record (type 7) of a member's target assignment."""
     return CoordinatorRecord(
         messages.ConsumerGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id),
         messages.ConsumerGroupTargetAssignmentMemberValue(
@@ -105,7 +105,7 @@ def target_tombstone(group_id: str, member_id: str) -> CoordinatorRecord:
 
 
 def current_assignment_record(group_id: str, member: ConsumerGroupMember) -> CoordinatorRecord:
-    """Record 8: a member's epochs, assigned partitions and pending revocations."""
+    """Return the record (type 8) of a member's epochs, assigned partitions and pending revocations."""
     return CoordinatorRecord(
         messages.ConsumerGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member.member_id),
         messages.ConsumerGroupCurrentMemberAssignmentValue(
@@ -127,7 +127,7 @@ def current_assignment_tombstone(group_id: str, member_id: str) -> CoordinatorRe
 def regex_record(
     group_id: str, regex: str, topics: Iterable[str], version: int, resolved_at_ms: int
 ) -> CoordinatorRecord:
-    """Record 16: the topics that a regular expression matched.
+    """Return the record (type 16) of the topics that a regular expression matched.
 
     Args:
         version: the metadata log offset at which the topics were matched.

@@ -56,7 +56,8 @@ class RegexResolution:
     def __init__(
         self, regexes: Iterable[str], names: Sequence[str], may_describe: Callable[[str], bool] | None = None
     ) -> None:
-        """
+        """Prepare to match `regexes` against the topic names that the client may describe.
+
         Args:
             regexes: invalid ones match nothing.
         """

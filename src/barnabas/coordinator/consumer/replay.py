@@ -24,7 +24,7 @@ _GROUP_EPOCH: Final = 3
 
 
 def replay(groups: Groups, key: Any, value: Message | None) -> None:
-    """Apply a record of type 3 to 8 or 16.
+    """Apply a consumer group record (types 3 to 8 and 16) to the shard's groups.
 
     Raises:
         ValueError: the record contradicts earlier ones, so the log is inconsistent.

@@ -50,7 +50,7 @@ def note_regex(
     now_ms: int,
     may_describe: Callable[[str], bool] | None = None,
 ) -> RegexChange:
-    """Record a change of the member's regex, and schedule the group's resolution if it is due.
+    """Return how a member's regex changed; schedule matching the group's regexes to topics if that is due.
 
     Raises:
         ApiError: INVALID_REGULAR_EXPRESSION.
@@ -123,7 +123,7 @@ def _start_resolution(
 def _resolution_outcome(
     core: ConsumerGroupCore, group_id: str, resolved: dict[str, ResolvedRegex], topics_created: int
 ) -> Outcome[None]:
-    """Return the records for a finished resolution. The group may have changed or been deleted."""
+    """Return the outcome that stores the topics that regexes matched. The group may have changed or gone."""
     group = core.groups.get(group_id)
     if not isinstance(group, ConsumerGroup):
         return Outcome()

@@ -56,7 +56,7 @@ class Counts:
 
 
 class Subscriptions:
-    """Counts over all members.
+    """How many members of a consumer group use each topic, regex and assignor.
 
     Attributes:
         by_name: number of members per explicitly named topic.
@@ -90,7 +90,10 @@ class Subscriptions:
         return made
 
     def count_member(self, before: ConsumerGroupMember | None, after: ConsumerGroupMember | None) -> None:
-        """Replace the counts of `before` with those of `after`. Regex topics are counted separately."""
+        """Update the counts for a member that changed, joined (`before` is None) or left (`after` is None).
+
+        Topics matched by a regex are counted separately.
+        """
         old_names = frozenset() if before is None else before.subscribed_topic_names
         new_names = frozenset() if after is None else after.subscribed_topic_names
         if old_names != new_names:

@@ -38,7 +38,7 @@ class GroupTopics:
         return frozenset(topics[name].topic_id for name in names if name in topics)
 
     def metadata_hash(self, names: Iterable[str]) -> int:
-        """Return the hash over some topics, signed; 0 when none of them exists."""
+        """Return a signed hash of the topics' metadata, to detect changes; 0 when none of them exists."""
         existing = [
             self.image.topics[name] for name in sorted(names, key=_java_order) if name in self.image.topics
         ]

@@ -43,7 +43,8 @@ class ConsumerGroupUpdate:
         made: list[CoordinatorRecord],
         now_ms: int,
     ) -> None:
-        """
+        """Begin an update that changes a member from `before` to `member`.
+
         Args:
             made: earlier records of the batch; this update appends to the list.
             now_ms: wall time.
@@ -189,7 +190,7 @@ class ConsumerGroupUpdate:
         subscription_changed: bool,
         owned: OwnedPartitions | None,
     ) -> None:
-        """Reconcile the member by one step, and start or cancel its rebalance timeout.
+        """Move the member one step towards its target assignment; start or cancel its rebalance timeout.
 
         Raises:
             ApiError: FENCED_MEMBER_EPOCH, see `reconcile`.

@@ -109,7 +109,7 @@ def delete_group(
 
 
 def delete_group_step(shard: GroupShard, group_id: str) -> Outcome[bool]:
-    """As `delete_group`, but delete a large group's offsets in chunks. Responds True when done."""
+    """Delete a group, or the next chunk of a large group's offsets; the response is True when it is gone."""
     committed = shard.offsets.committed.by_group.get(group_id, {})
     most = min(TOMBSTONES_MAX, _STEP_BYTES // (len(group_id.encode()) + _TOMBSTONE_BYTES_MAX))
     keys = list(islice(((topic, number) for topic, numbers in committed.items() for number in numbers), most))

@@ -42,7 +42,7 @@ class GroupRecordCodec(RecordCodec):
         self._offset_commit_key = messages.OffsetCommitKey
 
     def encode(self, record: CoordinatorRecord) -> tuple[bytes, bytes | None]:
-        """Return key and value.
+        """Return a record's encoded key and value; the value is None for a tombstone.
 
         Raises:
             ValueError: a field does not fit its version.
@@ -54,7 +54,7 @@ class GroupRecordCodec(RecordCodec):
         return super().encode(record)
 
     def decode(self, key: Buffer | None, value: Buffer | None) -> CoordinatorRecord:
-        """Return a record; raises as `RecordCodec.decode`."""
+        """Decode a record, with a fast path for offset commits. Raises as `RecordCodec.decode`."""
         if isinstance(key, bytes) and isinstance(value, bytes) and key[:2] == _KEY_TYPE_BYTES:
             decoded = _decode_offset_commit(key, value)
             if decoded is not None:
@@ -63,7 +63,7 @@ class GroupRecordCodec(RecordCodec):
 
 
 def encode_offset_commit_in_python(key: Any, value: Any, /) -> tuple[bytes, bytes] | None:
-    """Encode a version 4 commit; return None for unusual ones, which the generated encoders handle.
+    """Return an offset commit's encoded key and version 4 value; None if it needs the generated encoders.
 
     Args:
         key, value: OffsetCommitKey and OffsetCommitValue; a tombstone has version 0 and does not come here.

@@ -22,7 +22,7 @@ _ENTRIES_MAX: Final = 100_000
 
 
 def protocol_version(message: bytes) -> int:
-    """Return the version that a message is read as.
+    """Return the version prefix of a subscription or assignment, capped at the newest known version.
 
     Raises:
         DecodeError: the version is missing or negative.
@@ -69,7 +69,7 @@ def write_assignment(partitions: Mapping[str, list[int]], version: int) -> bytes
 def named(
     partitions: Mapping[bytes, Mapping[int, int]] | Partitions, image: MetadataImage
 ) -> dict[str, list[int]]:
-    """Return partitions by topic name, omitting deleted topics."""
+    """Convert partitions by topic id to sorted partitions by topic name, omitting deleted topics."""
     return {
         image.topics_by_id[topic_id].name: sorted(numbers)
         for topic_id, numbers in partitions.items()

@@ -71,7 +71,7 @@ class GroupContext:
     assignor_runs: dict[str, Any] = field(default_factory=dict)
 
     def check_memory(self, *, is_new_group: bool) -> None:
-        """Reject a new member if state memory is full, before side effects that would outlive the write."""
+        """Raise POLICY_VIOLATION if a new member exceeds the memory limit; call before any side effects."""
         if error := self.state_refusal(is_new=is_new_group):
             raise error
 
@@ -118,7 +118,6 @@ class Group(Protocol):
         Returns:
             A further check for each partition, because an older epoch is valid only for partitions owned
                 since that epoch (KIP-1251). None if every partition may be committed.
-            partitions it has owned since then (KIP-1251). None when every partition may be committed.
         Raises:
             ApiError: UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION, STALE_MEMBER_EPOCH, FENCED_INSTANCE_ID,
                 REBALANCE_IN_PROGRESS, UNSUPPORTED_VERSION.

@@ -41,7 +41,7 @@ _DROP: Final = "drop offsets of deleted topics"
 
 
 def schedule_expiry(offsets: GroupOffsets, partition: int) -> None:
-    """Schedule the periodic expiration scan, starting after one interval."""
+    """Schedule the periodic scan for expired offsets, starting after one interval."""
     interval_ms = offsets.context.config_of("").offsets_retention_check_interval_ms
     _schedule(offsets, interval_ms + min(partition * _STAGGER_MS, interval_ms))
 
@@ -150,7 +150,7 @@ def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
 def _offsets_of_deleted_topics(
     offsets: GroupOffsets, deleted: Mapping[str, bytes]
 ) -> Iterator[tuple[str, str, int]]:
-    """Yield (group, topic, partition). Pending transactional offsets can cause duplicates."""
+    """Yield (group, topic, partition) for each offset of a deleted topic; pending ones may repeat it."""
     for table in (offsets.committed, *offsets.pending.tables()):
         for group_id, topics in table.by_group.items():
             for topic in deleted.keys() & topics.keys():

@@ -93,7 +93,7 @@ def commit_offsets(
 def _partition_result(
     index: int, error: ErrorCode = _NONE
 ) -> messages.OffsetCommitResponseOffsetCommitResponsePartition:
-    """Return a response entry. Responses share it, so it must not be modified."""
+    """Return a partition's OffsetCommit response entry. It is cached and shared, so do not modify it."""
     return messages.OffsetCommitResponseOffsetCommitResponsePartition(partition_index=index, error_code=error)
 
 
@@ -101,7 +101,7 @@ def _partition_result(
 def _transactional_result(
     index: int, error: ErrorCode = _NONE
 ) -> messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition:
-    """As `_partition_result`."""
+    """Return a partition's TxnOffsetCommit response entry. It is cached and shared, so do not modify it."""
     return messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition(
         partition_index=index, error_code=error
     )
@@ -158,7 +158,7 @@ def commit_transactional_offsets(
 
 
 class _Commit:
-    """Collects the records of one commit."""
+    """Collects the records of one OffsetCommit or TxnOffsetCommit request."""
 
     __slots__ = ("_check", "_expire_timestamp_ms", "_group_id", "_metadata_max", "_now_ms", "records")
 

@@ -68,7 +68,7 @@ class Appender:
         self.failures = 0
 
     def append(self, hosted: AnyHosted, outcome: Outcome[Any], ended: Committed) -> None:
-        """Append and replay an outcome's records. `ended` gets None once committed, or the error."""
+        """Append and replay an operation's records, then call `ended`: None once committed, or the error."""
         encoded = []
         room = max(COORDINATOR_WRITE_BYTES_MAX, hosted.partition.log.config.max_message_bytes)
         try:
@@ -231,7 +231,7 @@ class Appender:
 
 
 def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:
-    """Return the append of a coordinator's batch. It skips validation unless a topic config affects it."""
+    """Return the append request for a coordinator's batch, marked as validated if no topic config applies."""
     request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
     rules = partition.validation_rules()
     if (
@@ -251,7 +251,7 @@ def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None
 
 
 def _batch_ranges(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:
-    """Split records into ranges that each fit a batch. An oversized one is alone and rejected later."""
+    """Split records into index ranges that each fit a batch; an oversized one is alone and fails later."""
     runs: list[range] = []
     start = 0
     size = 0

@@ -43,7 +43,7 @@ class LoadProgress(Enum):
 
 
 class LogLoader:
-    """Loads one partition.
+    """Replays one partition's log into its shard, in time slices.
 
     Args:
         now_us: reads the monotonic clock.
@@ -115,7 +115,7 @@ class LogLoader:
         return LoadProgress.DONE
 
     def prefetch(self, ready: Callable[[], None]) -> None:
-        """Prefetch the cold data on a worker thread. `ready` is called on success or failure."""
+        """Read the next data into the page cache on a worker thread; call `ready` on success or failure."""
         assert self._cold_reads is not None
         if isinstance(self._cold, ColdReadError):
             self._cold_reads.read_all(self._cold, ready)
@@ -159,7 +159,7 @@ class LogLoader:
             offset = reached
 
     def _read(self, offset: int, *, may_wait: bool) -> bytes | None:
-        """Return batches from an offset; None at the end, or on cold data, which sets `_cold`."""
+        """Return raw batches from an offset; None at the end, or if `_cold` must first be read from disk."""
         log = self._log
         self._cold = None
         try:

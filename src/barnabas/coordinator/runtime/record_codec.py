@@ -41,7 +41,7 @@ class RecordCodec:
         self._classes: dict[int, tuple[type[Message], type[Message]]] = {}
 
     def encode(self, record: CoordinatorRecord) -> tuple[bytes, bytes | None]:
-        """Return key and value.
+        """Return a record's encoded key and value; the value is None for a tombstone.
 
         Raises:
             ValueError: a field does not fit its version.
@@ -55,7 +55,7 @@ class RecordCodec:
         return encoded_key, _INT16.pack(version) + record.value.encode(version)
 
     def decode(self, key: Buffer | None, value: Buffer | None) -> CoordinatorRecord:
-        """Return a record; its messages may be views of the buffers.
+        """Decode a record's key and value. Its messages may be views of the buffers.
 
         Raises:
             UnknownRecordError: its type or version is not supported.

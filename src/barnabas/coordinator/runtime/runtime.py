@@ -77,7 +77,7 @@ class RuntimeStatistics:
 
 
 class CoordinatorRuntime(Generic[ShardT]):
-    """The coordinators of one internal topic. All calls come from the loop's thread.
+    """Runs one state machine (shard) per led partition of an internal topic, on the event loop's thread.
 
     Args:
         codec: of the topic's records.
@@ -330,7 +330,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                     _log.debug("%s-%d cannot be loaded yet: %s", self.config.topic, number, error)
 
     def partitions_changed(self) -> None:
-        """Unload stale shards after a metadata change or a log directory failure."""
+        """Unload shards whose partition went offline or changed its leader or leader epoch."""
         for number, hosted in list(self._hosted.items()):
             if not hosted.is_current(self._replicas.partitions.by_name.get((self.config.topic, number))):
                 self._unload(number)
@@ -498,7 +498,6 @@ class CoordinatorRuntime(Generic[ShardT]):
         )
 
     def _log_progress(self) -> None:
-        """Log the progress and completion of a long load."""
         now_us = self._clock.monotonic_us()
         is_done = not self.is_loading
         if is_done:

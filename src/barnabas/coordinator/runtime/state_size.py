@@ -45,7 +45,7 @@ class StateLimit:
 
 
 class StateSize:
-    """One shard's usage of a StateLimit. Records of the `uncounted` types are ignored."""
+    """One shard's estimated memory, charged to a StateLimit. Records of `uncounted` types are ignored."""
 
     def __init__(self, limit: StateLimit, uncounted: Collection[int | None], keeps_largest: bool) -> None:
         self._limit = limit
@@ -59,7 +59,7 @@ class StateSize:
     def refusal(
         self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
     ) -> ApiError | None:
-        """Return an error if these records would grow the state while it is over the limit."""
+        """Return POLICY_VIOLATION if these records would grow the state beyond its limit, else None."""
         if self._limit.used_bytes < self._limit.bytes_max:
             return None
         growth, is_new = 0, True
@@ -75,7 +75,7 @@ class StateSize:
         encoded: Iterable[tuple[bytes, bytes | None]],
         producer_id: int,
     ) -> None:
-        """Count a batch. Most records replace a short value of the same size, which changes nothing."""
+        """Add a batch's records to the memory usage, skipping those that replace a value of the same size."""
         sizes = self._by_key if producer_id == NO_PRODUCER_ID else {}
         for index, (key, value) in enumerate(encoded):
             if (
@@ -86,7 +86,7 @@ class StateSize:
                 self.add(records[index], key, value, producer_id)
 
     def add(self, record: CoordinatorRecord, key: Buffer, value: Buffer | None, producer_id: int) -> None:
-        """Count a record that is replayed."""
+        """Update the memory usage for one replayed record; a tombstone frees the usage of its key."""
         name = hash(bytes(key))
         if value is None:
             owner = _owner(record)
@@ -122,7 +122,7 @@ class StateSize:
             self._limit.used_bytes += size - before
 
     def end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """Release a transaction's pending sizes, and count its keys if it committed."""
+        """Move a committed transaction's records from pending to permanent usage; free an aborted one's."""
         for name, (owner, size) in self._by_producer.pop(producer_id, {}).items():
             self._limit.used_bytes -= size
             self._writers[name].remove(producer_id)

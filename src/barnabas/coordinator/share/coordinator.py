@@ -23,7 +23,7 @@ class ShareGroups:
     send: Send
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Apply leadership changes and topic deletions."""
+        """Load or unload share state after leadership changes, and drop the state of deleted topics."""
         if delta.partitions_changed or delta.topics_deleted:
             self.partitions_changed()
         if delta.topics_deleted:

@@ -33,7 +33,7 @@ class ShareMember:
 
 @dataclass(slots=True)
 class ShareGroup:
-    """A `Group` that has no committed offsets and does not expire.
+    """A share group (KIP-932). Implements `Group`, but has no committed offsets and does not expire.
 
     Attributes:
         initializing, initialized, deleting: the status of its state in the share coordinator. Only
@@ -79,7 +79,7 @@ class ShareGroup:
         self.check_offset_delete()
 
     def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:
-        """OffsetFetch finds nothing."""
+        """Do nothing: OffsetFetch is allowed, and finds no offsets for a share group."""
 
     def check_offset_delete(self) -> None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {self.group_id} is not a consumer group.")
@@ -95,7 +95,7 @@ class ShareGroup:
         return commit_ms
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Only heartbeats extend a session."""
+        """Do nothing: only heartbeats extend a share member's session."""
 
     def tombstones(self) -> list[CoordinatorRecord]:
         keys = (

@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class StateLifecycle:
-    """Runs these changes as steps, which raise ApiError for group-level failures."""
+    """Creates, resets and deletes a group's share state, in steps that raise ApiError if the group fails."""
 
     def __init__(
         self, groups: GroupCoordinator, persister: Persister, image: MetadataImage, steps: StepRunner

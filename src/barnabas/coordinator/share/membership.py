@@ -40,7 +40,10 @@ class ShareMembership:
         self.replay = partial(records.replay, groups)
 
     def group(self, group_id: str, *, create: bool = False, kind: str = "Group") -> ShareGroup:
-        """Return a share group. A created one only exists once a record of it is replayed."""
+        """Return a share group, or raise GROUP_ID_NOT_FOUND.
+
+        With `create`, a missing group is returned new; the shard has it only once a record of it is replayed.
+        """
         group = self._groups.get(group_id)
         if group is None and create:
             return ShareGroup(group_id)
@@ -66,7 +69,7 @@ class ShareMembership:
         now_ms: int,
         initialize: Callable[[str], None],
     ) -> Outcome[messages.ShareGroupHeartbeatResponse]:
-        """Join, stay or leave. `initialize` is called with the group id if partitions need state."""
+        """Handle a ShareGroupHeartbeat; call `initialize(group id)` if partitions still need share state."""
         _validate(request)
         group_id, member_id = request.group_id, request.member_id
         response = messages.ShareGroupHeartbeatResponse(member_id=member_id, member_epoch=_LEAVE_EPOCH)
@@ -185,7 +188,7 @@ class ShareMembership:
         return Outcome(records=made, response=response, replayed=cancel)
 
     def loaded(self) -> None:
-        """Give every member a full session."""
+        """Start a full session timeout for every member after loading."""
         for group in self._share_groups():
             for member_id in group.members:
                 self._start_session(group.group_id, member_id)
@@ -217,7 +220,10 @@ def _validate(request: messages.ShareGroupHeartbeatRequest) -> None:
 
 
 def _member(group: ShareGroup, request: messages.ShareGroupHeartbeatRequest) -> ShareMember:
-    """Return the sender. Its previous epoch is accepted, because it may have missed a response."""
+    """Return the member that sent a heartbeat, or raise UNKNOWN_MEMBER_ID or FENCED_MEMBER_EPOCH.
+
+    Its previous epoch is accepted, because it may have missed a response.
+    """
     member, epoch = group.members.get(request.member_id), request.member_epoch
     if epoch == _JOIN_EPOCH:
         return member or ShareMember()

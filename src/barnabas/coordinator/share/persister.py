@@ -34,7 +34,7 @@ _RETRIABLE: Final = (
 
 
 class StateApi:
-    """The message classes of one API, and the operation that serves it."""
+    """The message classes of one share state API, and the shard operation that serves it."""
 
     def __init__(self, operation: Callable[..., Outcome[Any]], verb: str, suffix: str = "") -> None:
         def named(part: str) -> Any:
@@ -98,11 +98,14 @@ class Persister:
         self._wheel = wheel
 
     def find(self, text: str) -> int:
-        """As `leader_of`, for a key of FindCoordinator."""
+        """Return the id of the share coordinator for a FindCoordinator key, `group:topic id:partition`."""
         return self.leader_of(_parse_key(text))
 
     def leader_of(self, key: ShareKey) -> int:
-        """Return the coordinator, creating the topic if needed, or raise COORDINATOR_NOT_AVAILABLE."""
+        """Return the id of the broker that coordinates a share partition, or raise COORDINATOR_NOT_AVAILABLE.
+
+        Creates `__share_group_state` if needed.
+        """
         self._topic.ensure()
         return self._topic.leader_of(self._runtime.partition_of(_key_text(key)))
 
@@ -116,7 +119,10 @@ class Persister:
         )
 
     def call(self, api_key: int, key: ShareKey, done: Done, **fields: Any) -> None:
-        """Send a partition entry with these fields. `done` gets its result, possibly before this returns."""
+        """Send a state request for one share partition to its coordinator, with retries.
+
+        `fields` fill its partition entry. `done` gets the partition's result, possibly before this returns.
+        """
         api = STATE_APIS[api_key]
         deadline_ms = self._clock.monotonic_ms() + _RETRY_MS
         self._attempt(

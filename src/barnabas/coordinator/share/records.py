@@ -13,12 +13,12 @@ from barnabas.protocol import messages
 
 
 def entries(partitions: Partitions, make: Callable[..., Any]) -> list[Any]:
-    """Convert to a message's list of topic ids with partitions."""
+    """Convert partitions by topic id to a message's list of topic entries, built with `make`."""
     return [make(topic_id=key, partitions=sorted(numbers)) for key, numbers in partitions.items()]
 
 
 def named_entries(partitions: Partitions, make: Callable[..., Any], image: MetadataImage) -> list[Any]:
-    """As `entries`, with topic names and without deleted topics."""
+    """Convert partitions by topic id to a message's topic entries with names, omitting deleted topics."""
     return [
         make(topic_id=key, topic_name=image.topics_by_id[key].name, partitions=sorted(numbers))
         for key, numbers in partitions.items()
@@ -96,7 +96,7 @@ def state_record(group: ShareGroup, image: MetadataImage) -> CoordinatorRecord:
 
 
 def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
-    """Apply a record. After compaction, any of a group's records may be its first.
+    """Apply a share group record. After compaction any record may come first, so each can create the group.
 
     Raises:
         ValueError: the id belongs to a group of another type.

@@ -60,7 +60,7 @@ class ShareState:
 
 
 class StateShard:
-    """A `Shard`. `prune` advances the start of its log."""
+    """The share partition states of one `__share_group_state` partition; `prune` trims the log's start."""
 
     def __init__(
         self, config: StateConfig, image: MetadataImage, timers: Timers, prune: Callable[[int], None]
@@ -90,7 +90,7 @@ class StateShard:
         return Outcome(records=[_snapshot(key, state, now_ms)], response=response)
 
     def read(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
-        """Return the state to a leader, and fence earlier leaders."""
+        """Return a share partition's stored state to its leader, and fence leaders with earlier epochs."""
         state = self._for_leader("Read", key, request.leader_epoch)
         response = messages.ReadShareGroupStateResponsePartitionResult(
             partition=key[2],
@@ -104,7 +104,7 @@ class StateShard:
         return Outcome(records=[record], response=response, is_required=True)
 
     def write(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
-        """Store transitions. A write that arrives late cannot move the start offset back."""
+        """Store a share partition's delivery states. A late write cannot move the start offset back."""
         _check_not_negative(state_epoch=request.state_epoch)
         state = self._for_leader("Write", key, request.leader_epoch)
         _check_state_epoch(state, request.state_epoch)
@@ -141,7 +141,7 @@ class StateShard:
         return Outcome(records=[_tombstone(key)] if key in self.states else [], response=response)
 
     def summary(self, key: ShareKey, _request: Any, _now_ms: int) -> Outcome[Any]:
-        """Return the state summary from which lag is computed."""
+        """Return a share partition's epochs, start offset and count of completed deliveries, for its lag."""
         self._check_exists(key)
         state = self.states.get(key) or ShareState()
         return Outcome(
@@ -202,16 +202,16 @@ class StateShard:
         merge(state.batches, value.state_batches, state.start_offset)
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """This topic has no transactions."""
+        """Do nothing: `__share_group_state` has no transactions."""
 
     def loaded(self, now_ms: int) -> None:  # noqa: ARG002
-        """Start the periodic tasks."""
+        """Drop the state of deleted topics, and schedule periodic snapshots and log pruning."""
         self.topics_deleted()
         self._timers.schedule("snapshot", self._config.cold_snapshot_interval_ms, self._snapshot_cold)
         self._timers.schedule("prune", self._config.prune_interval_ms, self._prune_log)
 
     def unloaded(self) -> None:
-        """There are no pending requests to fail."""
+        """Do nothing: there are no pending requests to fail."""
 
     # Periodic tasks
 

@@ -32,7 +32,7 @@ def merge(batches: list[StateBatch], entries: Iterable[Any], start_offset: int) 
 
 
 def _sweep(ahead: list[StateBatch]) -> list[StateBatch]:
-    """Resolve the overlaps of batches given in descending order."""
+    """Return sorted, disjoint batches from overlapping ones given in descending order."""
     merged: list[StateBatch] = []
     covering: list[tuple[int, int, int]] = []
     offset = 0

@@ -147,7 +147,7 @@ def with_partitions(
 def is_end_due(
     metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool, client_version: int
 ) -> bool:
-    """Validate an EndTxn; return False if it retries one that has already completed.
+    """Validate an EndTxn; return True to end the transaction, False for a retry of a completed one.
 
     Raises:
         ApiError: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS, INVALID_TXN_STATE.
@@ -164,7 +164,7 @@ def is_end_due(
 def _needs_end_with_bump(
     metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool
 ) -> bool:
-    """Validate an EndTxn that bumps the epoch. A retry is recognized by its older epoch."""
+    """Validate an EndTxn that bumps the epoch; return False for a retry, which has the older epoch."""
     check_not_ending(metadata)
     state = metadata.state
     is_same_epoch = producer.producer_epoch == metadata.producer_epoch

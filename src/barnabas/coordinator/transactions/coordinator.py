@@ -237,7 +237,10 @@ class TransactionCoordinator:
         *,
         adds: bool,
     ) -> None:
-        """Add or verify partitions before their first append, on whichever broker is the coordinator."""
+        """Have the local or remote coordinator add partitions to a transaction, or verify they are in it.
+
+        This precedes their first append. `done` gets each partition's error code.
+        """
         retry_until_ms = self._clock.monotonic_ms() + self._config.add_retry_max_ms
 
         def told(codes: Codes) -> None:
@@ -357,7 +360,10 @@ class TransactionCoordinator:
                 self._abort_unknown()
 
     def metadata_changed(self) -> None:
-        """Apply a metadata change. The image and the local partitions already reflect it."""
+        """Follow `__transaction_state` after a metadata change, and unload shards no longer led here.
+
+        The image and the local partitions already reflect the change.
+        """
         self._follow_topic()
         self._runtime.partitions_changed()
 

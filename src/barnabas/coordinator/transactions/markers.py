@@ -49,7 +49,7 @@ MarkerResults = dict[TopicPartition, ErrorCode]
 
 
 class MarkerWriter:
-    """Writes markers.
+    """Writes commit and abort markers to a transaction's partitions, locally or through their leaders.
 
     Args:
         groups: returns the group coordinator.

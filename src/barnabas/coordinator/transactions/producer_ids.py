@@ -13,7 +13,8 @@ class ProducerIds:
     __slots__ = ("_allocate_block", "_left")
 
     def __init__(self, allocate_block: Callable[[], range]) -> None:
-        """
+        """Start without a block; the first id allocates one.
+
         Args:
             allocate_block: reserves the next block; it is durable when this returns.
         """

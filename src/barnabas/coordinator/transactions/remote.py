@@ -34,7 +34,7 @@ def markers_request(end: TransactionEnd, partitions: Iterable[TopicPartition], v
 
 
 def marker_codes(partitions: Sequence[TopicPartition], response: Any) -> Codes:
-    """Return the result of each partition."""
+    """Return each partition's error code from a WriteTxnMarkers response; REQUEST_TIMED_OUT if missing."""
     return dict.fromkeys(partitions, ErrorCode.REQUEST_TIMED_OUT) | {
         (topic.name, one.partition_index): _error_code(one.error_code)
         for marker in (response.markers if response else ())
@@ -61,7 +61,7 @@ def admission_request(
 
 
 def admission_codes(partitions: Sequence[TopicPartition], response: Any) -> Codes:
-    """Return the result of each partition; one that the coordinator did not decide can be retried."""
+    """Return each partition's AddPartitionsToTxn error code; a retriable one if it was not decided."""
     return dict.fromkeys(partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE) | {
         (topic.name, one.partition_index): _error_code(one.partition_error_code)
         for transaction in (response.results_by_transaction if response else ())

@@ -183,7 +183,7 @@ class TransactionShard:
     # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:  # noqa: ARG002
-        """Apply one record (`Shard.replay`)."""
+        """Apply a record: store a transactional id's metadata, or remove it for a tombstone."""
         proposed, self._proposed = self._proposed, None
         if record.value is None:
             self._remove(transactional_id_of(record.key))
@@ -194,7 +194,7 @@ class TransactionShard:
             self._store(metadata_of(record.key, record.value))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """This topic has no transactional writes."""
+        """Do nothing: `__transaction_state` has no transactional writes."""
 
     def loaded(self, now_ms: int) -> None:
         """Resume prepared transactions, and start the timeout and expiration timers."""
@@ -276,7 +276,10 @@ class TransactionShard:
         )
 
     def _write_lost(self, transactional_id: str, now_ms: int) -> Outcome[None]:
-        """Persist the bumped epoch, which a clean restart would not recover; abort any open transaction."""
+        """Return the outcome that aborts an open transaction or stores the epoch bumped after lost records.
+
+        A later clean restart would not recover that epoch from the logs.
+        """
         metadata = self.transactions.get(transactional_id)
         if metadata is None:
             return Outcome()
