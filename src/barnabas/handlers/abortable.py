@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Abortable(Generator[Wait | None, Any, None]):
-    """Runs like the steps that it wraps. `abort` raises ProtocolError in them."""
+    """Wraps a request's steps (a generator) so that `abort` can end them by raising ProtocolError."""
 
     def __init__(self, steps: Steps[None], memory: "ConnectionMemory") -> None:
         self._steps = steps
@@ -71,4 +71,4 @@ class Abortable(Generator[Wait | None, Any, None]):
 
 
 class EvictedError(ProtocolError):
-    """The connection is closed already, and the reason is logged."""
+    """Raised in a request whose connection was closed to free memory. The reason is logged already."""

@@ -62,7 +62,7 @@ class CertificateGate:
 
 @dataclass(frozen=True, slots=True)
 class Mechanism:
-    """A mechanism on one listener, with its `connections.max.reauth.ms`."""
+    """A SASL mechanism on one listener, with its `connections.max.reauth.ms`."""
 
     start: Callable[[], ServerExchange]
     session_ms_max: int = 0
@@ -110,7 +110,7 @@ class SaslGate:
 
 
 class SaslSession:
-    """The logins of one connection (KIP-43, KIP-152, KIP-368).
+    """The SASL authentication and re-authentication of one connection (KIP-43, KIP-152, KIP-368).
 
     Attributes:
         is_permanent: whether it is authenticated and never expires.
@@ -202,7 +202,10 @@ class SaslSession:
             self._connection.respond([bytes(response.auth_bytes)])
 
     def handshake(self, mechanism: str, version: int, reply: Callable[[messages.Message], None]) -> None:
-        """Begin a login, or raise ILLEGAL_SASL_STATE if the session needs none."""
+        """Respond to a SaslHandshake: start the mechanism's exchange, or reject it and close the connection.
+
+        Raises ILLEGAL_SASL_STATE if the session is authenticated and never expires.
+        """
         if self.is_permanent:
             raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
         if self.is_authenticated:
@@ -268,7 +271,10 @@ class SaslSession:
         return lifetime_ms
 
     def _close_after(self, respond: Callable[[], None]) -> None:
-        """Delay the response. The request stays in flight meanwhile, so no other is read."""
+        """After a failed login, wait the failure delay, then respond and close the connection.
+
+        The request stays in flight meanwhile, so no other is read.
+        """
 
         def finish() -> None:
             self._cancel_wait = None

@@ -24,7 +24,7 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Chunking:
-    """How the requests of one API are divided.
+    """How a large request of one API is split into smaller ones (chunks).
 
     Attributes:
         size: entries per chunk.
@@ -45,7 +45,7 @@ class Chunking:
     is_quick: Callable[[Any], bool] | None = None
 
     def divides(self, request: Message) -> bool:
-        """Return whether the request is more than one chunk."""
+        """Return whether the request has so many entries that it must be split into chunks."""
         if self.is_quick is not None and self.is_quick(request):
             return False
         path = self.request_path
@@ -183,7 +183,7 @@ def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunkin
 
 
 class _JoinedResponse:
-    """The entries of all chunks, between the other fields of the first chunk's response."""
+    """Joins the responses to all chunks: their entries, with the first response's other fields."""
 
     def __init__(self, path: Sequence[str], version: int) -> None:
         self.size_bytes = 0
@@ -253,7 +253,10 @@ def _first_difference(one: bytes, other: bytes) -> int:
 
 
 def _continue(into: Any, more: Any, path: Sequence[str], depth: int) -> None:
-    """Add the entries of `more` to `into`; down to `depth` its first entry continues the last one there."""
+    """Append one chunk's response entries to the joined response `into`.
+
+    For `depth` nesting levels, the first entry of `more` is merged into the last one of `into`.
+    """
     if getattr(more, "error_code", 0):
         into.error_code = more.error_code
     entries, added = getattr(into, path[0]), getattr(more, path[0])

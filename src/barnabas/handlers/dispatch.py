@@ -76,7 +76,7 @@ class Dispatcher:
         self.services.request_log.refresh()
 
     def connection_closed(self, connection: "ClientConnection") -> None:
-        """Drop what is parked for a closed connection (F31)."""
+        """Cancel the waiting requests of a closed connection (F31)."""
         self.services.connection_gone(connection)
 
     def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
@@ -121,7 +121,7 @@ class Dispatcher:
         ]
 
     def _served_version(self, api_key: int, api_version: int) -> ServedVersion:
-        """Return the `ServedVersion`, which is created on first use.
+        """Return the route, decoder and counters of an API version, creating them on first use.
 
         Raises:
             ProtocolError: the API or the version is not supported, unless the API is ApiVersions.
@@ -139,10 +139,10 @@ class Dispatcher:
         return served
 
     def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:
-        """Complete a parked fetch, or start a Produce early (see `pipeline`), for the next request (F33).
+        """React to a request queued behind another: complete a parked fetch, or start a Produce early (F33).
 
         Another fetch does not complete the parked one, unless it closes the session: a client that pipelines
-        fetches would spin.
+        fetches would spin. `pipeline` decides about Produce.
         """
         if not self._complete_parked_fetches:
             return
@@ -166,7 +166,7 @@ class Dispatcher:
 
 
 def decode_and_serve(context: RequestContext, frame: memoryview, body_offset: int) -> None:
-    """Serve a request on the Python path.
+    """Decode a request and call its handler in Python, without the C fast path.
 
     Raises:
         ProtocolError: the frame is malformed.

@@ -38,7 +38,7 @@ class FastPath:
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:
-        """Serve a request whose body starts at `offset`. After False, the Python path serves it."""
+        """Offer a request, whose body starts at `offset`, to the C extension; False leaves it to Python."""
         services = context.services
         if self._native is None or services.request_log.on:
             (self.produces if api_key == _PRODUCE else self._fetches).paths[Decline.CONFIG] += 1
@@ -56,7 +56,7 @@ class FastPath:
         return True
 
     def statistics(self) -> dict[str, dict[str, int]]:
-        """Return the requests of each API by the reason for declining them; "" is the fast path."""
+        """Return request counts by API and by why the fast path declined them; "" counts those it served."""
         return {
             name: {str(decline or ""): count for decline, count in counts.items()}
             for name, counts in (("Produce", self.produces.paths), ("Fetch", self._fetches.paths))

@@ -51,7 +51,7 @@ class FastProduces:
         self._python_path = python_path
 
     def serve(self, context: RequestContext, frame: memoryview, offset: int) -> None:
-        """Serve a request whose body starts at `offset`, now or with those that arrived with it."""
+        """Queue a Produce, whose body starts at `offset`; serve it now or with those that arrived with it."""
         services, connection = self._services, context.connection
         writable = None
         if services.authorizer is not None:

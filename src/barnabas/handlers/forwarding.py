@@ -47,7 +47,10 @@ Serve = Callable[[RemoteController, RequestContext, Any], Steps[None]]
 
 
 class ForwardedRoute(Route):
-    """A route with the limits and error responses of the local one, which it does not load before use."""
+    """A route that forwards to the controller, with the local route's limits and error responses.
+
+    The local handler is not loaded before use.
+    """
 
     __slots__ = ("_local",)
 
@@ -64,7 +67,7 @@ class ForwardedRoute(Route):
 
 
 def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
-    """Return the routes that replace the standalone ones."""
+    """Return the routes that forward metadata changes to the controller, by API key."""
     return {
         key: ForwardedRoute(route, controller, _alter_configs if key in _CONFIGS else _relay)
         for key, route in ROUTES.items()
@@ -77,7 +80,10 @@ def _relay(controller: RemoteController, context: RequestContext, request: Any) 
 
 
 def _alter_configs(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
-    """Only a broker can check its own listeners and set its loggers; the controller does the rest."""
+    """Check a config change locally, forward the valid resources to the controller, and respond.
+
+    Only a broker can check its own listeners and set its loggers.
+    """
     response: Any = ROUTES[context.spec.key].handle(context, request)
     results = {(one.resource_type, one.resource_name): one for one in response.responses}
     rest = copy(request)
@@ -97,7 +103,7 @@ def _alter_configs(controller: RemoteController, context: RequestContext, reques
 def _forward(
     controller: RemoteController, context: RequestContext, request: messages.Message
 ) -> Steps[bytes]:
-    """Return the body of the controller's response, or raise ApiError."""
+    """Forward a request to the controller in an Envelope; return its response body, or raise ApiError."""
     key, version = context.spec.key, context.api_version
     header = frames.encode_request_header(key, version, context.correlation_id, context.client_id)
     kind, _, name = context.principal.partition(":")

@@ -23,11 +23,11 @@ Verdict = Callable[[RequestContext, Any], ApiError | None]
 
 
 class RejectedError(Exception):
-    """Raised by a guard that leaves the handler nothing to do. The argument is the response."""
+    """Raised by an ACL or quota check that rejects a whole request. The argument is the response."""
 
 
 def serve_guarded(context: RequestContext, request: Message, guards: Sequence[Guard]) -> Message | None:
-    """Apply the guards in order and call the route's handler."""
+    """Run the ACL and quota checks in order, then the handler; the checks may amend its response."""
     amends: list[Amend] = []
     try:
         for guard in guards if type(context) is not _AmendedContext else ():
@@ -45,7 +45,7 @@ def serve_guarded(context: RequestContext, request: Message, guards: Sequence[Gu
 def each(
     requested: str, returned: str, verdict: Verdict, failed: Callable[[Any, ApiError], Any] | None = None
 ) -> Guard:
-    """Return a guard that judges each entry of an array.
+    """Return a request check that removes rejected entries and adds their errors to the response.
 
     Args:
         requested, returned: the array's field in the request and in the response.
@@ -83,7 +83,7 @@ def each(
 
 
 class _AmendedContext(RequestContext):
-    """Passes the response through the guards' amendments, last guard first."""
+    """A request context that lets the ACL and quota checks amend the response, last check first."""
 
     __slots__ = ("_amends", "_outer")
 

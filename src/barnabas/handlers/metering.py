@@ -56,7 +56,7 @@ class Metering:
     def admit(
         self, context: RequestContext, header: RequestHeader, frame: memoryview
     ) -> RequestContext | None:
-        """Return the context to serve a request with; None if it is held, to be delivered again later."""
+        """Return the context that meters a request; None if its connection is throttled, which defers it."""
         connection = context.connection
         if connection in self._muted:
             if connection.sasl is not None:
@@ -71,11 +71,11 @@ class Metering:
         return metered
 
     def is_muted(self, connection: ClientConnection) -> bool:
-        """Return whether the connection's next request will be held."""
+        """Return whether the connection is throttled, so that its next request must wait."""
         return connection in self._muted
 
     def mute(self, connection: ClientConnection, key: str, throttle_ms: int) -> None:
-        """Serve no further request of the connection for a while."""
+        """Throttle a connection: serve none of its further requests for `throttle_ms`, up to a maximum."""
         self.throttled[key] += 1
         self.throttled_ms[key] += throttle_ms
         if connection.is_open and connection not in self._muted:
@@ -88,7 +88,7 @@ class Metering:
         connection.resume()
 
     def unmute_all(self) -> None:
-        """Unmute all connections and refund reservations, after a quota change or at shutdown."""
+        """End all throttling and refund reserved fetch bytes, after a quota change or at shutdown."""
         for connection in list(self._reserved):
             self._refund(connection)
         for connection in list(self._muted):
@@ -101,14 +101,17 @@ class Metering:
             timer.cancel()
 
     def fetch_bytes_max(self, connection: ClientConnection, bucket: Bucket) -> int:
-        """Return how much a connection's fetch may read."""
+        """Return how many bytes the quota lets a connection's fetch read, including those reserved for it."""
         reserved = self._reserved.get(connection)
         if reserved is None or reserved.bucket is not bucket:
             return self.quotas.fetch_bytes_max(bucket)
         return reserved.size_bytes + max(0, int(bucket.credit(self.quotas.clock.monotonic_ms())))
 
     def charge_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> int:
-        """Charge a fetch. Return 0 if it may be sent now, or else the ms until its reservation is due."""
+        """Charge a fetch to the quota; return 0 to send it now, or else the ms to wait for its bytes.
+
+        They stay reserved for the connection meanwhile.
+        """
         now_ms = self.quotas.clock.monotonic_ms()
         reserved = self._refund(connection)
         if not size_bytes:
@@ -126,7 +129,7 @@ class Metering:
         return wait_ms
 
     def pay_for_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> bool:
-        """Charge a fetch and return True if it needs no wait or reservation; otherwise change nothing."""
+        """Charge a fetch to the quota and return True if it can be sent now; otherwise change nothing."""
         now_ms = self.quotas.clock.monotonic_ms()
         if connection in self._reserved or (size_bytes and bucket.wait_ms(now_ms, size_bytes)):
             return False
@@ -168,7 +171,7 @@ class MeteredContext(RequestContext):
         super().run(request, self._timed(steps) if REQUEST in self._buckets else steps)
 
     def _timed(self, steps: Steps[None]) -> Steps[None]:
-        """Count the time that the request takes in later loop iterations and on worker threads."""
+        """Run a request's steps, adding their time on the loop and on worker threads to its quota usage."""
         now_us = self.services.clock.monotonic_us
         resume: Callable[[Any], Any] = steps.send
         value = None
@@ -203,7 +206,7 @@ class MeteredContext(RequestContext):
         return self if FETCH in self._buckets else None
 
     def fetch_bytes_max(self) -> int:
-        """Return how much this fetch may read."""
+        """Return how many bytes the quota lets this fetch read."""
         return self._metering.fetch_bytes_max(self.connection, self._buckets[FETCH])
 
     def charge_fetch(self, size_bytes: int) -> int:
@@ -212,7 +215,7 @@ class MeteredContext(RequestContext):
         return self._waits[FETCH]
 
     def pay_for_fetch(self, size_bytes: int) -> bool:
-        """See `Metering.pay_for_fetch`."""
+        """Charge a fetch to the quota and return True if it can be sent now; otherwise change nothing."""
         return self._metering.pay_for_fetch(self.connection, self._buckets[FETCH], size_bytes)
 
     def respond_parts(self, parts: Sequence[Any]) -> None:
@@ -271,7 +274,7 @@ def _is_replication(request: messages.Message) -> bool:
 
 @cache
 def _throttle_position(key: int, version: int) -> int | None:
-    """Return which field of a response is the throttle time; None if there is none."""
+    """Return the index of `throttle_time_ms` among a response's fields; None if there is none."""
     fields = schema.load(messages.BY_KEY[key].response.__name__).root.fields
     names = [field.attribute for field in fields if version in field.versions]
     return names.index("throttle_time_ms") if "throttle_time_ms" in names else None

@@ -37,7 +37,7 @@ def _report(context: RequestContext, _: Any) -> Amend | None:
 
 @dataclass(frozen=True, slots=True)
 class _Charge:
-    """Charges each topic in advance and refunds those that fail.
+    """Charges a request's topics to the mutation quota in advance, and refunds those that fail.
 
     Attributes:
         strict_from: from this version on, topics are rejected while the client is in debt.

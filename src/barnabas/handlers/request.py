@@ -38,7 +38,7 @@ DECODED_FACTOR = 32
 
 
 def _release_slices(response: Struct) -> None:
-    """Release all slices in a response that will not be sent."""
+    """Release all file slices in a response that will not be sent."""
     left: list[object] = [response]
     while left:
         found = left.pop()
@@ -126,7 +126,10 @@ class RequestContext:
         return self.allows(Operation.WRITE, Resource.TRANSACTIONAL_ID, transactional_id, quiet=True)
 
     def admit_follower(self) -> bool:
-        """Treat this as a follower's Fetch. False if it is forbidden or a replication throttle is set."""
+        """Count this request as a follower's Fetch; return whether the fast path may serve it.
+
+        False if the client lacks ClusterAction or a replication throttle is set.
+        """
         replication = self.services.replication
         if not self.allows(Operation.CLUSTER_ACTION, Resource.CLUSTER, quiet=True):
             return False
@@ -136,7 +139,7 @@ class RequestContext:
         return not replication.leader_throttle.is_set
 
     def wait_within_login(self, wait_ms: int) -> int:
-        """Shorten a long poll so that it ends when the connection's SASL session expires."""
+        """Return `wait_ms`, shortened so that a long poll ends when the connection's SASL session expires."""
         sasl = self.connection.sasl
         return wait_ms if sasl is None or sasl.is_permanent else min(wait_ms, sasl.remaining_ms())
 
@@ -170,7 +173,7 @@ class RequestContext:
             self.respond(response)
 
     def run(self, request: "Message | None", steps: Steps[None]) -> None:
-        """Continue in steps, which must respond, and serve other clients in between.
+        """Run the rest of a request as a generator, which must respond; other clients are served in between.
 
         The steps run to their end even if the client disconnects, unless its connection is evicted. What
         they raise becomes an error response to `request`, or closes the connection if there is none.
@@ -202,12 +205,12 @@ class RequestContext:
         self.drop_if_disconnected()
 
     def drop_if_disconnected(self) -> None:
-        """Cancel what a request has parked after its connection closed, since nothing else would."""
+        """Cancel this request's waiting operations if its connection has closed, since nothing else would."""
         if self.is_whole and not self.connection.is_open:
             self.services.connection_gone(self.connection)
 
     def refuse(self, request: "Message", error: ApiError) -> Steps[None]:
-        """Send the error response to a request of any size."""
+        """Build and send the error response on a worker thread, because the request may be huge."""
         make = partial(self.served.route.error_response, request, error, self.api_version)
         response = yield from in_thread(make)
         if response is None:
@@ -226,7 +229,7 @@ class RequestContext:
         self.connection.close(reason)
 
     def respond_large(self, response: "Message", entries: int | None = None) -> Steps[None]:
-        """As `respond`, but encode on a worker thread unless the response is known to have few entries."""
+        """Send a response, encoded on a worker thread unless it is known to have few entries."""
         if entries is not None and entries <= INLINE_ENTRIES_MAX:
             self.respond(response)
             return

@@ -48,7 +48,7 @@ def _call(call: Callable[[], object]) -> None:
 
 
 class RequestLog:
-    """The log of one broker's requests.
+    """Writes one JSON line for each of a broker's requests, to a file or the request logger.
 
     Attributes:
         on: whether requests are logged.
@@ -123,7 +123,7 @@ class RequestLog:
         self._pending_bytes += len(line)
 
     def flush(self) -> None:
-        """Write what is pending."""
+        """Write the buffered lines to the file; on an error they are counted as dropped."""
         if not self._pending:
             return
         count, data = len(self._pending), b"".join(self._pending)
@@ -301,7 +301,7 @@ class RequestLogEntry:
 
 
 def _hide_secrets(request: dict[str, Any], api_key: int | None) -> dict[str, Any]:
-    """Hide credentials, and config values that are or may be secret."""
+    """Return a logged message with its credentials and possibly secret config values masked in place."""
     for fields in (request, *request.get("upsertions", ())):
         if isinstance(fields, dict):
             fields.update(dict.fromkeys(_SECRET_FIELDS & fields.keys(), _HIDDEN))

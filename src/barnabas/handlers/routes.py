@@ -28,7 +28,7 @@ _MIB = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """What keeps one request of an API from stalling other clients (docs/reference/limits.md).
+    """The size limits and chunking that keep a request from stalling others (docs/reference/limits.md).
 
     Attributes:
         entries_max: array entries and tagged fields in the request, on all levels together.
@@ -53,7 +53,10 @@ def _chunked(size: int, request: str, response: str = "", **options: Any) -> Bou
 
 
 def _lists_latest_offsets(request: "messages.ListOffsetsRequest") -> bool:
-    """Each takes about a microsecond, unlike a search by time."""
+    """Return whether a ListOffsets asks only for latest offsets, and few enough to serve inline.
+
+    Each takes about a microsecond, unlike a search by time.
+    """
     entries = sum(1 + len(topic.partitions) for topic in request.topics)
     if entries > INLINE_ENTRIES_MAX:
         return False

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class ServedVersion:
-    """What a request's API key and version determine.
+    """The route, decoder and request counters of one API version.
 
     Args:
         api_version: -1 for all unsupported versions.
@@ -53,7 +53,7 @@ class ServedVersion:
         self.followers: ServedVersion | None = None
 
     def for_followers(self) -> "ServedVersion":
-        """Return `followers`, which is created on first use. The copy returns itself."""
+        """Return the copy that counts followers' fetches separately, made on first use. It returns itself."""
         if self.followers is None:
             self.followers = ServedVersion(self.route, self.times.api_version, self.steps)
             self.followers.followers = self.followers

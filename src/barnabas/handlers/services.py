@@ -102,7 +102,7 @@ class Services:
         self.fetches = self.fetches or cast("FetchService", self.replicas)
 
     def connection_gone(self, connection: ClientConnection) -> None:
-        """Drop what is parked for a closed connection (F31)."""
+        """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
         if self.replicas is not None:  # a controller has none
             self.replicas.connection_gone(connection)
         if self.metering is not None:

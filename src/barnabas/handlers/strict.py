@@ -122,7 +122,7 @@ _WRAPPERS: Final[dict[int, Callable[[Handle, RequestContext, Any], m.Message | N
 
 
 def strict_routes() -> dict[int, Route]:
-    """Return the routes that replace ordinary ones."""
+    """Return the routes of `compatibility.strict`, which fail requests that Apache Kafka would fail."""
     routes = {key: copy(ROUTES[key]) for key in _WRAPPERS}
     for key, route in routes.items():
         route.handle = partial(_WRAPPERS[key], route.handle)

@@ -30,11 +30,11 @@ def is_internal(topic: str) -> bool:
 
 
 def cluster_operations(context: RequestContext) -> int:
-    """Return what the client may do with the cluster; nothing unless it may describe it."""
+    """Return the client's authorized cluster operations as a bit field; 0 unless it may describe it."""
     may_describe = context.allows(Operation.DESCRIBE, Resource.CLUSTER, quiet=True)
     return context.authorized_operations(CLUSTER_OPERATIONS, Resource.CLUSTER) if may_describe else 0
 
 
 def topic_operations(context: RequestContext, topic: str) -> int:
-    """Return what the client may do with a topic."""
+    """Return the client's authorized operations on a topic as a bit field."""
     return context.authorized_operations(TOPIC_OPERATIONS, Resource.TOPIC, topic)

@@ -47,7 +47,7 @@ _FIRST_WITH_CURRENT_LEADER = 10
 
 
 def handle(context: RequestContext, request: messages.ProduceRequest) -> messages.ProduceResponse | None:
-    """Start the append, which responds through `_PendingProduce.respond`.
+    """Append the records, and respond once `acks` is met (`_PendingProduce.respond`).
 
     Raises:
         ApiError: TRANSACTIONAL_ID_AUTHORIZATION_FAILED; INVALID_PRODUCER_ID_MAPPING: transactions of several
@@ -71,7 +71,7 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 
 
 def _is_quick(pending: _PendingProduce) -> bool:
-    """Return whether the batches are small and need neither a codec nor a first append's fsyncs."""
+    """Return whether the append can run inline: small batches, no codec and no first append's fsyncs."""
     hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0
     for one in pending.known:
@@ -90,7 +90,10 @@ def _is_quick(pending: _PendingProduce) -> bool:
 
 
 def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], None]) -> Steps[None]:
-    """Validate ahead, so that no other request runs between the transaction check and the append."""
+    """Validate each partition's batches in steps, then call `then`.
+
+    Validating first keeps other requests from running between the transaction check and the append.
+    """
     context = pending.context
     services = context.services
     for one in pending.known:
@@ -157,7 +160,7 @@ def error_response(
 
 
 class _PendingProduce:
-    """A produce between its request and its response."""
+    """The state of a Produce request until its response is sent."""
 
     __slots__ = ("acks", "context", "is_complete", "known", "refused", "request", "transactional", "unknown")
 

@@ -100,7 +100,7 @@ def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> Non
 
 
 def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
-    """Return whether it asks only for latest offsets, each once. That needs no search and never waits."""
+    """Return whether a ListOffsets asks only for latest offsets, each once, so it needs no search or wait."""
     return len({topic.name for topic in request.topics}) == len(request.topics) and all(
         len({one.partition_index for one in topic.partitions if one.timestamp == LATEST_TIMESTAMP})
         == len(topic.partitions)
@@ -111,7 +111,7 @@ def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
 def _encode_latest(
     hosted: HostedPartitions, params: ListOffsetsParams, request: messages.ListOffsetsRequest
 ) -> bytes:
-    """Encode the response body directly.
+    """Return the encoded response body for a request of latest offsets, without message objects.
 
     Lag exporters request every partition, and message objects would double the cost.
     """

@@ -28,7 +28,7 @@ TopicResponse = messages.OffsetCommitResponseOffsetCommitResponseTopic
 def handle(
     context: RequestContext, request: messages.OffsetCommitRequest
 ) -> messages.OffsetCommitResponse | None:
-    """Respond when the offset records are committed."""
+    """Commit the group's offsets, and respond when their records are committed."""
     failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)

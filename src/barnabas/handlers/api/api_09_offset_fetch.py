@@ -136,7 +136,7 @@ def _only_group(request: messages.OffsetFetchRequest) -> Group:
 
 
 def _single_group_response(group: GroupResponse) -> messages.OffsetFetchResponse:
-    """Convert to the layout before v8. Its partitions have the same fields, so they need no copies."""
+    """Convert one group's result to the response before v8, reusing its partition entries."""
     topic_class = messages.OffsetFetchResponseOffsetFetchResponseTopic
     return messages.OffsetFetchResponse(
         error_code=group.error_code,

@@ -58,7 +58,7 @@ def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> No
 
 
 def check_whole(context: RequestContext, request: messages.CreateTopicsRequest) -> None:
-    """Apply Kafka's limit on new partitions to all chunks together."""
+    """Raise ApiError if the whole request, before it is split, exceeds Kafka's limit on new partitions."""
     context.services.controller.check_creations(
         len(topic.assignments) or topic.num_partitions for topic in request.topics
     )

@@ -18,7 +18,7 @@ from barnabas.replica.offset_requests import EpochEndOffset, LeaderEpochPartitio
 def handle(
     context: RequestContext, request: messages.OffsetForLeaderEpochRequest
 ) -> messages.OffsetForLeaderEpochResponse:
-    """Look up each epoch and respond in request order."""
+    """Return the end offset of each requested leader epoch, in request order."""
     wanted = [
         LeaderEpochPartition(
             topic=topic.topic,

@@ -38,7 +38,7 @@ PartitionResponse = messages.TxnOffsetCommitResponseTxnOffsetCommitResponseParti
 def handle(
     context: RequestContext, request: messages.TxnOffsetCommitRequest
 ) -> messages.TxnOffsetCommitResponse | None:
-    """Respond when the offset records are committed.
+    """Store offsets as part of a transaction, and respond when their records are committed.
 
     Raises:
         ApiError: INVALID_GROUP_ID.
@@ -95,7 +95,10 @@ class _Admission:
         self._partition = (OFFSETS_TOPIC, context.services.groups.partition_of(request.group_id))
 
     def ask(self, admitted: Callable[[], None], refused: Callable[[ApiError], None]) -> None:
-        """Call `admitted` or `refused`, possibly before this returns."""
+        """Have the coordinator add or verify the group's offsets partition in the transaction.
+
+        Then calls `admitted()` or `refused(error)`, possibly before this returns.
+        """
         context, request = self._context, self._request
         services = context.services
         adds = context.api_version >= _FIRST_WITH_IMPLICIT_ADD

@@ -17,7 +17,7 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.AlterConfigsRequest) -> messages.AlterConfigsResponse:
-    """Pass every resource to the controller."""
+    """Have the controller replace each resource's configs, and return a result for each."""
     resources = [
         ResourceAlteration(
             resource_type=resource.resource_type,

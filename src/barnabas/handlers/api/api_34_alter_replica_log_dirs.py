@@ -23,7 +23,7 @@ from barnabas.storage.topic_partition import TopicPartition
 def handle(
     context: RequestContext, request: messages.AlterReplicaLogDirsRequest
 ) -> messages.AlterReplicaLogDirsResponse:
-    """Start, redirect or cancel each replica's move."""
+    """Start, redirect or cancel each replica's move to another log directory."""
     errors = {}
     for directory in request.dirs:
         for topic in directory.topics:

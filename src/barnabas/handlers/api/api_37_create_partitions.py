@@ -37,7 +37,7 @@ def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -
 
 
 def check_whole(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
-    """Apply Kafka's limit on new partitions to all chunks together."""
+    """Raise ApiError if the whole request, before it is split, exceeds Kafka's limit on new partitions."""
     context.services.controller.check_growths(
         (topic.name, topic.count)
         for topic in request.topics

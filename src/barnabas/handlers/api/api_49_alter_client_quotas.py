@@ -20,7 +20,7 @@ _Result = messages.AlterClientQuotasResponseEntryData
 def handle(
     context: RequestContext, request: messages.AlterClientQuotasRequest
 ) -> messages.AlterClientQuotasResponse:
-    """Commit the changes of the valid entities together."""
+    """Apply the quota changes of the valid entities in one metadata commit; return a result for each."""
     controller = context.services.controller
     entities = [quota_entity(entry.entity) for entry in request.entries]
     named = Counter(entities)

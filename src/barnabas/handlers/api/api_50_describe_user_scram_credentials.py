@@ -18,7 +18,7 @@ _Info = messages.DescribeUserScramCredentialsResponseCredentialInfo
 
 
 def handle(context: RequestContext, request: messages.DescribeUserScramCredentialsRequest) -> None:
-    """Describe each user once."""
+    """Respond with the SCRAM mechanisms and iterations of each requested user, or of all users."""
     stored = context.services.image.security.scram_credentials
     named = Counter(user.name for user in request.users or ())
 

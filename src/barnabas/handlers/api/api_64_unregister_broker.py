@@ -18,7 +18,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.UnregisterBrokerRequest
 ) -> messages.UnregisterBrokerResponse:
-    """Remove the registration."""
+    """Have the controller remove the broker's registration."""
     context.services.controller.unregister_broker(request.broker_id)
     return messages.UnregisterBrokerResponse()
 

@@ -19,7 +19,7 @@ _State = messages.DescribeTransactionsResponseTransactionState
 
 
 def handle(context: RequestContext, request: messages.DescribeTransactionsRequest) -> None:
-    """Describe each id, and respond when all are ready."""
+    """Respond with the state and partitions of each transactional id, once all are read."""
     answers: dict[str, _State] = {}
     asked = list(dict.fromkeys(request.transactional_ids))
 

@@ -34,7 +34,7 @@ _Partition = messages.DescribeTopicPartitionsResponseDescribeTopicPartitionsResp
 
 
 def handle(context: RequestContext, request: messages.DescribeTopicPartitionsRequest) -> None:
-    """Fill one page."""
+    """Respond with one page of topic partitions, and a cursor if more follow."""
     context.run(request, _respond(context, request))
 
 

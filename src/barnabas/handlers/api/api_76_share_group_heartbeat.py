@@ -17,7 +17,7 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.ShareGroupHeartbeatRequest) -> None:
-    """Respond when the group's records are committed."""
+    """Join, heartbeat or leave a share group, and respond when its records are committed."""
     initialize = share_groups(context).lifecycle.initialize
     checked_member_id(request.member_id)
     client = group_client(context)

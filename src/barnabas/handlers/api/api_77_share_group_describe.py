@@ -20,7 +20,7 @@ _Group = messages.ShareGroupDescribeResponseDescribedGroup
 
 
 def handle(context: RequestContext, request: messages.ShareGroupDescribeRequest) -> None:
-    """Describe each group."""
+    """Respond with each share group's state, epochs and members."""
     share_groups(context)
 
     def describe(group_id: str) -> Steps[_Group]:

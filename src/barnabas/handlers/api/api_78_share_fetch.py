@@ -37,7 +37,7 @@ _new_entry = partial(messages.ShareFetchResponsePartitionData, records=b"")
 
 
 def handle(context: RequestContext, request: messages.ShareFetchRequest) -> None:
-    """Start the request, which responds when it is done."""
+    """Apply the acknowledgements, acquire records for the member, and respond with both results."""
     context.run(request, _serve(context, request))
 
 

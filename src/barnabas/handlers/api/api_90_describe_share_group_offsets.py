@@ -28,7 +28,7 @@ _Partition = messages.DescribeShareGroupOffsetsResponseDescribeShareGroupOffsets
 
 
 def handle(context: RequestContext, request: messages.DescribeShareGroupOffsetsRequest) -> None:
-    """Describe each group."""
+    """Respond with each share group's start offset and lag per partition."""
     share_groups(context)
     for asked in request.groups:
         check_key_size(asked.group_id, sum(len(topic.partitions) for topic in asked.topics or ()))
@@ -96,7 +96,7 @@ def _topic(context: RequestContext, group_id: str, name: str, numbers: Sequence[
 
 
 def _high_watermark(context: RequestContext, name: str, number: int, done: Done) -> None:
-    """Pass on the leader's high watermark, or -1."""
+    """Call `done` with a partition's high watermark from its leader, local or remote; -1 if unavailable."""
     services = context.services
     partition = services.image.partition(name, number)
     if partition is None or partition.leader < 0:

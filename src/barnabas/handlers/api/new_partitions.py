@@ -18,14 +18,14 @@ def _is_standalone(context: RequestContext) -> bool:
 
 
 def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
-    """Return the partitions of a topic that must be reported without a leader."""
+    """Return a topic's partitions whose logs a standalone broker has yet to open; they show no leader."""
     if not _is_standalone(context) or context.services.settings.compatibility_strict:
         return ()
     return context.services.replicas.partitions.waiting(topic_id)
 
 
 def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -> Steps[None]:
-    """Open the queued partitions of topics, at most until the monotonic time `until_ms`."""
+    """Open the logs of these topics' new partitions, at most until the monotonic time `until_ms`."""
     for name in names:
         topic = context.services.image.topics.get(name)
         if topic is not None and unopened(context, topic.topic_id):
@@ -35,6 +35,6 @@ def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -
 def respond_when_open(
     context: RequestContext, names: Iterable[str], timeout_ms: int, response: Message
 ) -> Steps[None]:
-    """Respond once the topics are usable, or after half the timeout, before the client gives up."""
+    """Send `response` once the topics' new logs are open, or after half the client's timeout."""
     yield from open_created(context, names, context.received_us // 1000 + timeout_ms // 2)
     context.respond(response)

@@ -33,7 +33,7 @@ def share_groups(context: RequestContext) -> ShareGroups:
 
 
 def find_group(context: RequestContext, group_id: str) -> Steps[ShareGroup | ApiError]:
-    """Return a share group that this broker coordinates, or why there is none."""
+    """Return a share group that this broker coordinates, or the ApiError of the failed lookup."""
     groups = context.services.groups
     return wait_for(
         lambda done: groups.read(group_id, lambda shard, _: shard.shares.group(group_id), done, done)
@@ -48,13 +48,16 @@ def checked_member_id(member_id: str | None) -> str:
 
 
 def check_key_size(group_id: str, partition_count: int) -> None:
-    """Refuse a request that would take minutes: the group id is hashed once for each partition."""
+    """Raise INVALID_REQUEST if the group id's length times the partition count is too large.
+
+    The id is hashed once for each partition, which could take minutes.
+    """
     if len(group_id) * partition_count > _KEY_CHARS_MAX:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The group id is too long for this many partitions.")
 
 
 def session_of(context: RequestContext, request: SessionRequest) -> ShareSession:
-    """Open or continue the request's session, or raise ApiError."""
+    """Open or continue the request's share session and return it, or raise ApiError."""
     service = share_groups(context).service
     # A large request is decoded on a thread, and nothing would end a session whose connection closed by then.
     if request.group_id is None or not context.connection.is_open:
@@ -70,7 +73,7 @@ def topic_name(context: RequestContext, topic_id: bytes) -> str:
 
 
 def check_readable(context: RequestContext, name: str) -> None:
-    """Raise ApiError unless the client may read a topic, given as by `topic_name`."""
+    """Raise ApiError unless the client may read the topic; an empty name means UNKNOWN_TOPIC_ID."""
     if not name:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
     if not context.allows(Operation.READ, Resource.TOPIC, name):
@@ -94,7 +97,7 @@ def acknowledge(
     *,
     may_renew: bool,
 ) -> Steps[dict[PartitionKey, ApiError | None]]:
-    """Apply each partition's acknowledgements, all or none, and wait until they are stored."""
+    """Apply each partition's acknowledgements, all or none; once stored, return its error or None."""
     service = context.services.shares.service
 
     def start(key: PartitionKey, done: Done) -> None:
@@ -139,7 +142,7 @@ def add_partitions(
     make_topic: Callable[..., Any],
     make_endpoint: Callable[..., Any],
 ) -> None:
-    """Add partition entries by topic, with the current leader where the client asked the wrong broker."""
+    """Add partition entries to a response, by topic, with the current leader for NOT_LEADER_OR_FOLLOWER."""
     topics: dict[bytes, list[Any]] = {}
     leaders = set()
     for (topic_id, number), entry in entries:

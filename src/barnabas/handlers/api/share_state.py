@@ -25,7 +25,7 @@ def check_whole(_context: RequestContext, request: Any) -> None:
 
 
 def handle(context: RequestContext, request: Any) -> None:
-    """Respond when every partition's records are committed."""
+    """Run each partition's state operation on the share coordinator; respond when all are committed."""
     check_whole(context, request)
     api, persister = STATE_APIS[request.api_key], context.services.shares.persister
     topics = request.topics if request.group_id else []

@@ -52,9 +52,10 @@ def admit(
     transactional: Sequence[int],
     append: Callable[[Refused], None],
 ) -> None:
-    """Call `append` with the results of the rejected partitions, possibly before this returns.
+    """Check batches with the transaction coordinator, then call `append` with the rejections by index.
 
     Args:
+        append: may run before this returns.
         partitions: of the whole request; those that begin a transaction are replaced by verified ones.
         transactional: the indexes in `partitions` of the transactional batches.
 
@@ -75,7 +76,7 @@ def admit(
 
 
 def _header(partition: AppendPartition) -> BatchHeader | None:
-    """Return the header of a batch with a producer id. The append rejects any other batch."""
+    """Return the header of a batch with a producer id; None for any other, which the append rejects."""
     assert partition.records is not None
     try:
         header = parse_header(partition.records)
@@ -85,10 +86,10 @@ def _header(partition: AppendPartition) -> BatchHeader | None:
 
 
 class Admission:
-    """The transaction check of one produce, on either path.
+    """Checks that the partitions of one Produce request belong to the producer's transaction.
 
-    `add` the partitions and `verify` them. The results of `apply` and `allows` hold only until another
-    request runs, so the append must follow at once.
+    The fast path and the Python path both `add` the partitions and `verify` them. The results of `apply` and
+    `allows` hold only until another request runs, so the append must follow at once.
     """
 
     __slots__ = ("_adds", "_context", "_guards", "_is_needed", "_producer", "_refused")
@@ -102,7 +103,7 @@ class Admission:
         self._refused: dict[TopicPartition, AppendPartitionResult] = {}
 
     def add(self, key: TopicPartition, base_sequence: int) -> None:
-        """Queue a partition for the coordinator, unless the transaction is already open in it."""
+        """Queue a partition for the coordinator's check, unless the transaction is already open in it."""
         if not self._is_needed:
             return
         try:
@@ -140,7 +141,7 @@ class Admission:
             done()
 
     def apply(self, partitions: list[AppendPartition], transactional: Iterable[int]) -> Refused:
-        """Give the first batches their guards, and return the results of the rejected ones; see `admit`."""
+        """Mark the verified batches in `partitions` as such; return the rejected ones' results by index."""
         refused = {}
         for position in transactional:
             asked = partitions[position]
@@ -171,7 +172,10 @@ class Admission:
         return partition.log.producers.has_open_transaction(producer.producer_id, producer.producer_epoch)
 
     def _refusal_of(self, key: TopicPartition) -> AppendPartitionResult | None:
-        """A partition without a guard needs an open transaction. The append rejects one that is gone."""
+        """Return a partition's error result, or None if the append may proceed.
+
+        One that was not verified needs an open transaction. The append itself rejects one that is gone.
+        """
         if key in self._refused or key in self._guards or not self._is_needed:
             return self._refused.get(key)
         partition = self._context.services.replicas.partitions.by_name.get(key)

@@ -23,7 +23,7 @@ _TOPICS: Final[dict[int, tuple[Operation, str, str]]] = {
 
 
 def decide_ahead(authorizer: Authorizer, context: RequestContext, request: Any) -> Steps[None]:
-    """Fill the cache; this grants and denies nothing."""
+    """Cache the ACL decisions for a large request's topics, in steps. The request is checked later."""
     if context.spec.key not in _TOPICS:
         return
     operation, array, field = _TOPICS[context.spec.key]

@@ -29,7 +29,7 @@ def denial(resource: Resource) -> ApiError:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A permission. It acts as a guard when called with a request; `verdict` checks one array entry.
+    """A required ACL permission. Calling it raises if a request lacks it; `verdict` checks one entry.
 
     Attributes:
         field: holds the resource's name, unless the entry is itself a name.
@@ -44,7 +44,7 @@ class Need:
             raise error
 
     def verdict(self, context: RequestContext, entry: Any, *, quiet: bool = False) -> ApiError | None:
-        """Return the error if the client lacks the permission."""
+        """Return the ApiError if the client lacks the permission for this entry, else None."""
         if self.resource is Resource.CLUSTER:
             name = CLUSTER_NAME
         else:
@@ -88,12 +88,12 @@ def transactional_id(operation: Operation) -> Need:
 
 
 def unless(need: Need, guard: Guard) -> Guard:
-    """Return a guard that is skipped for clients with a permission on the cluster."""
+    """Return a request check that runs `guard` unless the client has the permission `need`."""
     return lambda context, request: None if need.holds(context) else guard(context, request)
 
 
 def listing(array: str, need: Need) -> Guard:
-    """Return a guard that leaves out of the response what the client may not see."""
+    """Return a request check that removes from a response array the entries that the client may not see."""
 
     def guard(context: RequestContext, _: Any) -> Amend:
         return lambda response: need.hide(context, response, array)

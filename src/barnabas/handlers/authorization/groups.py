@@ -21,7 +21,7 @@ _COORDINATORS: Final = {0: _DESCRIBE_GROUP, 1: transactional_id(Operation.DESCRI
 
 
 def coordinator(context: RequestContext, request: m.FindCoordinatorRequest) -> Amend | None:
-    """Only brokers look for coordinators other than those of groups and transactions."""
+    """Authorize FindCoordinator: Describe on each group or transactional id, else ClusterAction."""
     need = _COORDINATORS.get(request.key_type, cluster(Operation.CLUSTER_ACTION))
     if context.api_version >= _FIRST_WITH_KEYS:
         return each("coordinator_keys", "coordinators", need.verdict)(context, request)
@@ -30,13 +30,13 @@ def coordinator(context: RequestContext, request: m.FindCoordinatorRequest) -> A
 
 
 def subscription(context: RequestContext, request: Any) -> None:
-    """A member needs Describe on every topic that it subscribes to by name."""
+    """Raise ApiError unless a member may describe every topic that it subscribes to by name."""
     for name in request.subscribed_topic_names or ():
         _DESCRIBE_TOPIC(context, name)
 
 
 def operations(context: RequestContext, _: Any) -> Amend:
-    """Reduce each described group's authorized operations to the client's."""
+    """Return a response filter that reduces each group's authorized operations to the client's."""
 
     def amend(response: Any) -> None:
         for one in response.groups:
@@ -49,7 +49,7 @@ def operations(context: RequestContext, _: Any) -> Amend:
 
 
 def assigned_topics(context: RequestContext, _: Any) -> Amend:
-    """A group is hidden from clients that may not describe all topics assigned in it."""
+    """Return a response filter that fails groups with assigned topics that the client may not describe."""
 
     def amend(response: Any) -> Steps[None]:
         for position, one in enumerate(response.groups):
@@ -69,7 +69,7 @@ def assigned_topics(context: RequestContext, _: Any) -> Amend:
 
 
 def _offsets(need: Need, failed: Callable[[Any, ApiError], Any]) -> Guard:
-    """Return a guard for one group's offsets. Denied topics fail if named, and are hidden otherwise."""
+    """Return the topic ACL check for one group's offsets: denied topics fail if named, else are hidden."""
 
     def guard(context: RequestContext, entry: Any) -> Amend:
         add_rejected = each("topics", "topics", need.verdict, failed)(context, entry)
@@ -103,7 +103,7 @@ def _per_group(inner: Guard) -> Guard:
 
 
 def fetched_offsets(context: RequestContext, request: m.OffsetFetchRequest) -> Amend | None:
-    """OffsetFetch needs Describe on the group and on each topic."""
+    """Check Describe on an OffsetFetch's groups and topics; return the filter for its response."""
     if context.api_version >= _FIRST_WITH_GROUPS:
         return _per_group(_offsets(_DESCRIBE_TOPIC, _no_offsets))(context, request)
     _DESCRIBE_GROUP(context, request)

@@ -16,7 +16,7 @@ _CONFIG_OWNERS = {ConfigResourceType.TOPIC: Resource.TOPIC, ConfigResourceType.G
 
 
 def configs(operation: Operation, returned: str) -> Guard:
-    """Topics and groups own their configs; all others belong to the cluster."""
+    """Return the ACL check of config requests: on the topic or group itself, otherwise on the cluster."""
 
     def verdict(context: RequestContext, entry: Any) -> ApiError | None:
         owner = _CONFIG_OWNERS.get(entry.resource_type, Resource.CLUSTER)
@@ -26,7 +26,7 @@ def configs(operation: Operation, returned: str) -> Guard:
 
 
 def created_configs(context: RequestContext, _: Any) -> Amend:
-    """The details of a new topic need DescribeConfigs (KIP-525)."""
+    """Return a response filter that hides a new topic's details without DescribeConfigs (KIP-525)."""
 
     def amend(response: messages.CreateTopicsResponse) -> None:
         for result in response.topics:
@@ -38,7 +38,10 @@ def created_configs(context: RequestContext, _: Any) -> Amend:
 
 
 def deletion(context: RequestContext, entry: Any) -> ApiError | None:
-    """Authorize a deletion. Revealing a topic's existence, or the name for an id, needs Describe."""
+    """Return the error if the client may not delete a topic, else None.
+
+    Revealing a topic's existence, or the name for an id, needs Describe.
+    """
     image, name = context.services.image, entry if isinstance(entry, str) else entry.name
     if error := topic(Operation.DESCRIBE).verdict(context, entry):
         return error

@@ -16,7 +16,7 @@ _WRITE_ID: Final = transactional_id(Operation.WRITE)
 
 
 def transactional_records(context: RequestContext, request: Any) -> None:
-    """Produce needs Write on its transactional id if any batch is transactional."""
+    """Raise ApiError if a Produce has transactional batches and lacks Write on its transactional id."""
     if request.transactional_id is None:
         return  # the handler rejects such batches
     batches = (one.records or b"" for entry in request.topic_data for one in entry.partition_data)
@@ -25,7 +25,10 @@ def transactional_records(context: RequestContext, request: Any) -> None:
 
 
 def producer_id(context: RequestContext, request: messages.InitProducerIdRequest) -> None:
-    """An idempotent producer needs Write on some topic, or IdempotentWrite (KIP-679)."""
+    """Authorize InitProducerId, or raise ApiError.
+
+    It needs Write on its transactional id; without one, Write on some topic or IdempotentWrite (KIP-679).
+    """
     authorizer = context.services.authorizer
     assert authorizer is not None
     if request.transactional_id is not None:
@@ -37,7 +40,10 @@ def producer_id(context: RequestContext, request: messages.InitProducerIdRequest
 
 
 def added_partitions(context: RequestContext, request: messages.AddPartitionsToTxnRequest) -> None:
-    """One denied topic keeps all partitions out of the transaction."""
+    """Authorize AddPartitionsToTxn: Write on the transactional id and topics; ClusterAction from v4 on.
+
+    One denied topic keeps all partitions out of the transaction.
+    """
     if context.api_version >= _FIRST_BETWEEN_BROKERS:
         cluster(Operation.CLUSTER_ACTION)(context, request)
         return
@@ -58,7 +64,7 @@ def added_partitions(context: RequestContext, request: messages.AddPartitionsToT
 
 
 def described_topics(context: RequestContext, _: Any) -> Amend:
-    """A transaction shows only the topics that the client may describe."""
+    """Return a DescribeTransactions response filter that hides topics that the client may not describe."""
 
     def amend(response: messages.DescribeTransactionsResponse) -> Steps[None]:
         for state in response.transaction_states:

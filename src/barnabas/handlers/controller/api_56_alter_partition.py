@@ -12,7 +12,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.AlterPartitionRequest
 ) -> messages.AlterPartitionResponse:
-    """Commit all valid proposals together and return the resulting states."""
+    """Commit the valid ISR changes together and return each partition's resulting state or error."""
     services = services_of(context)
     sender = services.members.registered(request.broker_id, request.broker_epoch)
     reports = ReplicaReports(services.controller.partition_rules(), sender)
