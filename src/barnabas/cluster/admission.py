@@ -33,7 +33,7 @@ _NAMES_MAX: Final = 20
 
 
 class Admission:
-    """Compares a broker's log directories with the metadata.
+    """Decides whether a broker may join, by comparing its log directories with the cluster's metadata.
 
     Args:
         image: the live image.
@@ -67,7 +67,7 @@ class Admission:
     # Controllers that were reset or restored
 
     def lost_metadata(self, *, has_position: bool, deleted_topic_ids: Collection[bytes]) -> str | None:
-        """Return evidence that the controllers have lost metadata, if this broker has logs at risk.
+        """Return a message if the controllers have lost metadata and local logs are at risk, else None.
 
         Args:
             has_position: whether their metadata log has the record at `position`, as far as can be seen.
@@ -116,12 +116,12 @@ class Admission:
         return lost
 
     def _has_other_leader(self, partition: PartitionImage) -> bool:
-        """Return whether a partition has a live in-sync replica on another broker."""
+        """Return whether another broker, which is not fenced, leads the partition."""
         leader = self._image.brokers.get(partition.leader)
         return leader is not None and not leader.fenced and leader.broker_id != self._node_id
 
     def refusal(self, lost: Mapping[TopicPartition, str]) -> str | None:
-        """Return why the broker must not join: no other broker leads some of `lost_replicas`."""
+        """Return why the broker must not join, or None: a replica that lost records has no other leader."""
         at_risk = {
             key: partition
             for key in sorted(lost)
@@ -171,7 +171,7 @@ class Admission:
 
     @cached_property
     def _outdated(self) -> list[LogDirectory]:
-        """The directories that were registered for the last run, but whose content is from before it."""
+        """The log directories whose content predates the broker's last registration, as from a backup."""
         own = self._registration
         if own is None:
             return []

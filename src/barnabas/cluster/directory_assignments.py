@@ -17,7 +17,9 @@ _PER_REQUEST_MAX: Final = 2000
 
 
 class DirectoryAssignments:
-    """Sends one request at a time. An outdated report changes the image, which triggers another.
+    """Reports each replica's log directory to the controller (KIP-858), one request at a time.
+
+    An outdated report changes the image, which triggers another.
 
     Attributes:
         is_offline: whether this broker cannot serve a partition. That replica is reported as lost, so the
@@ -38,7 +40,10 @@ class DirectoryAssignments:
         self.is_offline: Callable[[tuple[str, int]], bool] = lambda _: False
 
     def report(self, placed: Mapping[tuple[bytes, int], bytes]) -> None:
-        """Report (topic id, partition) -> directory id, except where the image already says so."""
+        """Report replicas' log directories to the controller, except where the metadata already has them.
+
+        `placed` maps (topic id, partition) to a directory id.
+        """
         for (topic_id, number), directory in placed.items():
             topic = self._image.topics_by_id[topic_id]
             partition = topic.partitions[number]

@@ -70,7 +70,7 @@ class IsrChanges:
     # When to propose
 
     def partition_changed(self, partition: Partition) -> None:
-        """Report recovery after an unclean election. The ISR cannot expand until then (R8)."""
+        """Report recovery from an unclean election to the controller; the ISR cannot grow before (R8)."""
         known = self._image.partition(partition.topic, partition.partition)
         if known and known.leader_recovery_state and _leads(partition) and not partition.replica_set.proposed:
             self._propose(partition, partition.replica_set.isr)
@@ -90,7 +90,7 @@ class IsrChanges:
         return self._is_eligible(follower) and self._is_caught_up(follower, log_end_offset)
 
     def outsider_fetched(self, partition: Partition, follower: FollowerState) -> None:
-        """Propose to add a follower that has everything committed (R3)."""
+        """After a fetch by a follower outside the ISR, propose to add it if it has caught up (R3)."""
         replica_set = partition.replica_set
         if replica_set.proposed or not partition.may_join_isr(follower) or not self._is_eligible(follower):
             return
@@ -99,7 +99,7 @@ class IsrChanges:
             self._propose(partition, (*replica_set.isr, follower.replica_id))
 
     def leader_failed(self, partition: Partition, reason: str) -> None:
-        """Go offline if another replica can lead. The last one keeps serving what it can read."""
+        """Take a failing leader replica offline if another can lead; the last one serves what it can read."""
 
         def resign() -> None:
             if _leads(partition) and len(partition.replica_set.isr) > 1:

@@ -22,7 +22,7 @@ FILE_NAME: Final = ".barnabas-last-run"
 
 
 class MetadataPosition(NamedTuple):
-    """A committed metadata record. Its timestamp, -1 if unknown, distinguishes two histories."""
+    """The position of a committed metadata record. Its timestamp (-1 if unknown) distinguishes histories."""
 
     offset: int = -1
     timestamp: int = -1
@@ -30,7 +30,7 @@ class MetadataPosition(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastRun:
-    """The content of the file.
+    """The content of `.barnabas-last-run`: the broker registration and metadata that a directory last saw.
 
     Attributes:
         incarnations: the registrations for which the directory is current: two while one is being requested.
@@ -56,7 +56,7 @@ def read_last_run(directory: LogDirectory) -> LastRun:
 
 
 class LastRunWriter:
-    """Keeps the file current. A failed write takes its directory offline.
+    """Keeps `.barnabas-last-run` current in each log directory. A failed write takes the directory offline.
 
     Args:
         run_blocking: runs work on a worker thread, in order.
@@ -76,7 +76,7 @@ class LastRunWriter:
         *,
         now_in: Iterable[LogDirectory] | None = None,
     ) -> None:
-        """Write to all directories in the background, or synchronously to those in `now_in`."""
+        """Write `.barnabas-last-run` to all directories in the background, or now to those in `now_in`."""
         run = LastRun(
             incarnations=list(map(uuid_text, incarnations)), broker_epoch=broker_epoch, position=position
         )

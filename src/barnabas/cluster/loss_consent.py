@@ -54,7 +54,10 @@ class LossConsent:
         )
 
     def accepted_loss(self, partition: Partition) -> AcceptedLoss | None:
-        """Return the consent that covers the committed records. Without any, ask the controller."""
+        """Return the accepted data loss that lets this follower truncate committed records.
+
+        Without one, return None and ask the controller whether the topic allows unclean elections.
+        """
         key = partition.topic_id, partition.partition
         last_epoch = partition.log.leader_epochs.epoch_for(partition.high_watermark - 1)
         known = recovery_configs.accepted_loss(self._image, key), self._elections.latest.get(key)
@@ -104,7 +107,7 @@ class LossConsent:
             self._elections.accept((partition.topic_id, partition.partition), _all_replicas(partition))
 
     def store(self) -> None:
-        """Store new consent and delete obsolete decisions, where this broker is responsible."""
+        """Store newly accepted data losses in the metadata, and delete obsolete ones, where responsible."""
         if self._is_storing:
             return
         configs = [
@@ -160,7 +163,10 @@ class LossConsent:
         return replace(loss, end_offset=max(0, end_offset))
 
     def _is_responsible(self, state: PartitionImage | None) -> bool:
-        """The leader stores the consent if it has the feature; otherwise the first active broker that has."""
+        """Return whether this broker is the one to store a partition's accepted data loss.
+
+        That is its leader if it has the feature, otherwise the unfenced broker with the lowest id that has.
+        """
         if state is not None and self._has_feature(state.leader, STORES_CONSENT):
             return state.leader == self._node_id
         brokers = self._image.brokers.values()

@@ -73,7 +73,7 @@ class Membership:
 
     @property
     def is_in_image(self) -> bool:
-        """Whether the image has this registration, and so everything that happened before it."""
+        """Whether the metadata image has this broker's current registration, and so all that preceded it."""
         own = self._observer.image.brokers.get(self._node_id)
         return own is not None and own.broker_epoch == self.broker_epoch
 
@@ -94,7 +94,7 @@ class Membership:
         return before is None or before.fenced
 
     def register(self, node: NodeIdentity, incarnation_id: bytes, clean_epoch: int) -> None:
-        """Register, fenced, and keep sending heartbeats.
+        """Register with the controller, fenced at first, and keep sending heartbeats.
 
         Args:
             clean_epoch: the broker epoch of the last run if that flushed every log, else -1 (KIP-966).
@@ -158,7 +158,7 @@ class Membership:
             _log.info("%s", waiting)
 
     def unfence(self) -> None:
-        """Report that the logs are loaded."""
+        """Ask the controller to unfence this broker, now that its logs are loaded."""
         self._is_ready = True
         self._heartbeat_now()
 
@@ -195,7 +195,10 @@ class Membership:
         self._heartbeat_now()
 
     def metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Report the new offset early when a registration changed: a controlled shutdown waits for it."""
+        """Send a heartbeat at once if a registration changed or a broker is in controlled shutdown.
+
+        That shutdown waits for every broker to report the new metadata offset.
+        """
         if delta.brokers_changed or any(
             b.in_controlled_shutdown and not b.fenced for b in image.brokers.values()
         ):

@@ -36,7 +36,7 @@ _CONTROLLER_ENDPOINTS: Final = 2
 
 
 class MetadataObserver:
-    """Fetches from the active controller, and finds the next one when it fails.
+    """Fetches the metadata log from the active controller into the image, and follows a failover.
 
     Args:
         publish: called after each change of the image.
@@ -83,7 +83,10 @@ class MetadataObserver:
 
     @property
     def has_expected(self) -> bool:
-        """Whether the image includes `expected`. Inside a snapshot only its offset can be checked."""
+        """Whether the image includes the last record that this broker applied before its restart.
+
+        Inside a snapshot only its offset can be checked.
+        """
         return self.end_offset > self.expected.offset and not self._has_diverged
 
     def start(self, cluster_id: str | None) -> None:
@@ -256,7 +259,7 @@ class MetadataObserver:
             }
 
     def _check_continues(self, loaded: MetadataImage, end_offset: int) -> None:
-        """Refuse a snapshot of controllers that were reset or restored."""
+        """Raise if a snapshot is behind this broker's metadata: the controllers were reset or restored."""
         own, now = (image.brokers.get(self._settings.node_id) for image in (self.image, loaded))
         if end_offset < self.end_offset or (own and (now is None or now.broker_epoch < own.broker_epoch)):
             raise self._lost_metadata()

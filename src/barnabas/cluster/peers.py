@@ -45,7 +45,7 @@ class Peers:
         min(pool, key=attrgetter("in_flight")).send(address, request, on_response, self._timeout_ms)
 
     def metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Stop waiting for brokers that were fenced: their partitions have new leaders."""
+        """Fail the requests in flight to fenced or removed brokers: their partitions have new leaders."""
         gone = {one for one in delta.brokers_changed if one not in image.brokers or image.brokers[one].fenced}
         for key in [key for key in self._pools if key[0] in gone]:
             for channel in self._pools.pop(key):

@@ -92,7 +92,10 @@ class RemoteController:
         return self._settings.integer("num.partitions")
 
     def create_topics(self, creations: Sequence[TopicCreation]) -> list[TopicCreationResult]:
-        """Request the topics. Valid ones get UNKNOWN_TOPIC_OR_PARTITION meanwhile, so clients retry."""
+        """Request topics from the controller without waiting, and return a provisional result for each.
+
+        Valid ones get UNKNOWN_TOPIC_OR_PARTITION, so that clients retry.
+        """
         results, topics = [], []
         for creation in creations:
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -156,7 +159,7 @@ class RemoteController:
     # Producer ids
 
     def allocate_producer_ids(self) -> range:
-        """Return the spare block and request the next one.
+        """Return the prefetched block of producer ids and request the next one.
 
         Raises:
             ApiError: COORDINATOR_LOAD_IN_PROGRESS, it has not arrived yet.
@@ -170,7 +173,7 @@ class RemoteController:
         return block
 
     def request_producer_ids(self) -> None:
-        """Get a spare block; call once after registration."""
+        """Prefetch a block of producer ids from the controller; call once after registration."""
 
         def received(response: Any) -> None:
             if response is None or response.error_code:

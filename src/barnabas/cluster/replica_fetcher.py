@@ -48,7 +48,7 @@ Key = tuple[bytes, int]
 
 @dataclass(slots=True, eq=False)
 class Following:
-    """One partition during one leader epoch.
+    """A follower's fetch state for one partition during one leader epoch.
 
     Attributes:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
@@ -302,7 +302,7 @@ class ReplicaFetcher:
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
 
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
-        """Truncate the log, unless that would discard committed records without consent (R21)."""
+        """Truncate the log; raise if that discards committed records whose loss nobody accepted (R21)."""
         partition, leader = one.partition, self._leader_id
         # Compaction can remove a whole epoch from the leader, which moves the cut but loses nothing.
         lost_from = leader_end_offset if partition.log.config.compact else offset
@@ -321,7 +321,7 @@ class ReplicaFetcher:
         self._truncated(one)
 
     def _is_accepted(self, one: Following) -> Steps[bool]:
-        """Return whether there is consent, and the leader has lost nothing since it was given."""
+        """Return whether an operator accepted this data loss, and the leader has lost nothing more since."""
         consent = self._accepted_loss(one.partition)
         if consent is None or consent.leader_epoch > one.leader_epoch:
             return False
@@ -353,7 +353,7 @@ class ReplicaFetcher:
         self._replicas.bounds_moved(one.partition)
 
     def _recover(self, one: Following, code: int) -> Steps[None]:
-        """Move the log to where the leader can continue it (R12).
+        """After a fetch error, truncate, restart or restore the log so that fetching can go on (R12).
 
         Raises:
             ApiError: only a retry can help.

@@ -60,7 +60,10 @@ class Replication:
         self._consent.partition_changed(partition)
 
     def metadata_changed(self, delta: MetadataDelta) -> set[PartitionId]:
-        """Return the replicas that `cluster recover` took offline or released, which must be reported."""
+        """Apply a metadata change; return the replicas that `cluster recover` took offline or released.
+
+        The caller must report them to the controller.
+        """
         self.isr_changes.metadata_changed(delta)
         self._consent.store()
         before, self._stepped_aside = self._stepped_aside, self._find_stepped_aside()

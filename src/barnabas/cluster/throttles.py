@@ -52,7 +52,7 @@ class ReplicationThrottle:
         return "*" in listed or f"{partition}:{self._node_id}" in listed
 
     def wait_ms(self, partition: Partition, follower_id: int) -> int:
-        """Return how long replication of a partition to a follower is throttled."""
+        """Return how many ms a follower's replication of a partition must wait; 0 if it is not throttled."""
         replicas = partition.replica_set
         if self._bucket is None or follower_id in replicas.isr or follower_id in replicas.proposed:
             return 0
@@ -61,11 +61,14 @@ class ReplicationThrottle:
         return min(self._bucket.wait_ms(self._now_ms()), RECHECK_MS)
 
     def holds_back(self, partition: Partition, follower_id: int) -> bool:
-        """Return whether the follower has to wait now."""
+        """Return whether the throttle keeps a follower from replicating the partition now."""
         return self.wait_ms(partition, follower_id) > 0
 
     def count(self, topic: str, partition: int, size_bytes: int) -> None:
-        """Charge replicated bytes. In-sync traffic cannot be slowed, so the debt is limited to a window."""
+        """Charge replicated bytes to the throttle.
+
+        In-sync traffic cannot be slowed, so the debt is limited to one quota window.
+        """
         bucket, window_ms = self._bucket, 1000 * self._window.samples * self._window.sample_s
         if (
             bucket is not None
@@ -75,7 +78,7 @@ class ReplicationThrottle:
             bucket.take(size_bytes, self._now_ms())
 
     def counting(self, respond: Callable[[FetchOutcome], None]) -> Callable[[FetchOutcome], None]:
-        """Return `respond` with the records of a follower's fetch charged first."""
+        """Wrap `respond` so that it first charges the records of a follower's fetch to the throttle."""
         if self._bucket is None:
             return respond
 

@@ -20,24 +20,27 @@ from barnabas.metadata.recovery_configs import AcceptedLoss, PartitionId, partit
 
 
 class UncleanElections:
-    """The latest such election of each partition, until its consent is stored or its ISR is full."""
+    """Each partition's latest operator-approved unclean election, until it is stored or the ISR is full."""
 
     def __init__(self) -> None:
         self.latest: dict[PartitionId, AcceptedLoss] = {}
         self._distrusted: set[tuple[int, int]] = set()
 
     def accept(self, partition: PartitionId, loss: AcceptedLoss) -> None:
-        """Add consent from another source, unless there is a later one."""
+        """Record an accepted data loss that the metadata log does not show, unless a later one is known."""
         known = self.latest.get(partition)
         if known is None or known.leader_epoch <= loss.leader_epoch:
             self.latest[partition] = loss
 
     def prepare(self, entries: Sequence[LogRecord]) -> None:
-        """Scan the batches before replay, because a registration can follow the election that it caused."""
+        """Note the broker registrations in metadata batches before replay.
+
+        A registration can follow the election that it caused.
+        """
         self._distrusted = set(_registrations(entries))
 
     def note(self, entry: LogRecord, image: MetadataImage) -> None:
-        """Inspect a record before it is applied to the image."""
+        """Inspect a metadata record before it is applied: note an unclean election, or drop a stored one."""
         assert entry.record is not None
         if entry.record.type_name == "PartitionChangeRecord":
             self._note_change(entry.record.message, entry.timestamp, image)
@@ -79,12 +82,12 @@ class UncleanElections:
 
 
 def has_full_isr(partition: PartitionImage) -> bool:
-    """Return whether every replica matches the leader, so that none needs consent any more."""
+    """Return whether all replicas are in the ISR, so that none has committed records to discard."""
     return set(partition.replicas) <= set(partition.isr)
 
 
 def _registrations(entries: Sequence[LogRecord]) -> Iterator[tuple[int, int]]:
-    """Yield the timestamp and broker of each record that can remove it from the eligible replicas."""
+    """Yield (timestamp, broker id) of each (un)registration, which can remove a broker from the ELR."""
     for entry in entries:
         if entry.record and entry.record.type_name in ("RegisterBrokerRecord", "UnregisterBrokerRecord"):
             yield entry.timestamp, entry.record.message.broker_id
