@@ -413,7 +413,7 @@ def validate_broker_configs(values: Mapping[str, str], *, per_broker: bool) -> N
 
 
 def _is_per_broker(name: str) -> bool:
-    """Return whether a config cannot be a cluster-wide default, like all but three listener configs."""
+    """Return whether a broker config cannot be a cluster-wide default, as most listener configs cannot."""
     if name.startswith(LISTENER_PREFIX):
         definition = broker_definition(name)
         return definition is None or definition.name not in _PER_LISTENER_OF_ALL_BROKERS

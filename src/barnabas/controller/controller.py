@@ -136,7 +136,7 @@ class Controller:
         )
 
     def partition_rules(self) -> PartitionRules:
-        """Return the planner of partition changes for the current metadata."""
+        """Return the rules that compute partition changes (leader, ISR, ELR) for the current metadata."""
         from barnabas.controller.partition_changes import PartitionRules  # noqa: PLC0415
 
         return PartitionRules(self.image, self.broker_configs())
@@ -361,7 +361,7 @@ class Controller:
     def delete_topics_in_steps(
         self, names: Sequence[str], ids: Sequence[bytes]
     ) -> Steps[list[TopicDeletionResult]]:
-        """As `delete_topics`, with one commit for every few thousand partitions."""
+        """Delete topics and return the results, in steps of one commit for every few thousand partitions."""
         doomed, results = plan_deletions(self.image, names, ids)
         topics: list[TopicImage] = []
         for topic in doomed.values():
@@ -465,7 +465,7 @@ class Controller:
         return results
 
     def update_features(self, updates: Sequence[FeatureUpdate], *, validate_only: bool = False) -> None:
-        """Finalise features, all or none.
+        """Set the cluster's finalized feature levels, all or none.
 
         Raises:
             ApiError: INVALID_UPDATE_VERSION, KAFKA_STORAGE_ERROR.
@@ -508,7 +508,7 @@ class Controller:
     def elect_leaders(
         self, election_type: int, partitions: Sequence[tuple[str, int]] | None
     ) -> list[ElectionResult]:
-        """Elect leaders; see elections.plan_elections."""
+        """Run preferred or unclean leader elections, commit them, and return a result for each partition."""
         from barnabas.controller.elections import plan_elections  # noqa: PLC0415
 
         records, results = plan_elections(self.partition_rules(), election_type, partitions)

@@ -26,7 +26,7 @@ class ElectionResult:
 def election_results(
     image: MetadataImage, election_type: int, partitions: Sequence[tuple[str, int]] | None
 ) -> list[ElectionResult]:
-    """Return the results that `plan_elections` would have."""
+    """Return each partition's result of a leader election, without changing anything."""
     return plan_elections(PartitionRules(image), election_type, partitions)[1]
 
 

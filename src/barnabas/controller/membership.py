@@ -29,7 +29,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class _Session:
-    """`shutdown_offset` is where the broker's leaderships were handed over."""
+    """A broker's heartbeat session. `shutdown_offset` is the metadata offset that moved its leaderships."""
 
     contact_ms: int
     registration_offset: int
@@ -73,7 +73,7 @@ class Membership:
         }
 
     def registered(self, broker_id: int, broker_epoch: int) -> BrokerRegistration:
-        """Return the sender of a request, or raise STALE_BROKER_EPOCH."""
+        """Return the registration of a broker with this epoch, or raise STALE_BROKER_EPOCH."""
         broker = self._image.brokers.get(broker_id)
         if broker is None or broker.broker_epoch != broker_epoch:
             raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
@@ -118,7 +118,7 @@ class Membership:
             raise ApiError(ErrorCode.INVALID_REGISTRATION)
 
     def heartbeat(self, request: messages.BrokerHeartbeatRequest) -> messages.BrokerHeartbeatResponse:
-        """Renew a session and move the broker towards the state that it asks for."""
+        """Renew a broker's session; fence, unfence or shut it down as requested, and return the response."""
         broker = self.registered(request.broker_id, request.broker_epoch)
         session = self._sessions.setdefault(broker.broker_id, _Session(0, broker.broker_epoch))
         session.contact_ms = self._clock.monotonic_ms()

@@ -64,7 +64,7 @@ class MetadataFeed:
     def read(
         self, replica_id: int, wanted: messages.FetchRequestFetchPartition
     ) -> messages.FetchResponsePartitionData:
-        """Return records, the snapshot to load first, the point of divergence, or an error."""
+        """Serve a metadata fetch: return records, a snapshot id to load first, a divergence or an error."""
         log, offset, epoch = self._log, wanted.fetch_offset, wanted.last_fetched_epoch
         result = messages.FetchResponsePartitionData(
             high_watermark=-1, log_start_offset=log.log_start_offset, records=b""
@@ -99,7 +99,7 @@ class MetadataFeed:
     def read_snapshot(
         self, wanted: messages.FetchSnapshotRequestPartitionSnapshot, max_bytes: int
     ) -> tuple[int, bytes]:
-        """Return a snapshot's size and a piece of it, or raise ApiError."""
+        """Return a snapshot's total size and the requested byte range, or raise ApiError."""
         self._check_epoch(wanted.current_leader_epoch)
         snapshot_id = SnapshotId(wanted.snapshot_id.end_offset, wanted.snapshot_id.epoch)
         return self._log.read_snapshot(snapshot_id, wanted.position, min(max(max_bytes, 1), BATCH_BYTES_MAX))

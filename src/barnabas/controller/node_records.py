@@ -58,7 +58,7 @@ class NodeIdentity:
 
 
 def first_records(features: Sequence[VersionedRecord], node: NodeIdentity) -> list[VersionedRecord]:
-    """Return what a new log begins with: features, and min.insync.replicas, which ELR needs (KIP-966)."""
+    """Return a new metadata log's first records: features and, for ELR, min.insync.replicas (KIP-966)."""
     records = list(features)
     levels = {r.message.name: r.message.feature_level for r in records if r.type_name == "FeatureLevelRecord"}
     if levels.get(ELR_FEATURE):
@@ -141,7 +141,7 @@ def shutdown_records(node: NodeIdentity, broker_epoch: int) -> list[VersionedRec
 def offline_records(
     image: MetadataImage, node: NodeIdentity, broker_epoch: int, offline: Collection[bytes]
 ) -> list[VersionedRecord]:
-    """Return the records for failed directories, given by id; none if the failures are already recorded."""
+    """Return the records that take failed log directories offline; none if that is recorded already."""
     registered = image.brokers[node.node_id].log_dirs
     left = [one for one in registered if one not in offline]
     if len(left) == len(registered):

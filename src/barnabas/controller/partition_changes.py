@@ -28,7 +28,7 @@ _LISTS: Final = (
 
 
 class Election(IntEnum):
-    """Who may become leader. The first two have the numbers of ElectLeaders."""
+    """The kind of a leader election, which limits who may lead. The first two have ElectLeaders' codes."""
 
     PREFERRED = 0
     UNCLEAN = 1
@@ -65,7 +65,7 @@ class PartitionRules:
     def plan(
         self, topic: TopicImage, wanted: PartitionImage, election: Election = Election.AS_CONFIGURED
     ) -> list[VersionedRecord]:
-        """Return the record that changes a partition, or nothing if it stays as it is."""
+        """Return the record that moves a partition to `wanted`, updating ELR and leader; [] if unchanged."""
         before = topic.partitions[wanted.partition]
         after = _complete_reassignment(wanted)
         has_elr = bool(self.image.features.get(ELR_FEATURE))
@@ -91,7 +91,7 @@ class PartitionRules:
         return value
 
     def _elr(self, topic: TopicImage, before: PartitionImage, after: PartitionImage) -> tuple[int, ...]:
-        """Return the new ELR.
+        """Return a partition's eligible leader replicas (ELR) after a change; empty at or above min ISR.
 
         Below min ISR the high watermark cannot advance, so a replica that leaves has all committed records.
         """

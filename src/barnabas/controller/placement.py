@@ -30,7 +30,7 @@ def is_active(broker: BrokerRegistration | None) -> bool:
 
 
 def candidate(broker: BrokerRegistration) -> Candidate:
-    """Return what placement needs from a registration."""
+    """Return a broker's rack, log directory and availability for replica placement."""
     return Candidate(
         directory=broker.log_dirs[0] if len(broker.log_dirs) == 1 else DIRECTORY_UNASSIGNED,
         is_cordoned=bool(broker.log_dirs) and set(broker.log_dirs) <= set(broker.cordoned_log_dirs or ()),

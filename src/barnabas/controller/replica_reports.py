@@ -14,7 +14,10 @@ from barnabas.protocol import messages
 
 
 class ReplicaReports:
-    """Collects the records for one request. Each method raises ApiError for its partition alone."""
+    """Validates one broker's ISR and directory reports, and collects their metadata records.
+
+    Each method raises ApiError for its partition alone.
+    """
 
     def __init__(self, rules: PartitionRules, sender: BrokerRegistration) -> None:
         self.records: list[VersionedRecord] = []
@@ -34,7 +37,7 @@ class ReplicaReports:
         return topic, topic.partitions[number]
 
     def alter_isr(self, topic_id: bytes, proposal: messages.AlterPartitionRequestPartitionData) -> None:
-        """Plan a leader's new ISR and recovery state."""
+        """Validate a leader's proposed ISR and recovery state, and add the record for them."""
         topic, now = self._find(topic_id, proposal.partition_index)
         if proposal.leader_epoch > now.leader_epoch or proposal.partition_epoch > now.partition_epoch:
             raise ApiError(ErrorCode.NOT_CONTROLLER)
@@ -60,7 +63,7 @@ class ReplicaReports:
         self.records += self._rules.plan(topic, replace(now, isr=isr, leader_recovery_state=state))
 
     def assign_directory(self, topic_id: bytes, number: int, directory: bytes) -> None:
-        """Plan where the sender stores a replica. One in an offline directory leaves the ISR."""
+        """Add the record of a replica's log directory. A replica in an offline directory leaves the ISR."""
         topic, now = self._find(topic_id, number)
         rules, sender = self._rules, self._sender.broker_id
         if sender not in now.replicas:

@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 
 class MetadataSource(Protocol):
-    """`Controller` documents the members. With a remote quorum a change reaches the image after its call."""
+    """The interface of a broker's controller, embedded or remote. `Controller` documents the members.
+
+    With a remote quorum, a change reaches the image only after its call.
+    """
 
     image: MetadataImage
     check_listeners: Callable[[BrokerConfigs], None] | None

@@ -215,7 +215,7 @@ def new_partition(number: int, placement: Placement, replicas: tuple[int, ...] =
 
 
 def _assign(creation: TopicCreation, brokers: BrokerConfigs, placement: Placement) -> list[tuple[int, ...]]:
-    """Return the replicas of each partition, checked."""
+    """Return the replicas of each partition of a new topic, given or placed; raise ApiError if invalid."""
     if creation.assignments:
         return _manual_assignments(creation, placement)
     factor = creation.replication_factor
