@@ -92,7 +92,7 @@ def open_log_dirs(
     now_ms: int,
     cluster_id: str | None = None,
 ) -> LogDirs:
-    """Run inspect_log_dirs() and then prepare_log_dirs().
+    """Validate the log directories, format the empty ones, and return their cluster and directory ids.
 
     Args:
         controller_endpoint: this node's address as a voter.
@@ -187,7 +187,7 @@ def _has_metadata(disk: Disk, metadata_dir: str) -> bool:
 
 
 def _check_owner(known: Mapping[str, MetaProperties], node_id: int, cluster_id: str | None) -> str | None:
-    """Return the cluster that all directories belong to, None when none is formatted."""
+    """Return the directories' cluster id, None if none is formatted; raise for another node or cluster."""
     for path, properties in known.items():
         if properties.node_id != node_id:
             raise MetadataError(

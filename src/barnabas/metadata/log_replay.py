@@ -145,7 +145,7 @@ class MetadataReplay:
                 return  # recovery will truncate the log here
 
     def _replay_file(self, file: DiskFile, last: int, following: int | None) -> tuple[int, bool]:
-        """Replay a segment; return its last offset, and whether the whole file is valid."""
+        """Replay a segment; return its last valid offset, and whether the whole file is valid."""
         position = 0
         for batch, header in whole_batches(file):
             if header.base_offset <= last or (following is not None and header.last_offset >= following):

@@ -268,7 +268,7 @@ class MetadataLog:
         return base_offset
 
     def write(self, records: Sequence[VersionedRecord]) -> int:
-        """Like append(), but not durable until flush(). The records must not be exposed before that.
+        """Append records without syncing and return the first one's offset; expose them only after flush().
 
         Startup uses this to write several times with one fsync.
         """
@@ -335,7 +335,7 @@ class MetadataLog:
             return size, file.read_at(position, min(max_bytes, size - position))
 
     def snapshot_due(self) -> bool:
-        """Whether enough was appended, or enough time passed with something appended, since the last one."""
+        """Whether a snapshot is due: enough bytes were appended, or some were and enough time has passed."""
         if not self._bytes_since_snapshot or self._newest_end() == self.end_offset:
             return False
         if self._bytes_since_snapshot >= self._config.max_record_bytes_between_snapshots:
@@ -359,7 +359,7 @@ class MetadataLog:
         return snapshot_id
 
     def write_large_snapshot(self, image: MetadataImage) -> Steps[None]:
-        """Like `write_snapshot`, but a worker thread encodes a copy of the image while appends continue."""
+        """Write a snapshot, with a worker thread encoding a copy of the image while appends continue."""
         frozen = copy(image)
         # A topic that changes is replaced; everything else may change in place.
         frozen.topics = dict(image.topics)

@@ -29,7 +29,7 @@ PartitionId = tuple[bytes, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AcceptedLoss:
-    """Consent to discard the committed records that the log of one leader lacked.
+    """An operator's permission for followers to discard committed records that one leader's log lacked.
 
     Attributes:
         leader_epoch: that leader's. Records of this epoch and later ones are not covered.
@@ -43,7 +43,7 @@ class AcceptedLoss:
 
     @classmethod
     def parse(cls, text: str) -> AcceptedLoss | None:
-        """Return the consent in a config's value. A malformed one allows nothing."""
+        """Parse a config value; return None if it is malformed, so that it allows no loss."""
         if (found := _LOSS.fullmatch(text)) is None:
             return None
         replicas = tuple(map(int, found[3].split(",")))
@@ -56,30 +56,30 @@ class AcceptedLoss:
 
 
 def config_name(decision: str, partition: PartitionId) -> str:
-    """Return the key of ACCEPTED_LOSS or CHOSEN_REPLICA for a partition."""
+    """Return the config key that stores a partition's ACCEPTED_LOSS or CHOSEN_REPLICA decision."""
     return f"{RECOVERY_PREFIX}{decision}.{uuid_text(partition[0])}.{partition[1]}"
 
 
 def partition_of(name: str) -> PartitionId | None:
-    """Return the partition that a key names; None for any other config."""
+    """Return the (topic id, partition) in a recovery decision's config key; None for any other config."""
     found = _KEY.fullmatch(name)
     return (uuid_from_text(found[1]), int(found[2])) if found else None
 
 
 def stored_decisions(image: MetadataImage) -> Iterator[tuple[str, PartitionId]]:
-    """Yield the key and the partition of each decision."""
+    """Yield the config key and the partition of each stored decision about lost records."""
     for name in image.config(ConfigResourceType.BROKER, ""):
         if partition := partition_of(name):
             yield name, partition
 
 
 def accepted_loss(image: MetadataImage, partition: PartitionId) -> AcceptedLoss | None:
-    """Return the stored consent."""
+    """Return the data loss that an operator accepted for a partition, as stored; None without one."""
     return AcceptedLoss.parse(_value(image, ACCEPTED_LOSS, partition))
 
 
 def chosen_replica(image: MetadataImage, partition: PartitionId) -> int | None:
-    """Return the broker that an operator has chosen, while it is active and does not lead yet."""
+    """Return the broker that an operator chose to lead a partition, if it is unfenced and not yet leader."""
     state = image.partition_by_id(*partition)
     if state is None:
         return None

@@ -19,7 +19,7 @@ _PREFIXED = 4
 
 
 def quota_entity(components: list[Any]) -> QuotaEntity:
-    """Return the entity that the components of a request or record name."""
+    """Return a quota entity as the sorted (type, name) pairs of a request's or record's components."""
     return tuple(sorted(((one.entity_type, one.entity_name) for one in components), key=str))
 
 
@@ -80,7 +80,7 @@ class SecurityRecords:
         self.quotas: dict[QuotaEntity, dict[str, float]] = {}
 
     def replay(self, message: Any) -> None:
-        """Apply one of the record types this class keeps."""
+        """Apply an ACL, SCRAM credential, delegation token or client quota record."""
         match type(message).__name__:
             case "AccessControlEntryRecord":
                 self._add_acl(bytes(message.id), message)

@@ -134,7 +134,7 @@ def read_snapshot(disk: Disk, directory: str, snapshot_id: SnapshotId) -> list[L
 
 
 def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:
-    """Like read_snapshot(), for a path."""
+    """Return the records of the snapshot at a path; raise MetadataError if it is corrupt or incomplete."""
     file = disk.open_readonly(path)
     try:
         content = file.read_at(0, file.size())

@@ -32,5 +32,5 @@ def validate_topic_name(name: str) -> None:
 
 
 def collision_form(name: str) -> str:
-    """Return the name as metrics of Apache Kafka spell it; two topics must not share it."""
+    """Return the name with dots as underscores, as in Kafka's metrics; two topics must not share it."""
     return name.replace(".", "_")
