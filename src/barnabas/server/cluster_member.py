@@ -49,7 +49,9 @@ _log = logging.getLogger(__name__)
 
 
 class ClusterMember:
-    """What `process.roles=broker` adds to a broker. The startup steps raise MetadataError.
+    """Joins a broker to its cluster, and owns its links to the controllers and the other brokers.
+
+    Used with `process.roles=broker`. The startup steps raise MetadataError.
 
     Attributes:
         routes: those that replace the standalone ones.
@@ -134,7 +136,7 @@ class ClusterMember:
     def join(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
     ) -> LogDirsPlan:
-        """Catch up and register; return the plan with the cluster's id."""
+        """Catch up on the metadata and register; return the log directory plan with the cluster's id."""
         observer, membership = self.controller.observer, self.controller.membership
         is_formatted = len(plan.log_dirs.formatted) < len(plan.log_dirs.directory_ids)
         if is_formatted:
@@ -163,7 +165,7 @@ class ClusterMember:
         return replace(plan, log_dirs=replace(plan.log_dirs, cluster_id=observer.cluster_id))
 
     def _admit(self, admission: Admission) -> bool:
-        """Refuse to join if that could lose data (R22); return whether the directories seem complete."""
+        """Raise if joining could lose data (R22); otherwise return whether no local replica lacks records."""
         self._require_accepted(
             admission.lost_metadata(
                 has_position=self.controller.observer.has_expected,
@@ -197,7 +199,7 @@ class ClusterMember:
         )
 
     def use(self, directories: Iterable[LogDirectory]) -> None:
-        """Record this run in the directories, which are formatted now, and after each metadata change."""
+        """Write `.barnabas-last-run` to the formatted directories, now and after each metadata change."""
         self._write_last_run(directories)
         self.controller.subscribe(lambda *_: self._write_last_run())
 
@@ -211,7 +213,7 @@ class ClusterMember:
         self._reactor.run_turn()
 
     def set_misfits_aside(self, logs: LogManager) -> None:
-        """Set aside logs that may belong to another partition, so that they are replicated again.
+        """Quarantine logs that may belong to another partition, so that they are replicated again.
 
         Leader epochs would not reveal such a mix-up.
         """
@@ -223,7 +225,7 @@ class ClusterMember:
                 logs.registry.set_aside(*key)
 
     def replicate(self, replicas: ReplicaManager) -> None:
-        """Follow and lead the partitions that `replicas` is about to open."""
+        """Create the replication (ISR changes and fetchers) for the partitions that `replicas` will open."""
         self.replication = Replication(self.controller, self.peers, replicas, self._settings, self._clock)
         self._reactor.add_stopping_hook(self.replication.fetchers.close)
 

@@ -19,7 +19,7 @@ _NEVER = 2**30
 
 
 def tune_collector() -> None:
-    """Install this collection schedule. Call it once, after startup."""
+    """Freeze objects, and run full garbage collections only on heap growth. Call it once, after startup."""
     gc.freeze()
     baseline = frozen = sys.getallocatedblocks()
 

@@ -52,7 +52,7 @@ def listener_config(settings: Settings, address: ListenerAddress) -> ListenerCon
 
 
 def socket_buffer_bytes(settings: Settings, name: str) -> int:
-    """Return the configured size, if any. A fixed size turns off the kernel's autotuning."""
+    """Return a socket buffer size if it is set, else the OS default, which keeps the kernel's autotuning."""
     size = settings.integer(name)
     return size if settings.is_set(name) else OS_DEFAULT_BUFFER
 
@@ -140,7 +140,7 @@ def metadata_log_config(settings: Settings) -> MetadataLogConfig:
 
 
 def handler_settings(settings: Settings) -> HandlerSettings:
-    """Return what the API handlers read."""
+    """Return the broker settings that the API handlers read."""
     return HandlerSettings(
         fetch_max_bytes=settings.integer("fetch.max.bytes"),
         auto_create_topics_enable=settings.boolean("auto.create.topics.enable"),

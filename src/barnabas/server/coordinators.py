@@ -179,7 +179,7 @@ class Coordinators:
             self.shares.runtime.stop()
 
     def note_unchecked(self) -> None:
-        """Make the next startup check for lost transactions if this run did not.
+        """Write the marker file that makes the next startup check for lost transactions, unless that is done.
 
         Call it before the clean shutdown marker is written.
 

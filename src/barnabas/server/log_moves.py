@@ -35,7 +35,7 @@ THREADS = "num.replica.alter.log.dirs.threads"
 
 
 class LogMoves:
-    """Makes FutureLogs for a LogManager.
+    """Sets up replica moves between log directories, and reports replicas' directories to the controller.
 
     Args:
         current_settings: returns the settings with dynamic configs applied.
@@ -183,7 +183,7 @@ class LogMoves:
         return next((path for path, known in self._directory_ids.items() if known == directory_id), "")
 
     def _current_directory(self, key: TopicPartition) -> str:
-        """Return the directory of the log, or else of its future replica.
+        """Return the log directory that holds a partition's log, or else its future replica.
 
         The disks decide, because a remote controller learns of a move late.
         """

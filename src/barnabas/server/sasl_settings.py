@@ -69,7 +69,7 @@ class MechanismSettings:
         return f"listener.name.{self.listener}.{self.mechanism}.".lower()
 
     def prefixed(self, name: str) -> Any:
-        """Return the value that is set with both prefixes, or None."""
+        """Return the value of `listener.name.<listener>.<mechanism>.<name>`, or None if it is not set."""
         return self.settings.for_listener(f"{self.listener}.{self.mechanism}", name)
 
     def warn_of_departure(self, advice: str) -> None:
@@ -140,7 +140,7 @@ class SaslListeners:
     run_blocking: RunBlocking
 
     def gate(self, listener: str, inner: ConnectionHandler) -> SaslGate:
-        """Return the handler of a listener, or raise SecurityConfigError."""
+        """Return the handler that enforces SASL logins on a listener, or raise SecurityConfigError."""
         setting: Callable[[str], Any] = partial(own_or_shared, self.settings, listener)
         if self.settings.static_values.get("delegation.token.secret.key"):
             raise SecurityConfigError(f"delegation.token.secret.key: {NO_DELEGATION_TOKENS}")

@@ -91,7 +91,7 @@ class NodeSecurity:
         restrict(services, self._settings, quotas_changed)
 
     def close(self) -> None:
-        """Abandon downloads that are under way."""
+        """Stop the authentication worker threads without waiting for downloads from identity providers."""
         self._workers.close(wait=False)
 
 
@@ -123,7 +123,7 @@ def make_quotas(settings: Settings, image: MetadataImage, clock: Clock) -> Clien
 def restrict(
     services: Services, settings: Settings, quotas_changed: Callable[[ClientQuotas], None] = lambda _: None
 ) -> None:
-    """Apply ACLs and the mutation quota, on a broker or a controller."""
+    """Install the ACL and mutation quota checks on a broker or controller, and follow quota changes."""
     services.authorizer = make_authorizer(settings, services.image, services.clock)
     revision = None
 

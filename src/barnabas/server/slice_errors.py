@@ -22,7 +22,7 @@ RunBlocking = Callable[[Callable[[], None], Callable[[OSError | None], None]], N
 
 
 class SliceErrors:
-    """Rereads slices that could not be sent.
+    """Rereads file ranges that could not be sent, and takes their log directory offline if that fails.
 
     Args:
         run_blocking: runs a call in a worker thread, then a callback on the loop with the OSError or None.
@@ -37,7 +37,10 @@ class SliceErrors:
         self._in_flight: set[tuple[str, int, int]] = set()
 
     def failed(self, failed: FileSlice, cause: OSError) -> None:
-        """Start rereading the slice. The caller may release it as soon as this returns."""
+        """Reread a file slice whose send failed, on a worker thread; an error takes its directory offline.
+
+        The caller may release the slice as soon as this returns.
+        """
         directory = self._directory_of(failed.path)
         key = (failed.path, failed.position, failed.length)
         if directory is None or not directory.online or key in self._in_flight:

@@ -48,7 +48,7 @@ class _Schedule:
 
 
 class Tiering:
-    """Starts without contacting the store, so local traffic never waits for it.
+    """Runs a broker's tiered storage. Startup does not contact the store, so local traffic never waits.
 
     Args:
         directory: where the list of tiered topics is kept.
@@ -170,7 +170,7 @@ class Tiering:
         self._enabled = enabled
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Follow topics, leadership and configs; call after the replica manager has."""
+        """Update tiered storage after topic, leadership or config changes; call after the replica manager."""
         if delta.topic_ids_deleted:
             self._topics.note_deleted(delta.topic_ids_deleted & (self._enabled | self._topics.recorded))
         if delta.configs_changed or delta.topics_deleted:

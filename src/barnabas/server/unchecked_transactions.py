@@ -20,7 +20,7 @@ _TEXT: Final = b"the next start looks for transactions that no coordinator knows
 
 
 def is_noted(disk: Disk, directory: str) -> bool:
-    """Return whether the marker exists.
+    """Return whether the marker file exists that makes startup check for lost transactions.
 
     Args:
         directory: the metadata directory.
@@ -29,7 +29,9 @@ def is_noted(disk: Disk, directory: str) -> bool:
 
 
 def note(disk: Disk, directory: str, *, unchecked: bool) -> None:
-    """Write the marker durably, or delete it. A stale marker only causes an extra check.
+    """Durably write the marker file that makes startup check for lost transactions, or delete it.
+
+    A stale marker only causes an extra check.
 
     Raises:
         OSError: an I/O error.

@@ -49,7 +49,7 @@ class WorkerThreads:
         self._switch_interval_s = sys.getswitchinterval()
 
     def run_computation(self, work: Work, done: Done) -> None:
-        """Run the decoding, validation or encoding of a large request."""
+        """Run the decoding, validation or encoding of a large request on a worker thread, then `done`."""
 
         def finished(error: OSError | None) -> None:
             self._computing -= 1
@@ -63,22 +63,22 @@ class WorkerThreads:
 
     @property
     def run(self) -> Callable[[Work, Done], None]:
-        """Runs work in the order given, then its `done` on the loop with the OSError, or None."""
+        """The function that runs work on one thread, in order, then `done(OSError or None)` on the loop."""
         return self._worker.run
 
     @property
     def run_reads(self) -> Callable[[Work, Done], None]:
-        """Runs reads."""
+        """The function that runs a disk read on a worker thread, then its callback on the loop."""
         return self._worker.run if self._readers is None else self._readers.run
 
     @property
     def run_syncs(self) -> Callable[[Work, Done], None]:
-        """Runs the syncs that requests wait for."""
+        """The function that runs an fsync, for which requests wait, on a worker thread."""
         return self._flushers.run
 
     @property
     def run_housekeeping(self) -> Callable[[Work, Done], None]:
-        """Runs slow background work: deleting segments and reading their timestamps."""
+        """The function that runs slow work on a worker thread: segment deletion and timestamp reads."""
         return self._housekeeper.run
 
     def close(self) -> None:
