@@ -170,7 +170,10 @@ class Access:
                     yield from by_host[host]
 
     def _decide_any(self, operation: Operation, resource: Resource) -> bool:
-        """Look for a pattern that is allowed and that no denial covers entirely (KIP-679)."""
+        """Return whether the operation is allowed on at least one resource of this type (KIP-679).
+
+        That needs an allowed pattern that no denial covers entirely.
+        """
         wildcard = (resource, Pattern.LITERAL, WILDCARD)
         return self._verdict(operation, [wildcard]) or any(
             self._verdict(operation, [pattern, wildcard, *self._prefixes(resource, pattern[2])])
@@ -180,7 +183,7 @@ class Access:
 
 
 class _Topics(dict[str, bool]):
-    """Topic -> whether an operation is allowed. A hit here runs no Python code."""
+    """A cache of topic -> whether one operation is allowed. A hit runs no Python code."""
 
     def __init__(self, access: Access, operation: Operation) -> None:
         self._access = access

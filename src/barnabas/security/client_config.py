@@ -42,7 +42,10 @@ class ClientSecurity:
 
     @classmethod
     def from_lookup(cls, get: Lookup, options: Mapping[str, str] | None = None) -> "ClientSecurity":
-        """As `from_properties`. `options` are those of a login module, in place of `sasl.jaas.config`."""
+        """Read the client's security properties through `get`, or raise SecurityConfigError.
+
+        `options` are those of a login module, in place of `sasl.jaas.config`.
+        """
         protocol = SecurityProtocol.__members__.get((get("security.protocol") or "PLAINTEXT").upper())
         if protocol is None:
             raise SecurityConfigError(
@@ -62,7 +65,10 @@ class ClientSecurity:
 
 
 def provider_tls(url: str, options: Mapping[str, str]) -> "ssl.SSLContext | None":
-    """Return the TLS for a provider from a login module's options, or raise SecurityConfigError."""
+    """Return the TLS context for an identity provider's URL from a login module's `ssl.*` options.
+
+    None without HTTPS or such options. Raises SecurityConfigError.
+    """
     if not url.startswith("https:") or not any(name.startswith("ssl.") for name in options):
         return None
     # Java's HTTPS client checks the host name whatever the options say.

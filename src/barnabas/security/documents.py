@@ -13,7 +13,7 @@ _TIMEOUT_S: Final = 10
 
 
 class _SameSchemeRedirects(HTTPRedirectHandler):
-    """As in Java, a redirect cannot turn off TLS."""
+    """Follows HTTP redirects only to the same scheme or to HTTPS: as in Java, none can turn off TLS."""
 
     def redirect_request(self, req: Request, *args: Any, **kwargs: Any) -> Request | None:
         redirected = super().redirect_request(req, *args, **kwargs)

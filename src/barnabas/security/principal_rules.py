@@ -15,7 +15,7 @@ _Replacement = list[str | int]
 
 
 class PrincipalRules:
-    """Rules that are tried in order.
+    """`ssl.principal.mapping.rules`: maps a certificate's name to a user by the first rule that matches.
 
     Raises:
         SecurityConfigError: a rule is malformed.
@@ -47,7 +47,10 @@ class PrincipalRules:
 
 
 def _parse_replacement(text: str, pattern: re.Pattern[str]) -> _Replacement:
-    """Raise ValueError for a replacement with which Kafka would reject every certificate that matches."""
+    """Split a rule's Java replacement string into literal texts and group numbers.
+
+    Raises ValueError for one with which Kafka would reject every certificate that matches.
+    """
     parts: _Replacement = []
     # Kafka takes one reference to a missing group literally, provided that the pattern has groups.
     may_be_literal = pattern.groups > 0

@@ -92,7 +92,7 @@ def can_verify(keys: Keys) -> bool:
 
 
 class KeySet:
-    """The provider's keys. A failed download keeps the previous ones.
+    """An identity provider's token signing keys (JWKS). A failed download keeps the previous ones.
 
     Args:
         read: returns the key set document; runs through `run_blocking`.
@@ -129,7 +129,7 @@ class KeySet:
         start()
 
     def refresh(self, done: Callable[[], None]) -> Cancel:
-        """Call `done` after a download that has not started yet. Return a function that cancels this."""
+        """Call `done` after a new download of the keys; return a function that cancels the callback."""
         waiting, ticket = self._waiting, object()
         waiting[ticket] = done
         if not self._is_busy:
@@ -162,7 +162,7 @@ class KeySet:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenValidator:
-    """What a listener expects of a token. An issuer or audience that is not set is not checked."""
+    """Checks a JSON Web Token's signature and claims; issuer and audience only if they are configured."""
 
     key_set: KeySet
     issuer: str | None
@@ -230,7 +230,10 @@ class TokenValidator:
         return None
 
     def _key(self, token: str) -> tuple[_Key, Sequence[str]] | None:
-        """Return the first key that fits the header. Like Kafka, try no other if its signature differs."""
+        """Return the first key that fits a token's header, with its algorithms, or None.
+
+        Like Kafka, try no other if the signature differs.
+        """
         header = _part(token, 0)
         algorithm = header["alg"]
         if "crit" in header or str(header.get("cty")).lower() in ("jwt", "application/jwt"):
@@ -257,7 +260,7 @@ def _is_name(value: object) -> bool:
 
 
 def _part(token: str, index: int) -> dict[str, Any]:
-    """Return the header (0) or the claims (1). Raise ValueError if a name is repeated, which is ambiguous."""
+    """Decode a JWT's header (0) or claims (1). Raise ValueError for a repeated name, which is ambiguous."""
 
     def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         if len(found := dict(pairs)) < len(pairs):

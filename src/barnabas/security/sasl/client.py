@@ -30,7 +30,7 @@ class Credentials:
     extensions: Mapping[str, str] = field(default_factory=dict)
 
     def exchange(self) -> ClientExchange:
-        """Start the mechanism."""
+        """Return the generator of the client's SASL messages for this mechanism."""
         if self.mechanism == PLAIN:
             return plain_client(self.user, self.password)
         if self.mechanism == OAUTHBEARER:
@@ -38,7 +38,7 @@ class Credentials:
         return scram_client(SCRAM[self.mechanism], self.user, self.password, secrets.token_hex(16))
 
     def login(self) -> Login:
-        """Log in, and return after how many ms to do so again (KIP-368); None for never.
+        """Yield the requests of a SASL login; return the ms until the next one (KIP-368), or None for never.
 
         Raises:
             AuthenticationError: the login failed.

@@ -9,7 +9,7 @@ from barnabas.security.sasl.exchange import ClientExchange, ServerExchange, chec
 
 
 def digest(password: str) -> bytes:
-    """Passwords are compared by digest, so that the time taken does not reveal their length."""
+    """Return a password's SHA-256 digest. Comparing digests keeps timing from revealing its length."""
     return sha256(password.encode(errors="surrogatepass")).digest()
 
 

@@ -34,7 +34,7 @@ _CLIENT_FINAL: Final = re.compile(rf"(?P<bare>c=(?P<binding>[^,]*),{_NONCE}(,.*)
 
 
 class Scram(NamedTuple):
-    """One of the mechanisms; `number` identifies it in requests and metadata records."""
+    """SCRAM-SHA-256 or SCRAM-SHA-512; `number` identifies it in requests and metadata records."""
 
     name: str
     number: int
