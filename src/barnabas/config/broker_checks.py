@@ -53,7 +53,7 @@ def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: Bro
 
 
 def static_problems(static: Mapping[str, str]) -> Iterator[str]:
-    """Run the same checks on static settings, and yield the error messages."""
+    """Yield an error message for each static setting that fails the checks of dynamic broker configs."""
     configs = BrokerConfigs(broker={}, cluster={}, static=static)
     for check in (_check_cordoned, _check_cleaner_buffer, _check_retention_ms, _check_roll_ms):
         try:

@@ -24,7 +24,7 @@ def static_voters(settings: Settings) -> dict[int, tuple[str, int]]:
 
 
 def controller_addresses(settings: Settings) -> list[tuple[str, int]]:
-    """Return where to look for the controllers."""
+    """Return the controllers' addresses: the bootstrap servers, then the static voters."""
     return [
         *(_address(_BOOTSTRAP, one) for one in settings.strings(_BOOTSTRAP)),
         *static_voters(settings).values(),

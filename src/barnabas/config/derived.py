@@ -43,7 +43,7 @@ _CONTAINER: Final = "CONTAINER"
 def resolve_values(
     values: Values, files: Collection[str], environ: Mapping[str, str], read_text: ReadText
 ) -> frozenset[str]:
-    """Decode what came from files and resolve provider references; return the keys that had any."""
+    """Decode file values and resolve config provider references in place; return the keys that had any."""
     texts, provided = texts_of(values), set()
     for name, (raw, source) in values.items():
         text = as_latin_1(raw) if source.text in files else raw
@@ -65,7 +65,7 @@ def resolve_values(
 
 
 def set_data_dir(values: Values, path: str, source: SettingSource) -> str | None:
-    """Make one literal path log.dirs. Return it, or None if it has to be read as a list."""
+    """Set log.dirs to one literal path and return it; None if it must be read as a comma-separated list."""
     values["log.dirs"] = (path, source)
     if _is_formatted(path) or not _are_formatted(path):
         return path
@@ -82,7 +82,7 @@ def _are_formatted(paths: str) -> bool:
 
 
 def derive_node_id(values: Values, broker_id: int, metadata_dir: str) -> None:
-    """Let broker.id stand in for a node.id that is not set; -1 means that it is not set either."""
+    """Set node.id from broker.id if only that is set (not -1), and the log directory does not disagree."""
     node_id, source = values["node.id"]
     if broker_id == -1 or broker_id == int(node_id):
         return

@@ -64,7 +64,7 @@ class Environment:
         )
 
     def values(self) -> Values:
-        """Return the keys that variables name. KAFKA_X wins over KAFKA_CFG_X, as Bitnami's aliases do."""
+        """Return the broker settings in KAFKA_* variables. KAFKA_X wins over KAFKA_CFG_X, as in Bitnami."""
         found = {}
         if jaas := self.system_properties.get(_JAAS_FILE):
             found[_JAAS_FILE] = (jaas[0].lstrip("=").strip("\"'"), jaas[1])
@@ -91,7 +91,7 @@ class Environment:
         return None
 
     def tls_values(self, listeners: Collection[str]) -> Values:
-        """Return what the images' own TLS variables set for these TLS listeners."""
+        """Return the `ssl.*` settings from the container images' own TLS variables, for these listeners."""
         found = {}
         named = {"KAFKA_TLS_CLIENT_AUTH": "ssl.client.auth"} | {
             f"KAFKA_TLS_{name}_CLIENT_AUTH": f"{LISTENER_PREFIX}{name.lower()}.ssl.client.auth"
@@ -108,7 +108,7 @@ class Environment:
         return found
 
     def tls_defaults(self, given: Collection[str]) -> Values:
-        """Return what Bitnami's image assumes for TLS listeners, which includes client authentication.
+        """Return the `ssl.*` defaults of Bitnami's image, which require client certificates; {} elsewhere.
 
         Args:
             given: the keys that are set; a store that they name is not looked for.
@@ -151,7 +151,7 @@ class Environment:
         return self._environ.get(variable, "")
 
     def _take_or_read(self, variable: str) -> str:
-        """Bitnami's own variables can be given in a file that VARIABLE_FILE names."""
+        """Return a variable's value and mark it used; for Bitnami, prefer the file named by VARIABLE_FILE."""
         text = self._take(variable)
         path = self._take(f"{variable}_FILE") if self._is_bitnami else ""
         return self._read(path) if path else text

@@ -17,7 +17,7 @@ _PLACEHOLDER: Final = r"(?s)\$\{\{.*?(?:\}\}|\Z)|\$\{([^}]*)\}"
 
 
 def system_properties(environ: Mapping[str, str]) -> Values:
-    """Return the properties that options set. The last option wins."""
+    """Return the Java system properties that `-D` options in the environment set. The last one wins."""
     found = {}
     for variable in _VARIABLES:
         text = environ.get(variable, "")

@@ -130,7 +130,7 @@ class _Translator:
         return f"{opening}{inner})"
 
     def _class(self) -> str:
-        """Translate what follows `[`. Lookaheads stand in for intersection and negation."""
+        """Translate a character class, after its `[`. Lookaheads stand in for intersection and negation."""
         is_negated = self._take(r"\^")
         operands: list[list[str]] = [[]]
         while not (operands[-1] and self._take(r"\]")):
@@ -189,7 +189,7 @@ class _Translator:
 
 @cache
 def _category(prefixes: tuple[str, ...]) -> str:
-    """Return the ranges of Unicode general categories."""
+    """Return the code point ranges of Unicode general categories, as text for a character class."""
     runs = groupby(
         range(sys.maxunicode + 1), lambda code: unicodedata.category(chr(code)).startswith(prefixes)
     )

@@ -93,7 +93,7 @@ def unknown_reason(name: str) -> str:
 
 
 def value_status(definition: ConfigDefinition, text: str) -> Status:
-    """Return the definition's status, except that an unsupported key may have a harmless value."""
+    """Return whether a value is applied, ignored or refused; a harmless value of a refused key is ignored."""
     if definition.status.effect is Effect.REFUSED and (
         text.strip().lower() in ("", (definition.default_text or "").lower())
         or re.fullmatch(_NO_RESTRICTION.get(definition.name, ""), text.strip())
@@ -112,7 +112,7 @@ def describe_ignored(statuses: Mapping[str, Status]) -> str:
 
 
 class BrokerPolicy:
-    """Decides the status of broker keys.
+    """Decides whether each broker config is applied, ignored with a warning, or refused.
 
     Args:
         static: the static settings, which define the listeners and config providers.
@@ -134,7 +134,7 @@ class BrokerPolicy:
         self._has_authorizer = bool(static.get("authorizer.class.name", "").strip())
 
     def status(self, name: str, text: str) -> Status:
-        """Return what a static setting does."""
+        """Return whether a static setting is applied, ignored or refused, and why."""
         if name in self._provider_keys or (self._is_controller and name in _CONTROLLER_KEYS):
             return APPLIED
         if name == "authorizer.class.name" and text.strip() not in ("", _STANDARD_AUTHORIZER):
@@ -152,7 +152,10 @@ class BrokerPolicy:
         return Status(Effect.REFUSED if guards else Effect.NONE, unknown_reason(name))
 
     def dynamic_status(self, name: str, text: str) -> Status:
-        """Return what a dynamic config does. Runs on the event loop, so it searches for no similar names."""
+        """Return whether a dynamic config is applied, ignored or refused, and why.
+
+        It runs on the event loop, so it searches for no similar names.
+        """
         if self._is_clustered and name.startswith(RECOVERY_PREFIX):
             return APPLIED
         if name not in BROKER and not name.startswith(LISTENER_PREFIX):
@@ -181,7 +184,7 @@ class BrokerPolicy:
         return self.for_this_node(value_status(BROKER.definition(name), text))
 
     def for_this_node(self, status: Status) -> Status:
-        """Return a key's status, given the one it has on a standalone broker."""
+        """Return `status`, changed to APPLIED on a clustered broker if the key only applies in a cluster."""
         return APPLIED if self._is_clustered and status == SINGLE_NODE else status
 
     def _listener_status(self, name: str, text: str) -> Status:

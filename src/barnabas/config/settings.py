@@ -92,7 +92,8 @@ class Settings:
         provided: frozenset[str] = frozenset(),
         system_properties: Mapping[str, str] | None = None,
     ) -> None:
-        """
+        """Hold the given values, which are parsed on first use.
+
         Args:
             values: key -> text and source; texts are well-formed (see `load_settings`).
             data_dir: the only log directory, as a literal path.
@@ -252,7 +253,7 @@ class Settings:
         return definition is None or definition.sensitive or name in self._provided
 
     def statuses(self) -> dict[str, Status]:
-        """Return the status of each key that the user set."""
+        """Return, for each key that the user set, whether it is applied, ignored or refused."""
         policy = BrokerPolicy(texts_of(self._set))
         return {
             name: policy.status(name, text)
@@ -366,7 +367,7 @@ def _adjust_defaults(values: Values, draft: Settings) -> None:
 
 
 def _name_assignors(values: Values) -> None:
-    """Accept the class names of Apache Kafka's built-in assignors."""
+    """Replace the Java class names in `group.consumer.assignors` with the assignors' short names."""
     if given := values.get("group.consumer.assignors"):
         pattern = r"org\.apache\.kafka\.coordinator\.group\.assignor\.(\w+)Assignor"
         values["group.consumer.assignors"] = (re.sub(pattern, lambda m: m[1].lower(), given[0]), given[1])
@@ -405,7 +406,7 @@ def _check_statuses(statuses: Mapping[str, Status], values: Values) -> None:
 
 
 def _listeners_error(error: ListenersError, provided: frozenset[str]) -> SettingsError:
-    """Listener errors quote the value, which must not be printed if it came from a config provider."""
+    """Convert a listener error to SettingsError, without its text if that could quote a provider's value."""
     keys = provided & {"listeners", "advertised.listeners", "listener.security.protocol.map"}
     hidden = f"the listeners are not valid; check the config provider's value for {', '.join(sorted(keys))}"
     return SettingsError(hidden if keys else str(error))

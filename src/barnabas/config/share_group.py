@@ -13,7 +13,7 @@ _UNIT_MS = {"D": 86_400_000, "H": 3_600_000, "M": 60_000, "S": 1000}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareGroupConfig:
-    """Fields are named after their keys."""
+    """A share group's effective configs; each field is named after its `share.*` key."""
 
     assignment_interval_ms: int = 1000
     auto_offset_reset: str = "latest"
@@ -29,14 +29,14 @@ class ShareGroupConfig:
     """`compatibility.strict`."""
 
     def reset_timestamp(self, now_ms: int) -> int:
-        """Return the time that an `auto_offset_reset` of by_duration stands for."""
+        """Return `now_ms` minus the duration in an `auto_offset_reset` of `by_duration:`, at least 0."""
         duration = self.auto_offset_reset.removeprefix("by_duration:")
         parts = re.findall(r"([0-9.]+)([DHMS])", duration.upper().replace(",", "."))
         return int(max(0, now_ms - sum(float(number) * _UNIT_MS[unit] for number, unit in parts)))
 
 
 def share_group_config(settings: Settings, overrides: Mapping[str, str]) -> ShareGroupConfig:
-    """Apply a group's overrides. They are clamped, because the limits may have changed since."""
+    """Return a share group's config: the broker's defaults, with its overrides clamped to current limits."""
     values: dict[str, Any] = {}
     for field in fields(ShareGroupConfig):
         key = field.name.replace("_", ".")

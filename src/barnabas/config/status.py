@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 
 class Effect(StrEnum):
-    """The status as --print-config shows it."""
+    """Whether a config key is applied, has no effect or is refused, as --print-config shows it."""
 
     APPLIED = "applied"
     NONE = "no effect"
@@ -13,7 +13,7 @@ class Effect(StrEnum):
 
 
 class Status(NamedTuple):
-    """An effect and, unless the key is applied, the reason for it."""
+    """Whether a config key is applied, has no effect or is refused; unless applied, also why."""
 
     effect: Effect
     reason: str = ""

@@ -14,7 +14,7 @@ _ENDPOINT = r"(?a)https?://([\w.-]+|\[[0-9a-fA-F:]+\])(?::(\d{1,5}))?(/[\w./-]*)
 
 
 def store_problem(url: str | None, endpoint: str | None, region: str | None) -> str | None:
-    """Return what is wrong with the location of the store. Never repeats a value, which may hold a secret."""
+    """Return what is wrong with the tiered store's location, or None. Quotes no value: it may be secret."""
     scheme, _, rest = (url or "").partition("://")
     if scheme not in ("file", "s3", "gs", "az") or not rest or rest.startswith("/") != (scheme == "file"):
         forms = "file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
@@ -32,7 +32,7 @@ def store_problem(url: str | None, endpoint: str | None, region: str | None) -> 
 
 
 def topic_problem(values: Mapping[str, str], before: Mapping[str, str], brokers: BrokerConfigs) -> str | None:
-    """Return why a topic cannot change from the configs `before` to `values`."""
+    """Return why a topic's tiered storage configs cannot change from `before` to `values`, or None."""
 
     def value(name: str) -> Any:
         return topic_value(name, values, brokers)[0]
