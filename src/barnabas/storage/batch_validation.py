@@ -174,12 +174,10 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
     stored = frame[HEADER_BYTES:]
     codec = _CODECS[attributes & CODEC_MASK]
     try:
-        section: Buffer | None = stored
-        is_portable = True
         if quickly and (codec is not Codec.NONE or size_bytes > QUICK_BYTES_MAX):
             section, is_portable = decode_quickly(codec, stored, count)
-        elif codec is not Codec.NONE:
-            section, is_portable = decode(codec, stored, decompressed_bytes_max)
+        else:
+            section, is_portable = decode(codec, stored, decompressed_bytes_max) if codec else (stored, True)
         if section is None:
             raise SlowValidationError
         delta_max, delta_min, keyless_index, misplaced_index = walk_records(section, count)
