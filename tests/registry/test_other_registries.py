@@ -52,7 +52,7 @@ def test_every_operation_has_the_same_effect_on_other_registries_key_formats(spe
         assert content(moved) == content(Memory(compacted(moved.log))) == content(own)
 
 
-def test_ids_can_be_imported_again_after_confluent_cleared_a_subject():
+def test_a_clear_subject_record_purges_soft_deleted_versions_and_frees_their_ids():
     cleared = raw({"keytype": "CLEAR_SUBJECT", "subject": None, "magic": 0}, {"subject": None})
     api = Memory([stored("s", 1, 1, A, deleted=True), stored("t", 1, 2, B), cleared, stored("u", 1, 1, C)])
     assert [(one["subject"], one["schema"]) for one in api("GET", "/schemas?deleted=true")] == [

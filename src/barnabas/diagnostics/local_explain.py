@@ -47,7 +47,7 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
 
 
 def _layout(broker: ExplainedBroker, question: FetchQuery) -> dict[str, object] | None:
-    """Return each segment's base offset and size, and each bound's offset, segment and position."""
+    """Return an online partition's segments, log start offset, and where its LSO, HW and log end lie."""
     partition = broker.partitions.by_name.get((question.topic, question.partition))
     if partition is None or partition.state is not PartitionState.ONLINE:
         return None

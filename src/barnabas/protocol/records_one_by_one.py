@@ -15,7 +15,7 @@ class RecordTooLargeError(DecodeError):
 
 
 def check_record_sizes(section: Buffer, bytes_max: int, position: int = 0, end: int | None = None) -> None:
-    """Raise RecordTooLargeError for a record that is larger, not counting its length field."""
+    """Raise RecordTooLargeError if a record, without its length field, exceeds `bytes_max`."""
     end = len(section) if end is None else end
     while end - position > bytes_max:
         size, position = decode_varint(section, position, end)

@@ -485,7 +485,7 @@ class HostedPartitions:
             self._to_delete[name] = not delta.is_snapshot
 
     def delete_waiting(self) -> None:
-        """Delete now the logs that are queued for deletion, so that a clean shutdown leaves none behind."""
+        """At shutdown, delete the queued logs, or rename to `-stray` those that a snapshot removed."""
         for _ in self._delete_in_steps():
             pass
 

@@ -157,7 +157,10 @@ class Explorer(Injector):
         return True
 
     def _explore(self, item: pytest.Item, report: pytest.TestReport, timeout_s: float) -> None:
-        """Rerun a test with each fault, and fail the report of its first run if a fault breaks it."""
+        """Rerun a test with one fault at a time, within the budget.
+
+        The report of its first run fails if the test fails twice with a fault and then passes without it.
+        """
         arguments, lead = self.arguments, ["\n"]
 
         def run(fault: Fault | None) -> Outcome:

@@ -49,7 +49,7 @@ def test_the_fast_parser_agrees_with_click(arguments: list[str]) -> None:
         assert by_click(arguments) == options
 
 
-def test_all_options_together() -> None:
+def test_options_take_a_space_or_an_equals_sign_and_overrides_accumulate() -> None:
     options = parse_serve_options(
         ["--data-dir", "/d", "--listen=:1", "--config", "c", "--override", "a=b", "--override=c=d=e"]
     )
