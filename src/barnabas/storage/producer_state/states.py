@@ -80,14 +80,16 @@ class VerificationState:
     Attributes:
         starts_at_zero: an unknown producer must start at sequence 0, because each of its transactions has a
             new epoch.
+        idle_since_ms: the time of the first expiry check after its last use.
     """
 
-    __slots__ = ("epoch", "lowest_sequence", "starts_at_zero")
+    __slots__ = ("epoch", "idle_since_ms", "lowest_sequence", "starts_at_zero")
 
     def __init__(self, epoch: int, lowest_sequence: int, *, starts_at_zero: bool = False) -> None:
         self.epoch = epoch
         self.lowest_sequence = lowest_sequence
         self.starts_at_zero = starts_at_zero
+        self.idle_since_ms: int | None = None
 
 
 class OpenTransaction:
@@ -208,6 +210,7 @@ class ProducerStates:
             self._verifications[producer_id] = state
         elif epoch == state.epoch and sequence < state.lowest_sequence:
             state.lowest_sequence = sequence
+        state.idle_since_ms = None
         return state
 
     def end_verification(self, producer_id: int, verification: VerificationState | None) -> bool:
@@ -376,6 +379,16 @@ class ProducerStates:
             state = self._producers.get(producer_id)
             if state is not None and self._expired(state, now_ms):
                 del self._producers[producer_id]
+        # No batch or marker ends a verification that the coordinator refused.
+        for number, producer_id in enumerate(list(self._verifications)):
+            if number % _PRODUCERS_PER_STEP == 0:
+                yield None
+            if (waiting := self._verifications.get(producer_id)) is None:
+                continue
+            if waiting.idle_since_ms is None:
+                waiting.idle_since_ms = now_ms
+            elif now_ms - waiting.idle_since_ms >= self.expiration_ms:
+                del self._verifications[producer_id]
 
     def _expired(self, state: ProducerState, now_ms: int) -> bool:
         return state.txn_first_offset is None and now_ms - state.last_timestamp >= self.expiration_ms

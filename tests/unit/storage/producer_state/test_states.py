@@ -241,3 +241,16 @@ def test_a_producer_that_returns_while_others_expire_is_kept() -> None:
     log.append([batch(producer_id=2500, producer_epoch=0, base_sequence=0)], leader_epoch=0)
     list(steps)
     assert list(log.producers.producers) == [2500]
+
+
+def test_a_verification_that_no_batch_or_marker_follows_expires(log: Log) -> None:
+    producers = log.producers
+    abandoned = producers.start_verification(7, 0, 0)
+    used_again = producers.start_verification(8, 0, 0)
+    producers.remove_expired(FIRST_TIMESTAMP)
+    recent = producers.start_verification(9, 0, 0)
+    assert producers.start_verification(8, 0, 0) is used_again
+    producers.remove_expired(FIRST_TIMESTAMP + DAY_MS)
+    assert not producers.end_verification(7, abandoned)
+    assert producers.end_verification(8, used_again)
+    assert producers.end_verification(9, recent)
