@@ -263,3 +263,18 @@ def leaks(directory, rounds):
 )
 def test_requests_leak_no_memory_or_references(tmp_path, requests):
     in_process_of_its_own(leaks, str(tmp_path), requests // 18)
+
+
+def test_an_index_entry_that_leads_past_the_offset_skips_no_records(tmp_path):
+    with running(tmp_path) as broker:
+        steady = Steady(broker)
+        for _ in range(6):
+            steady.produce(value=bytes(5000))
+        segment = steady.partition.log.segments.active
+        (offset, _), (_, later) = segment.offset_index.entry(0), segment.offset_index.entry(2)
+        steady.partition.log.roll()
+        segment.drop_indexes()
+        with open(segment.path(".index"), "r+b") as index:
+            index.seek(4)
+            index.write(later.to_bytes(4))
+        assert bytes(steady.fetch(offset).records[:8]) == offset.to_bytes(8)

@@ -51,10 +51,10 @@ static bool find_recent(PyObject *segment, int64_t offset, Found *found) {
     return at < c.count;
 }
 
-/* Walks the batch headers from `found->position`. */
+/* Walks the batch headers from `found->position`. False too if a corrupt index entry leads past the offset. */
 static bool scan(PyObject *segment, int64_t offset, Found *found) {
     uint8_t window[WINDOW_BYTES];
-    int64_t end = INT(segment, size);
+    int64_t end = INT(segment, size), indexed = found->position;
     for (int reads = 0; reads < WINDOWS_MAX && found->position + BATCH_HEADER_BYTES <= end; reads++) {
         int64_t start = found->position, size = Py_MIN(WINDOW_BYTES, end - start);
         if (!read_cached(segment, start, window, size)) return false;
@@ -67,6 +67,7 @@ static bool scan(PyObject *segment, int64_t offset, Found *found) {
             get_bytes(&r, 6); /* CRC and attributes */
             int64_t last_delta = get_int(&r, 4);
             if (found->size < BATCH_HEADER_BYTES || magic != 2 || last_delta < 0 || base_offset < 0) return false;
+            if (indexed && found->position == indexed && base_offset > offset) return false;
             if (base_offset >= offset - last_delta) return true;
             found->position += found->size;
         }

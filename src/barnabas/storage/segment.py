@@ -260,13 +260,14 @@ class LogSegment:
                 self.note_batch(head.position, head.size, head.last_offset, head.max_timestamp)
                 next_offset = head.last_offset + 1
         except ApiError:
-            if before[0] is not None:
+            if before[0] is not None or self._pages is not None:
                 # The log is corrupt. Keep the old index, which still leads past the corruption.
                 self._offset_index, self._time_index, self._max_timestamp, self._max_timestamp_offset = before
             raise
         if self.sealed:
             self.time_index.maybe_append(self.max_timestamp, self._max_timestamp_offset)
             self.write_indexes()
+            self._cache.loaded(self)
         else:
             self.remember_from(next_offset)
 
@@ -451,6 +452,8 @@ class LogSegment:
         file, read_at = self.leased.file, self._reader(may_wait)
         try:
             place = batch_scan.find_offset(file, start, self.size, offset, read_at)
+            if start and self._leads_past(start, offset, place):
+                raise batch_scan.corrupt(file, start, f"the index leads past offset {offset}")
         except ApiError:
             if start == 0 or self.indexes_rebuilt:
                 raise
@@ -458,6 +461,12 @@ class LogSegment:
             _, start = self.offset_index.lookup(offset)
             place = batch_scan.find_offset(file, start, self.size, offset)
         return None if place is None else (place.position, place.size)
+
+    def _leads_past(self, start: int, offset: int, place: batch_scan.BatchPlace | None) -> bool:
+        """Return whether a scan from an index entry may have skipped `offset`. A sound entry precedes it."""
+        if place is None:
+            return start + HEADER_BYTES > self.size
+        return place.position == start and place.base_offset > offset
 
     def require_indexes(self) -> None:
         """Raise ColdReadError when loading the offset and time index would wait for the disk (F44)."""

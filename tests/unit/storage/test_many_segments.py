@@ -5,6 +5,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from barnabas.base.errors import ApiError
 from barnabas.storage.indexes import index_pages
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.offset_lookup import SearchPausedError
@@ -67,6 +68,8 @@ def test_a_sequential_reader_opens_the_index_once_per_page(monkeypatch):
         pytest.param(lambda index: index[:-1] + b"\1", id="of another segment"),
         pytest.param(lambda index: index[:64] + bytes(128) + index[192:], id="zeros inside"),
         pytest.param(lambda index: index[:71] + b"\1" + index[72:], id="wrong position"),
+        pytest.param(lambda index: index[:68] + b"\1" + index[69:], id="position beyond the end"),
+        pytest.param(lambda index: index[:76] + index[92:96] + index[80:], id="position of a later batch"),
     ],
 )
 def test_a_corrupt_index_does_not_change_what_is_found(corrupt):
@@ -78,6 +81,19 @@ def test_a_corrupt_index_does_not_change_what_is_found(corrupt):
         write_file_durably(harness.disk, path, corrupt(harness.content(path.rpartition("/")[2])))
     for number in range(BATCHES):
         assert segment.find(3 * number + 5) == (number * len(batch(3)), len(batch(3)))
+
+
+@pytest.mark.parametrize("is_paged", [True, False])
+def test_a_corrupt_batch_hides_neither_later_batches_nor_their_timestamps(is_paged):
+    _, segment = sealed_segment()
+    size = len(batch(3))
+    segment.leased.file.write_at(10 * size, [bytes(size)])
+    if not is_paged:
+        assert segment.offset_index
+    with pytest.raises(ApiError, match="no batch header"):
+        segment.find(3 * 10 + 5)
+    assert segment.max_timestamp == FIRST_TIMESTAMP + BATCHES + 2  # retention goes by it
+    assert segment.find(3 * 50 + 5) == (50 * size, size)
 
 
 @pytest.mark.parametrize("padding", [0, 24])
