@@ -104,6 +104,7 @@ def test_a_truncation(steady):
 def test_a_restart_at_another_offset(steady):
     follow(steady)
     steady.partition.restart_at(10)
+    assert steady.partition.log.watch.grant is None, "it refers to a deleted segment"
     assert not steady.partition.log.durability.is_cut_unsynced
     steady.replicate()
     assert [(one.base_offset, one.next_offset()) for one in steady.partition.log.segments] == [(10, 11)]

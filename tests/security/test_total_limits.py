@@ -28,6 +28,8 @@ from tests.support.recording_client import UNKNOWN_ID
 FULL = ErrorCode.POLICY_VIOLATION
 NO_SESSION = ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 ONE_SHARD = {"transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
+NO_LOGIN_DEADLINE = {"sasl.authentication.timeout.ms": "3600000"}
+"""Otherwise the deadline would close a connection that the limit under test had left open."""
 
 
 def request_of(key, version, *counts, text=lambda _: "a", **values):
@@ -65,7 +67,7 @@ def slow_validation(secured, monkeypatch):
 
 def test_connections_that_never_log_in_evict_only_each_other(tmp_path, monkeypatch):
     monkeypatch.setattr("barnabas.net.reactor.LOGIN_MEMORY_BYTES_MAX", 10_000_000)
-    with Secured(tmp_path) as secured:
+    with Secured(tmp_path, NO_LOGIN_DEADLINE) as secured:
         secured.admin.make_topic("a")
         parked, request = secured.connect("admin"), request_of(ApiKey.FETCH, 12, 1, 200, partition=0)
         request.max_wait_ms, request.min_bytes = 100_000, 1
@@ -80,12 +82,13 @@ def test_connections_that_never_log_in_evict_only_each_other(tmp_path, monkeypat
         assert parked.receive().responses[0].partitions[0].records
 
 
-def test_the_number_of_requests_before_a_login_is_limited(secured):
-    wire = secured.connect()
-    for _ in range(limits.LOGIN_REQUESTS_MAX):
-        assert wire.ask(m.ApiVersionsRequest(), 0).error_code == 0
-    wire.send(m.ApiVersionsRequest(), 0)
-    assert wire.hung_up()
+def test_the_number_of_requests_before_a_login_is_limited(tmp_path):
+    with Secured(tmp_path, NO_LOGIN_DEADLINE) as secured:
+        wire = secured.connect()
+        for _ in range(limits.LOGIN_REQUESTS_MAX):
+            assert wire.ask(m.ApiVersionsRequest(), 0).error_code == 0
+        wire.send(m.ApiVersionsRequest(), 0)
+        assert wire.hung_up()
 
 
 def test_parked_fetches_count_as_connection_memory(tmp_path):
