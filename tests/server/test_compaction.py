@@ -134,8 +134,9 @@ def log_bytes(broker: BarnabasBroker, partition: str) -> int:
     """Return the size of a partition's segments, from a listing of which the cleaner has replaced none."""
     directory = broker.data_dir / partition
     while True:
+        names = files(broker, partition)
         with suppress(FileNotFoundError):
-            return sum((directory / name).stat().st_size for name in files(broker, partition))
+            return sum((directory / name).stat().st_size for name in names)
 
 
 def cleaned_to(directory: Path, topic: str) -> int:
