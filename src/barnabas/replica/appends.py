@@ -27,10 +27,10 @@ from barnabas.timing.purgatory import Purgatory
 
 
 class Appends:
-    """Appends for producers and coordinators.
+    """Appends batches to hosted partitions on behalf of producers and coordinators.
 
     Args:
-        produces: the produce purgatory, keyed by partition.
+        produces: the produce purgatory.
         wake: called after each append with the partition and whether its high watermark moved.
 
     Attributes:

@@ -52,7 +52,7 @@ class ColdLookups:
         self._cold_reads.read_all(cold, partial(self._resume, deferred, owner))
 
     def wait(self, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
-        """Suspend work that runs in steps until the pages are in memory; see `try_later`."""
+        """Suspend the calling generator until the pages are in memory; see `try_later`."""
         return wait_for(lambda resume: self.try_later(cold, lambda: resume(None), owner))
 
     def cancel_owner(self, owner: Hashable) -> int:

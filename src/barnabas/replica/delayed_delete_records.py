@@ -21,7 +21,7 @@ class DeleteRecordsReason(Enum):
 
 
 class DelayedDeleteRecords(DelayedOperation):
-    """One parked DeleteRecords.
+    """A DeleteRecords request that waits for the low watermarks.
 
     Args:
         waiting: (result, partition, offset that the low watermark must reach) of each undecided partition.

@@ -1,4 +1,4 @@
-"""What the extension returns for a request that it accepts. It sets the slots and calls no constructor."""
+"""The C extension's results for requests that it accepts. It sets the slots and calls no constructor."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ class Appended:
         waiting: for each partition that awaits its replicas, the position of its error code in the response,
             the partition, and the offset that it must reach.
         idempotent: the partitions whose batch has a producer id.
-        watched: the partitions that something waits for.
+        watched: the partitions that have delayed operations.
     """
 
     __slots__ = ("acks", "idempotent", "response", "timeout_ms", "waiting", "watched")

@@ -62,7 +62,7 @@ class FetchReason(Enum):
 
 @dataclass(slots=True)
 class ClientMetadata:
-    """What the replica selector knows about a consumer (KIP-392). Versions before 11 have none."""
+    """What the replica selector knows about a consumer; from Fetch version 11 on (KIP-392)."""
 
     rack_id: str = ""
     client_id: str = ""
@@ -249,12 +249,12 @@ class FetchPartitionResult:
 
 
 class FetchOutcome:
-    """The results of a fetch.
+    """The results of a whole fetch.
 
     Attributes:
         partitions: those that were read, in order. A session's unchanged ones are left out (F37).
         results: one for each of them.
-        records_bytes: the total of all results.
+        records_bytes: the size of all their records.
         parked_us, answered_us: monotonic start and end of the wait (Kafka's remote time); -1 if not parked.
     """
 
@@ -277,7 +277,6 @@ class FetchOutcome:
         self.answered_us = answered_us
 
     def release(self) -> None:
-        """Release the slices of a response that will not be sent."""
         release_records(self.results)
 
 

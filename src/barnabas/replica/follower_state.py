@@ -35,7 +35,7 @@ class FollowerState:
         return self.log_end_offset_metadata.message_offset
 
     def reset(self, *, now_ms: int, leader_log_end_offset: int, in_sync: bool) -> None:
-        """Start a new leader epoch. An ISR member gets `replica.lag.time.max.ms` for its first fetch."""
+        """Forget all progress. An ISR member gets `replica.lag.time.max.ms` for its first fetch."""
         self.log_end_offset_metadata: LogOffsetMetadata = UNKNOWN_OFFSET_METADATA
         self.log_start_offset = -1
         self.last_fetch_leader_log_end_offset = leader_log_end_offset if in_sync else -1
@@ -51,7 +51,7 @@ class FollowerState:
         leader_log_end_offset: int,
         broker_epoch: int,
     ) -> bool:
-        """Record a fetch. Return False if its broker epoch is stale (KIP-903).
+        """Record the follower's fetch; if its broker epoch is stale, return False instead (KIP-903).
 
         Args:
             leader_log_end_offset: at the time of the read.
@@ -72,5 +72,5 @@ class FollowerState:
         return True
 
     def is_caught_up(self, leader_log_end_offset: int, now_ms: int, lag_max_ms: int) -> bool:
-        """Whether it is at the leader's log end offset, or was within `replica.lag.time.max.ms`."""
+        """Whether the follower is at the leader's log end offset, or caught up in the last `lag_max_ms`."""
         return self.log_end_offset == leader_log_end_offset or now_ms - self.last_caught_up_ms <= lag_max_ms

@@ -1,4 +1,4 @@
-"""Python's decisions about a partition, which the C extension repeats for each request.
+"""Grants: the permissions and limits that Python computes per partition for the fast path in C.
 
 A grant is issued when the fast path first needs it. `ChangeWatch.notify` revokes it: any change of the
 partition's state, leader, ISR or segments, and any append that Python makes. The extension itself checks that
@@ -51,7 +51,7 @@ _CODECS: Final = tuple(Codec)
 
 
 class Decline(StrEnum):
-    """Why the fast path left a request to Python. The extension returns the values."""
+    """Why the fast path left a request to Python."""
 
     ACL = "acl"
     CONFIG = "config"
@@ -73,7 +73,7 @@ class Grant:
     """The fast path's cached permissions and limits for one partition, valid until the partition changes.
 
     Attributes:
-        segment: the active one.
+        segment: the active segment.
         followers: by node id.
         may_have_aborts: False if the active segment is known to hold no abort marker.
         produce_decline: why producers' batches are left to Python; None if they are not.
@@ -82,7 +82,7 @@ class Grant:
         codec: the one that batches must have; -1 for any.
         stamps_time: batches get LogAppendTime.
         is_only_replica: an append advances the high watermark.
-        visit: the last fetch that named the partition.
+        visit: identifies the last fetch that named the partition.
     """
 
     __slots__ = (
@@ -160,7 +160,7 @@ class Grant:
     # Called by the extension
 
     def write(self, parts: list[bytes]) -> OSError | None:
-        """Write at the segment's end when one system call did not suffice. Return the OSError or None."""
+        """Write `parts` at the active segment's end after a short write in C. Return the OSError or None."""
         try:
             self.segment.leased.file.write_at(self.segment.size, parts)
         except OSError as error:
@@ -174,7 +174,7 @@ class Grant:
             self.log.update_first_unstable_offset()
 
     def take_back(self) -> None:
-        """Truncate the bytes written after the segment's end. If that fails, recovery handles them."""
+        """Undo a failed append: truncate the file to the segment's size. If that fails, recovery does it."""
         with suppress(OSError):
             self.segment.leased.file.truncate(self.segment.size)
 
@@ -183,7 +183,7 @@ class Grant:
         self.log.directory.failed(error, f"appending to {self.log.name}")
 
     def aborted(self, segment: LogSegment, start: LogOffsetMetadata, length: int) -> list[AbortedTransaction]:
-        """Return the aborted transactions of a slice (F17), or raise ColdReadError."""
+        """Return the aborted transactions that overlap a range of a segment (F17), or raise ColdReadError."""
         log, records = self.log, segment.slice(start.position_in_segment, length)
         try:
             data = FetchDataInfo(start, records)
@@ -198,14 +198,13 @@ class Grants:
     """Creates each partition's Grant (cached fast path permissions), and holds what the C extension needs.
 
     Args:
-        partitions: the hosted ones, by topic and number.
-        watchers: for each purgatory, the partitions that something waits for.
+        watchers: for each purgatory, the partitions that have delayed operations.
 
     Attributes:
-        appends_max, reads_max: partitions of one request.
-        produce_bytes_max: a Produce request and what it decompresses to, together.
-        copy_bytes_max: records that are copied into one Fetch response.
-        interrupted: the failure of a log directory in which an append could not be completed in memory.
+        appends_max, reads_max: the most partitions in one Produce or Fetch request.
+        produce_bytes_max: limits a Produce request plus its decompressed records.
+        copy_bytes_max: limits the records copied into one Fetch response.
+        interrupted: the error that fails a log directory if a written append cannot be applied in memory.
         visit: counts requests, to detect a repeated partition and to limit the time for decompression.
     """
 
@@ -275,7 +274,7 @@ class Grants:
         return grant
 
     def decompress(self, codec: int, stored: bytes, count: int) -> Buffer | None:
-        """Return a batch's decompressed records; None if they are malformed or too slow to check inline."""
+        """Return a batch's decompressed records; None if malformed, unusually framed or too slow inline."""
         # Size does not bound the time: a stream can consist of thousands of empty blocks.
         now_us = self._clock.monotonic_us()
         if self._decompressing[0] != self.visit:

@@ -42,14 +42,14 @@ DELETED_PER_TURN = 256
 """The most logs deleted in one iteration: about 10 ms."""
 
 TURN_MS = 15
-"""The time limit for either, because a busy disk can take ten times as long."""
+"""The time limit for opening or deleting in one iteration, because a busy disk can take ten times as long."""
 
 FIRST_TURN_MS = 60
-"""The limit in the iteration that creates them, so that a small topic is ready with the response."""
+"""The time limit in the iteration that creates partitions, so that a small topic is ready at once."""
 
 
 class LogStore(Protocol):
-    """What this layer needs of storage's log manager."""
+    """The log manager methods that hosted partitions use."""
 
     @property
     def high_watermarks(self) -> Mapping[tuple[str, int], int]:
@@ -105,11 +105,8 @@ class HostedPartitions:
     """The partitions of one broker.
 
     Args:
-        local_id: this broker's node id.
-        image: the live metadata image.
-        log_config_for: returns a topic's effective log configuration.
         now_ms: reads the monotonic clock.
-        call_soon: runs a function at the end of this loop iteration or the next; None queues nothing.
+        call_soon: runs a function at the end of this loop iteration or the next; None defers nothing.
 
     Attributes:
         directory_ids: those of `log.dirs`, if known. A partition assigned to another directory goes offline
@@ -188,13 +185,13 @@ class HostedPartitions:
 
     @property
     def offline_count(self) -> int:
-        """Partitions that cannot be served: their directory failed, or their log could not be opened."""
+        """The number of partitions that are offline or whose log could not be opened."""
         offline = sum(partition.state is PartitionState.OFFLINE for partition in self.by_name.values())
         return offline + len(self._unopened)
 
     @property
     def unopened_count(self) -> int:
-        """Partitions whose log could not be opened; they are not in `by_name`."""
+        """The number of partitions whose log could not be opened; they are not in `by_name`."""
         return len(self._unopened)
 
     def is_offline(self, name: tuple[str, int]) -> bool:
@@ -246,10 +243,10 @@ class HostedPartitions:
             yield None
 
     def load(self) -> None:
-        """Open every partition assigned to this broker. Called at startup, once the logs are loaded.
+        """Open every partition assigned to this broker, at startup, once the logs are loaded.
 
-        Any other log is renamed to `-stray`, as in Apache Kafka, unless the metadata log records the deletion
-        of its topic. Then the broker was killed during the deletion, and finishes it.
+        Any other log is renamed to `-stray`, as in Apache Kafka, but deleted if it never had records or the
+        metadata log records the deletion of its topic, which a crash interrupted.
         """
         for topic in self._image.topics.values():
             config = self._log_config_for(topic.name)
@@ -426,9 +423,9 @@ class HostedPartitions:
         return made
 
     def _check_directory(self, topic: TopicImage, number: int) -> None:
-        """Raise KAFKA_STORAGE_ERROR if a partition's assigned directory is not among `log.dirs`.
+        """Raise KAFKA_STORAGE_ERROR if a partition has no log and is assigned to a directory not in use.
 
-        It may have been left out, or not be mounted (KIP-858).
+        The directory may have been left out of `log.dirs`, or not be mounted (KIP-858).
         """
         partition = topic.partitions[number]
         directory = partition.directories[partition.replicas.index(self._local_id)]
@@ -460,7 +457,7 @@ class HostedPartitions:
         return self._log_manager.get_or_create(topic.name, number, topic.topic_id, config, is_new=True)
 
     def _remove_unknown(self, name: TopicPartition) -> bool:
-        """Delete a deleted topic's log, or rename any other to `-stray`. Return whether it was deleted."""
+        """Delete a deleted topic's log or a never used one, and return True; rename others to `-stray`."""
         log = self._log_manager.logs[name]
         # The topic id is written with the first record: without both there is nothing to keep.
         if log.topic_id in self.deleted_topic_ids or (log.topic_id is None and log.log_end_offset == 0):

@@ -72,7 +72,7 @@ class OffsetsByTime:
         owner: Hashable | None = None,
         tries: int = 0,
     ) -> None:
-        """Find offsets in request order. A repeated partition gets INVALID_REQUEST.
+        """Look up each partition's offset and respond in request order. Duplicates get INVALID_REQUEST.
 
         Args:
             respond: called once, possibly before this returns, unless the owner disconnects first.
@@ -174,7 +174,7 @@ class OffsetsByTime:
 
 
 def _scan_bytes(tries: int, tries_max: int) -> int | None:
-    """Return how far a deferred search reads ahead, or None if it may block on the disk."""
+    """Return how many bytes a timestamp search reads ahead on a cache miss, or None if it may block."""
     if tries_max == 0 or tries >= TIME_SEARCH_TRIES_MAX:
         return None
     return min(SCAN_BYTES << tries, SCAN_BYTES_MAX)
@@ -187,7 +187,7 @@ def list_offset(
     scan_bytes: int | None = None,
     progress: SearchProgress | None = None,
 ) -> ListOffsetsResult:
-    """Find the offset for a timestamp, or for one of the negative constants, in one partition.
+    """Find one partition's offset for a timestamp, or for a special value such as -2 (earliest).
 
     Consumers get no offset that they could not fetch. After an election, the latest offset is unavailable
     until the high watermark reaches the start of the new leader epoch (KIP-207).
@@ -215,7 +215,7 @@ def list_offset(
 def latest_offset(
     partition: Partition, params: ListOffsetsParams, current_leader_epoch: int
 ) -> tuple[ErrorCode, int, int]:
-    """Return the error code, offset and leader epoch for timestamp -1. Raises ApiError as `list_offset`."""
+    """Return the error code, latest offset and leader epoch. Raises ApiError as `list_offset`."""
     offset = _last_fetchable_offset(partition, params, current_leader_epoch)
     if offset < partition.leader_epoch_start_offset:
         _check_high_watermark_is_settled(partition, params)
@@ -229,7 +229,7 @@ def latest_offset(
 def latest_offsets(
     hosted: HostedPartitions, params: ListOffsetsParams, topic: messages.ListOffsetsRequestListOffsetsTopic
 ) -> Iterator[tuple[int, ErrorCode, int, int, int]]:
-    """Yield each partition's index, error code, timestamp, offset and leader epoch for timestamp -1."""
+    """Yield each partition's index, error code, timestamp (-1), latest offset and leader epoch."""
     name, by_name, is_consumer = topic.name, hosted.by_name, params.replica_id == CONSUMER_REPLICA_ID
     for requested in topic.partitions:
         index, epoch = requested.partition_index, requested.current_leader_epoch

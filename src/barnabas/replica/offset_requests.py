@@ -74,7 +74,7 @@ class DeleteRecordsPartition:
 
 
 class DeleteRecordsResult:
-    """One partition's DeleteRecords result: the lowest log start offset of all replicas; -1 on errors."""
+    """One partition's DeleteRecords result: the lowest log start offset of live replicas; -1 on errors."""
 
     __slots__ = ("error_code", "low_watermark")
 

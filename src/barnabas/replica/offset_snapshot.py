@@ -1,4 +1,4 @@
-"""A consistent view of a partition's offsets (F13)."""
+"""A consistent view of a partition's offsets."""
 
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 

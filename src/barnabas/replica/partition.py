@@ -1,8 +1,9 @@
-"""One hosted partition: its leader, its read bounds, and the checks between a request and the log.
+"""One hosted partition: its leader, how far it may be read, and the checks before reads and appends.
 
 The log knows bytes and offsets; the partition adds leadership, the high watermark and the last stable offset.
-Bounds carry their byte positions, so a read never searches for where to stop (F13, F20) and a parked fetch
-counts bytes by subtraction (F26). Methods return what moved, and their callers wake the delayed operations.
+These offsets carry their byte positions, so a read never searches for where to stop (F13, F20) and a parked
+fetch counts bytes by subtraction (F26). Methods return what moved, and their callers wake the delayed
+operations.
 """
 
 from collections.abc import Callable, Sequence
@@ -44,7 +45,6 @@ class Partition:
     """A partition that this broker hosts. Compared by identity, so a recreated topic has new ones.
 
     Args:
-        local_id: this broker's node id.
         log: an open log, which the log manager closes.
         high_watermark: from the checkpoint; clamped to the log's range.
 
@@ -119,7 +119,6 @@ class Partition:
     # Leadership
 
     def become(self, to: PartitionState) -> None:
-        """Change the state, as TRANSITIONS allows."""
         assert to in TRANSITIONS[self.state], f"{self} cannot become {to.name}"
         self.log.watch.notify()
         self.state = to
@@ -170,7 +169,7 @@ class Partition:
         return not self.replica_set.all_in_sync and len(self.replica_set.isr) < self.min_insync_replicas
 
     def give_way(self, reason: str) -> None:
-        """Report that this leader cannot serve all its records, so that another replica may take over."""
+        """If this broker leads, report that its log is corrupt, so that another replica may take over."""
         if self.replica_set.policy is not None and self.is_leader:
             self.replica_set.policy.leader_failed(self, reason)
 
@@ -186,7 +185,7 @@ class Partition:
         return ErrorCode.UNKNOWN_LEADER_EPOCH
 
     def access_error(self, current_leader_epoch: int, only_leader: bool) -> ErrorCode:
-        """Return the error code for a request here, or NONE. Checks state, epoch, then leadership (F10)."""
+        """Check the partition's state, the leader epoch, then leadership; return the error or NONE (F10)."""
         if self.state is not PartitionState.ONLINE:
             return state_error(self.state)
         if current_leader_epoch not in (NO_LEADER_EPOCH, self.leader_epoch):
@@ -227,7 +226,7 @@ class Partition:
         return self.high_watermark_metadata()
 
     def offset_snapshot(self) -> OffsetSnapshot:
-        """Return log start, LEO, HW and LSO with their positions (F13)."""
+        """Return the log start offset, and the LEO, HW and LSO with their positions (F13)."""
         return OffsetSnapshot(
             self.log.log_start_offset,
             self.log.log_end_offset_metadata,
@@ -274,7 +273,7 @@ class Partition:
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
 
     def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
-        """Do one unsynced truncation step and cap the high watermark. Return False if nothing was left."""
+        """Do one unsynced truncation step and cap the high watermark; return False if none was needed."""
         has_cut = self.log.truncation.truncate_step(offset, prepared)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
         return has_cut
@@ -286,7 +285,7 @@ class Partition:
         self.log.high_watermark_advanced(offset)
 
     def low_watermark(self) -> int:
-        """The lowest log start offset of all replicas, which DeleteRecords waits for."""
+        """The lowest log start offset of the live replicas, which DeleteRecords waits for."""
         return self.replica_set.lowest_log_start(self.log.log_start_offset)
 
     # Reading
@@ -443,7 +442,7 @@ class Partition:
         return ErrorCode.NONE
 
     def delete_records(self, offset: int) -> int:
-        """Advance the log start offset and return it. -1 stands for the high watermark.
+        """Advance the log start offset to `offset`, or to the high watermark for -1; return that offset.
 
         Raises:
             ApiError: not the leader, POLICY_VIOLATION for a compacted topic, or OFFSET_OUT_OF_RANGE.
@@ -472,7 +471,7 @@ class Partition:
         return self.log.append_fetched(records, self.leader_epoch)
 
     def follow_watermarks(self, high_watermark: int, log_start_offset: int) -> bool:
-        """Apply the leader's watermarks up to the local log end; return whether the HW moved (R10)."""
+        """Adopt the leader's HW and log start, up to the local log end; return whether the HW moved (R10)."""
         log = self.log
         reached = min(high_watermark, log.log_end_offset_metadata.message_offset)
         moved = reached > self._high_watermark.message_offset
@@ -546,7 +545,7 @@ class Partition:
         return moved or (low_watermark is not None and self.low_watermark() > low_watermark)
 
     def is_idle_for(self, replica_id: int) -> bool:
-        """Whether more fetches of this follower can change nothing until the partition itself changes."""
+        """Whether a follower is in the ISR and at the log end, so that its fetches change nothing."""
         follower = self.replica_set.followers.get(replica_id)
         return (
             follower is not None
@@ -555,7 +554,7 @@ class Partition:
         )
 
     def may_join_isr(self, follower: FollowerState) -> bool:
-        """Whether a follower outside the ISR has caught up: to the HW and past this epoch's start."""
+        """Whether a follower outside the ISR has reached the HW and the start of this leader epoch."""
         has = follower.log_end_offset
         return (
             follower.replica_id not in self.replica_set.isr

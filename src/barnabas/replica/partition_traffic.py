@@ -23,7 +23,7 @@ class PartitionTraffic:
         bytes_out: records sent to consumers.
         fetches: reads; a parked fetch reads twice.
         produces: batches received.
-        failed_produces: batches rejected for their content.
+        failed_produces: rejected batches, except those with an error in ERRORS_WITHOUT_LOG_START.
     """
 
     __slots__ = ("bytes_in", "bytes_out", "failed_produces", "fetches", "messages_in", "produces")
@@ -37,7 +37,6 @@ class PartitionTraffic:
         self.failed_produces = 0
 
     def add(self, other: PartitionTraffic) -> None:
-        """Add the counters of a removed partition."""
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 

@@ -66,7 +66,7 @@ class VerifiedAppendPartition(AppendPartition):
 
 
 class AppendPartitionResult:
-    """The result for one partition of a produce. Offsets are -1 on errors.
+    """The result for one partition of a produce. Offsets are -1 if the append failed.
 
     Attributes:
         log_append_time_ms: -1 unless the topic uses LogAppendTime.

@@ -6,7 +6,7 @@ from typing import Any, Protocol
 
 
 class ChangeListener(Protocol):
-    """Is notified when a partition changes, and makes the fetch sessions that skip it read it again."""
+    """Makes the fetch sessions that skip a partition read it again once it changes."""
 
     def notify(self, readers: QuietReaders) -> None: ...
 

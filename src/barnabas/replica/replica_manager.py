@@ -49,17 +49,13 @@ class ReplicaManager:
     """Appends, offset lookups and their delayed operations. All calls come from the event loop.
 
     Args:
-        local_id: this broker's node id.
         wheel, call_soon, tries_max_per_turn: see `Purgatory`.
         image: the live metadata image, to which `apply_delta` subscribes.
-        log_config_for: returns a topic's effective log configuration.
         cold_reads: loads pages for lookups (F44); None makes lookups block on the disk.
         steps: spreads long work over loop iterations; without it, such work runs at once.
 
     Attributes:
-        partitions: those that this broker hosts.
         fetch_purgatory: parked fetches, keyed by partition.
-        fetch_reasons: how many fetches completed for each reason.
         grants: the fast path's cached permissions for each partition.
         append: see `Appends.append`.
         list_offsets: see `OffsetsByTime.list_offsets`.
@@ -110,7 +106,6 @@ class ReplicaManager:
     # Partition lifecycle
 
     def start(self) -> None:
-        """Open every partition assigned to this broker. Call once, after the logs are loaded."""
         self.partitions.load()
 
     def apply_delta(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -136,11 +131,10 @@ class ReplicaManager:
         self.fetch_purgatory.check_later(partition)
 
     def checkpoint_high_watermarks(self) -> None:
-        """Write every log directory's replication-offset-checkpoint."""
         self.logs.checkpoint_high_watermarks(self.partitions.high_watermarks())
 
     def shutdown(self) -> None:
-        """Complete all delayed operations, then checkpoint. The log manager closes the logs."""
+        """Complete delayed operations and queued deletions, then checkpoint the high watermarks."""
         self.fetch_purgatory.shutdown(FetchReason.SHUTDOWN)
         self._produces.shutdown(AppendReason.SHUTDOWN)
         self._deletions.shutdown(DeleteRecordsReason.SHUTDOWN)
@@ -148,7 +142,7 @@ class ReplicaManager:
         self.checkpoint_high_watermarks()
 
     def statistics(self) -> ReplicaManagerStatistics:
-        """Return the numbers of hosted, led, offline and under-min-ISR partitions. Visits each."""
+        """Count the hosted, led, offline and under-min-ISR partitions, by visiting each."""
         leading = [partition for partition in self.partitions if partition.is_leader]
         return ReplicaManagerStatistics(
             partition_count=len(self.partitions),
@@ -199,7 +193,7 @@ class ReplicaManager:
         respond: Callable[[AppendOutcome], None],
         owner: Hashable | None = None,
     ) -> bool:
-        """Respond when each high watermark has reached its offset or cannot; return whether that was now."""
+        """Respond once each partition's HW reaches its offset, fails or times out; True if it did so now."""
         clock, results = self.clock, [result for result, _, _ in waiting]
         operation = DelayedProduce(
             clock.monotonic_ms() + timeout_ms, waiting, results, respond, clock.monotonic_us

@@ -47,7 +47,6 @@ class ReplicaSet:
         self.followers: dict[int, FollowerState] = {}
 
     def assign(self, replicas: Sequence[int], isr: Sequence[int]) -> None:
-        """Apply the assignment and the ISR from the metadata."""
         self.replicas = tuple(replicas)
         self.isr = tuple(isr)
         self.all_in_sync = bool(isr) and len(isr) >= len(replicas)
@@ -71,7 +70,7 @@ class ReplicaSet:
         self.followers = {}
 
     def least_in_sync(self, reached: LogOffsetMetadata) -> LogOffsetMetadata:
-        """Return the lowest log end offset that the high watermark waits for, given the leader's own."""
+        """Return the lowest log end offset among the leader (`reached`) and the followers the HW awaits."""
         end = reached.message_offset
         for follower in self.followers.values():
             has = follower.log_end_offset_metadata
@@ -82,7 +81,7 @@ class ReplicaSet:
         return reached
 
     def awaits(self, follower: FollowerState, log_end_offset: int) -> bool:
-        """Whether the high watermark waits for a follower (R4, R6)."""
+        """Whether the high watermark waits for a follower: it is in the ISR or about to join (R4, R6)."""
         return (
             follower.replica_id in self.isr
             or follower.replica_id in self.proposed
@@ -102,7 +101,7 @@ class ReplicaSet:
                 follower.last_caught_up_ms = until_ms
 
     def lagging(self, end: int, now_ms: int, lag_max_ms: int) -> tuple[int, ...]:
-        """Return the ISR members that have not reached the leader's log end offset within `lag_max_ms`."""
+        """Return the ISR members that have not caught up with the leader in the last `lag_max_ms`."""
         return tuple(
             follower.replica_id
             for follower in self.followers.values()

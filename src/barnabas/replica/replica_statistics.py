@@ -8,7 +8,7 @@ from barnabas.timing.purgatory import PurgatoryStatistics
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaitingStatistics:
-    """The purgatories, and how many fetches completed for each reason (F46)."""
+    """Purgatory metrics, and how many fetches completed for each reason (F46)."""
 
     fetches_by_reason: dict[FetchReason, int]
     fetch_purgatory: PurgatoryStatistics
@@ -18,7 +18,7 @@ class WaitingStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaManagerStatistics:
-    """Gauges of the partitions."""
+    """Counts of this broker's partitions."""
 
     partition_count: int
     leader_count: int
