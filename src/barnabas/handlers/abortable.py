@@ -1,6 +1,6 @@
-"""Aborts a request's steps and frees its memory when its connection is evicted (`net/memory_limit.py`).
+"""Aborts a request and frees its memory when its connection is evicted (`net/memory_limit.py`).
 
-Otherwise a request's steps outlast its connection, and a peer could queue any number of them.
+Otherwise a request's generator outlasts its connection, and a peer could queue any number of them.
 """
 
 from collections.abc import Callable, Generator
@@ -60,7 +60,7 @@ class Abortable(Generator[Wait | None, Any, None]):
             work()
 
     def abort(self) -> None:
-        """End the steps now, or at their next yield if they are running."""
+        """End the request's generator: now, or at its next yield if it is running."""
         self._is_aborted, self._work = True, None
         if not self._is_running:
             error = EvictedError()

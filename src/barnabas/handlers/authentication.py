@@ -30,7 +30,7 @@ Reply = Callable[[messages.SaslAuthenticateResponse], None]
 
 @dataclass(slots=True, kw_only=True)
 class CertificateGate:
-    """Derives the principal of a TLS client from its certificate."""
+    """A connection handler that sets a TLS client's principal from its certificate, or disconnects it."""
 
     inner: ConnectionHandler
     rules: PrincipalRules
@@ -163,7 +163,7 @@ class SaslSession:
         self._connection.close("authentication timed out")
 
     def remaining_ms(self) -> int:
-        """Return the time until a session that is not permanent expires."""
+        """Return the time until the SASL session expires. Only for sessions that do expire."""
         return max(0, self._expires_ms - self._gate.clock.monotonic_ms())
 
     def admit(self, frame: memoryview) -> bool:
@@ -223,7 +223,7 @@ class SaslSession:
         reply(response)
 
     def authenticate(self, message: bytes, reply: Reply) -> None:
-        """Process the client's next SASL message."""
+        """Evaluate the client's next SASL message and reply, perhaps later. A failure disconnects it."""
         exchange = self._exchange
         assert exchange is not None
         try:
@@ -252,7 +252,7 @@ class SaslSession:
         reply(response)
 
     def _succeed(self, user: str, credential_expires_ms: int | None) -> int:
-        """Admit the user and return the session's lifetime in ms; 0 for unlimited."""
+        """Complete the login as `user` and return the session's lifetime in ms; 0 for unlimited."""
         if self._user not in (None, user):
             raise AuthenticationError("Re-authentication must use the same principal")
         gate, connection = self._gate, self._connection

@@ -12,8 +12,6 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerEndpoint:
-    """A broker and the address of one of its listeners."""
-
     node_id: int
     host: str
     port: int
@@ -22,7 +20,7 @@ class BrokerEndpoint:
 
 
 def broker_endpoint(context: RequestContext, node_id: int) -> BrokerEndpoint | None:
-    """Return how the client reaches a broker; None when it is unknown or has no such listener."""
+    """Return a broker's address on the client's listener; None if it is unknown or lacks that listener."""
     services = context.services
     listener = context.connection.listener_name
     if node_id == services.node_id:
@@ -56,7 +54,7 @@ def known_brokers(context: RequestContext) -> Iterator[BrokerEndpoint]:
 
 
 class NamedLeaders:
-    """The distinct leaders that the partition errors of one response name (KIP-951)."""
+    """Collects the leaders named in one response's partition errors, to list their endpoints (KIP-951)."""
 
     __slots__ = ("_context", "_node_ids")
 
@@ -65,7 +63,6 @@ class NamedLeaders:
         self._node_ids: dict[int, None] = {}
 
     def add(self, node_id: int) -> None:
-        """Add a leader."""
         self._node_ids[node_id] = None
 
     def endpoints(self) -> list[BrokerEndpoint]:

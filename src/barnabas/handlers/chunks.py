@@ -30,10 +30,10 @@ class Chunking:
         size: entries per chunk.
         request_path: the nested arrays that hold the entries, outermost first.
         response_path: the corresponding arrays of the response.
-        key: identifies an outermost entry, where the handler has to see duplicates together.
+        key: outermost entries with equal keys stay in one chunk, so that the handler sees the duplicate.
         first_version: older versions have another layout.
-        response_bytes_max: where it is lower than RESPONSE_BYTES_MAX.
-        is_quick: whether the handler is quick for a request although it has more entries.
+        response_bytes_max: a response limit to use instead of RESPONSE_BYTES_MAX.
+        is_quick: returns True for a request that is cheap enough to serve whole, despite its entry count.
     """
 
     size: int
@@ -100,7 +100,7 @@ def _replaced(struct: Any, name: str, entries: list[Any]) -> Any:
 
 
 class _ChunkContext(RequestContext):
-    """Keeps a chunk's response instead of sending it.
+    """The request context of one chunk, which keeps the response instead of sending it.
 
     Attributes:
         result: once complete, the response, if any, and whether that is too large to encode on the loop.

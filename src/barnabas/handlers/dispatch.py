@@ -40,7 +40,7 @@ _BULKY_CHUNK_SIZE = 16
 
 
 class Dispatcher:
-    """The `ConnectionHandler` of a broker's listeners.
+    """Receives the requests of a broker's listeners and passes each to its API's handler.
 
     Attributes:
         services: set before the first request. The listeners are bound earlier, because the broker registers
@@ -61,8 +61,8 @@ class Dispatcher:
         """Create a dispatcher.
 
         Args:
-            complete_parked_fetches: a request after a parked fetch completes it, and Produce requests overlap
-                (F33). With False, each request waits for the previous one, as in Apache Kafka.
+            complete_parked_fetches: a connection's next request ends its fetch's wait, and Produce requests
+                overlap (F33). With False, each request waits for the previous one, as in Apache Kafka.
             steps: spreads long requests over loop iterations; without it they run at once.
         """
         self._routes = routes
@@ -72,7 +72,7 @@ class Dispatcher:
         self._served: dict[tuple[int, int], ServedVersion] = {}
 
     def connection_opened(self, connection: "ClientConnection") -> None:  # noqa: ARG002
-        """Apply a changed level of the request logger."""
+        """Turn the request log on or off if its logger's level has changed."""
         self.services.request_log.refresh()
 
     def connection_closed(self, connection: "ClientConnection") -> None:
@@ -112,7 +112,7 @@ class Dispatcher:
         decode_and_serve(context, frame, body_offset)
 
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
-        """Return the times of all requests so far, or of one API's, by API and version."""
+        """Return request duration histograms by API and version, for all APIs or only `api_key`."""
         return [
             replace(one.times.statistics(), from_followers=one is not served)
             for key, served in sorted(self._served.items())

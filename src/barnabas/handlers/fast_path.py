@@ -25,7 +25,7 @@ API_KEYS: Final = (_PRODUCE, int(ApiKey.FETCH))
 
 
 class FastPath:
-    """The fast path of one broker.
+    """Serves one broker's Produce and Fetch requests in the C extension where it can.
 
     Args:
         native: the extension; without it every request is declined.
@@ -38,7 +38,11 @@ class FastPath:
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:
-        """Offer a request, whose body starts at `offset`, to the C extension; False leaves it to Python."""
+        """Offer a request, whose body starts at `offset`, to the C extension.
+
+        Returns False if the caller must serve it in Python. A Produce that the extension declines goes to
+        `python_path` instead, and the result is True.
+        """
         services = context.services
         if self._native is None or services.request_log.on:
             (self.produces if api_key == _PRODUCE else self._fetches).paths[Decline.CONFIG] += 1

@@ -32,7 +32,7 @@ _UNCOUNTED_PARTITIONS_MAX = 4
 PythonPath = Callable[[RequestContext, memoryview, int], None]
 
 DeferredProduce = tuple[RequestContext, memoryview, int, Mapping[str, bool] | None]
-"""The arguments of the Python path, and the topics that the client may write to; None for all."""
+"""Context, frame, body offset, and the cached Write permissions by topic (None without an authorizer)."""
 
 
 class FastProduces:
@@ -62,7 +62,7 @@ class FastProduces:
             self.serve_deferred()
 
     def serve_deferred(self) -> None:
-        """Serve the deferred requests in order. An exception fails only those that it may have affected."""
+        """Serve the queued Produce requests in order. An exception fails only those it may have affected."""
         services = self._services
         requests, self.deferred = tuple(self.deferred), []
         while requests:

@@ -80,7 +80,7 @@ def _relay(controller: RemoteController, context: RequestContext, request: Any) 
 
 
 def _alter_configs(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
-    """Check a config change locally, forward the valid resources to the controller, and respond.
+    """Validate a config change locally, forward the valid resources to the controller, and respond.
 
     Only a broker can check its own listeners and set its loggers.
     """

@@ -27,7 +27,10 @@ class RejectedError(Exception):
 
 
 def serve_guarded(context: RequestContext, request: Message, guards: Sequence[Guard]) -> Message | None:
-    """Run the ACL and quota checks in order, then the handler; the checks may amend its response."""
+    """Run the ACL and quota checks in order, then the handler; the checks may amend its response.
+
+    Returns None if the response is sent through the context.
+    """
     amends: list[Amend] = []
     try:
         for guard in guards if type(context) is not _AmendedContext else ():

@@ -56,7 +56,10 @@ class Metering:
     def admit(
         self, context: RequestContext, header: RequestHeader, frame: memoryview
     ) -> RequestContext | None:
-        """Return the context that meters a request; None if its connection is throttled, which defers it."""
+        """Return the context to serve a request with: a metered one if the client has quotas.
+
+        Returns None if the connection is throttled; the request is delivered again afterwards.
+        """
         connection = context.connection
         if connection in self._muted:
             if connection.sasl is not None:
@@ -71,7 +74,6 @@ class Metering:
         return metered
 
     def is_muted(self, connection: ClientConnection) -> bool:
-        """Return whether the connection is throttled, so that its next request must wait."""
         return connection in self._muted
 
     def mute(self, connection: ClientConnection, key: str, throttle_ms: int) -> None:
@@ -95,7 +97,7 @@ class Metering:
             self._unmute(connection)
 
     def connection_gone(self, connection: ClientConnection) -> None:
-        """Forget a closed connection."""
+        """Refund a closed connection's reserved fetch bytes and cancel its throttle timer."""
         self._refund(connection)
         if (timer := self._muted.pop(connection, None)) is not None:
             timer.cancel()
@@ -144,12 +146,12 @@ class Metering:
 
 
 class MeteredContext(RequestContext):
-    """A request of a client that has quotas."""
+    """The context of a request that is charged to its client's quotas."""
 
     __slots__ = ("_buckets", "_metering", "_steps_us", "_waits")
 
     def begin(self, metering: Metering, buckets: Mapping[str, Bucket], size_bytes: int) -> None:
-        """Start metering a request of this size."""
+        """Attach the client's quota buckets, and charge a Produce request's size to its quota."""
         self._metering = metering
         self._buckets = buckets
         self._steps_us = 0
@@ -206,11 +208,10 @@ class MeteredContext(RequestContext):
         return self if FETCH in self._buckets else None
 
     def fetch_bytes_max(self) -> int:
-        """Return how many bytes the quota lets this fetch read."""
         return self._metering.fetch_bytes_max(self.connection, self._buckets[FETCH])
 
     def charge_fetch(self, size_bytes: int) -> int:
-        """Charge a fetch. Return 0, or the ms until the quota covers it (F39)."""
+        """Charge fetched bytes to the quota. Return 0, or the ms until the quota covers them (F39)."""
         self._waits[FETCH] = self._metering.charge_fetch(self.connection, self._buckets[FETCH], size_bytes)
         return self._waits[FETCH]
 
@@ -256,7 +257,7 @@ class MeteredContext(RequestContext):
         return throttle_ms
 
     def _stamped(self, parts: Sequence[Any], throttle_ms: int, *, is_first: bool) -> list[Part]:
-        """Write the throttle time into an encoded response, so that no encoder has to know about quotas."""
+        """Return an encoded response with the throttle time written in, so encoders can ignore quotas."""
         header = self.served.pack_header(self.correlation_id)
         if is_first:
             body, *rest = parts[1:] if len(parts[0]) == len(header) else (parts[0][len(header) :], *parts[1:])

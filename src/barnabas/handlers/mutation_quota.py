@@ -18,7 +18,7 @@ def _bucket(context: RequestContext) -> Bucket | None:
 
 
 def affordable(context: RequestContext, names: list[str]) -> list[str]:
-    """Charge topics that are created automatically, and return those that the client's quota covers."""
+    """Return the leading topics that the mutation quota allows to be auto-created, and charge for them."""
     bucket, now_ms = _bucket(context), context.services.clock.monotonic_ms()
     if bucket is not None:
         for position in range(len(names)):

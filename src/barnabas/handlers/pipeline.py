@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 def survive_failover(context: "RequestContext", batches: "Sequence[AppendPartition | Partition]") -> bool:
-    """Return whether every replica would recognize a retry of any batch, also after a restart."""
+    """Return whether all other replicas of the batches' partitions would detect retries as duplicates.
+
+    Their brokers must advertise the features that keep old batches' sequences across restarts.
+    """
     image = context.services.image
     forgetful = {
         broker.broker_id

@@ -51,7 +51,9 @@ def _release_slices(response: Struct) -> None:
 
 
 class RequestContext:
-    """Everything about a request except its body. Times are monotonic.
+    """One request in flight: its header, connection and timing, and the methods that respond to it.
+
+    Times are monotonic.
 
     Attributes:
         client_id: empty if the client sent none.
@@ -97,7 +99,7 @@ class RequestContext:
 
     @property
     def spec(self) -> "ApiSpec":
-        """The API in the catalogue."""
+        """The request's API: its key, name and message classes."""
         return self.served.route.spec
 
     @property
@@ -122,7 +124,7 @@ class RequestContext:
         return False
 
     def may_transact(self, transactional_id: str) -> bool:
-        """Return whether the client may produce in this transaction, for the fast path."""
+        """Return whether the ACLs give the client Write on this transactional id. A denial is not logged."""
         return self.allows(Operation.WRITE, Resource.TRANSACTIONAL_ID, transactional_id, quiet=True)
 
     def admit_follower(self) -> bool:
@@ -154,7 +156,7 @@ class RequestContext:
         )
 
     def serve(self, request: "Message") -> None:
-        """Call the handler, and convert its exceptions to an error response.
+        """Call the handler and send the response that it returns, or an error response if it raises.
 
         Raises:
             ProtocolError: from the handler.
@@ -225,7 +227,7 @@ class RequestContext:
         return ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
 
     def hang_up(self, reason: str) -> None:
-        """End the request by closing its connection."""
+        """Close the request's connection without responding."""
         self.connection.close(reason)
 
     def respond_large(self, response: "Message", entries: int | None = None) -> Steps[None]:
@@ -244,7 +246,7 @@ class RequestContext:
         self.respond_parts(parts)
 
     def respond(self, response: "Message") -> None:
-        """Encode and send a response. The connection takes over its slices.
+        """Encode and send a response. The connection takes ownership of its file slices.
 
         An encoding error closes this connection and is not raised, because the caller may be completing many
         requests.
@@ -290,7 +292,7 @@ class RequestContext:
         self._is_sent()
 
     def allow_pipelining(self, *, is_idempotent: bool = False) -> None:
-        """Let the next Produce request start: this one has had all its effects and only waits."""
+        """Let the connection's next Produce start while this one, already appended, waits to respond."""
         connection = self.connection
         if self.is_whole:
             if connection.pipeline is None:
@@ -299,7 +301,7 @@ class RequestContext:
             connection.show_waiting()
 
     def leader_endpoints(self, node_ids: Sequence[int]) -> "list[messages.FetchResponseNodeEndpoint]":
-        """Return where this client reaches the leaders that a Fetch response names (KIP-951)."""
+        """Return these brokers' addresses on the client's listener, for a Fetch response (KIP-951)."""
         return [
             messages.FetchResponseNodeEndpoint(node_id=node_id, host=at.host, port=at.port, rack=at.rack)
             for node_id in node_ids

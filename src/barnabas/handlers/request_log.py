@@ -103,11 +103,11 @@ class RequestLog:
         self.refresh()
 
     def refresh(self) -> None:
-        """Apply the logger's current level."""
+        """Turn request logging on or off according to the logger's current level."""
         self.on = _requests.isEnabledFor(logging.DEBUG)
 
     def write(self, entry: dict[str, Any]) -> None:
-        """Log one request."""
+        """Log one request as a JSON line. For a file it is buffered, or dropped if the buffer is full."""
         text = json.dumps(entry, separators=(",", ":"), default=str)
         if self._path is None:
             self.lines += 1
@@ -145,11 +145,9 @@ class RequestLog:
             self.lines += count
 
     def statistics(self) -> dict[str, int]:
-        """Return how many lines were written and lost."""
         return {"lines": self.lines, "dropped": self.dropped}
 
     def close(self) -> None:
-        """Write what is pending and close the file."""
         self.flush()
         self._close()
 
@@ -177,7 +175,7 @@ class RequestLog:
             self._is_torn = False
 
     def _write_all(self, data: bytes) -> None:
-        """Write lines. After a partial write, the next one starts on a new line."""
+        """Write the data to the file. If that fails partway, mark the last line as incomplete."""
         written = os.write(self._fd, data)
         self._written_bytes += written
         self._is_torn = written < len(data)
@@ -203,7 +201,7 @@ class RequestLog:
 
 
 class RequestLogEntry:
-    """The fields of one line, collected while the request is handled."""
+    """The fields of one request log line, collected while the request is handled."""
 
     __slots__ = ("_as_json", "_denied", "_fetch", "_log", "_request", "_response", "_throttle", "_version")
 
@@ -220,7 +218,7 @@ class RequestLogEntry:
         self._throttle: dict[str, object] = {}
 
     def throttled(self, quota: str, throttle_ms: int) -> None:
-        """Record the quota that the client exceeded."""
+        """Record the exceeded quota and the throttle time."""
         self._throttle = {"throttleTimeMs": throttle_ms, "throttledBy": quota}
         if self._response is not None and "throttleTimeMs" in self._response:
             self._response["throttleTimeMs"] = throttle_ms
@@ -231,7 +229,7 @@ class RequestLogEntry:
             self._denied.append({"operation": operation, "resourceType": resource_type, "resourceName": name})
 
     def answered(self, response: Message) -> None:
-        """Record the response, before its slices are released."""
+        """Record the response with its secrets masked. Call it before the file slices are released."""
         self._response = _hide_secrets(self._as_json(response, self._version), None)
 
     def answered_encoded(self, response: type[Message], body: bytes) -> None:
@@ -242,7 +240,7 @@ class RequestLogEntry:
         self._response = self._as_json(response.decode(body, self._version), self._version)
 
     def fetched(self, outcome: FetchOutcome) -> None:
-        """Record why a fetch completed and what it read, also of partitions that only its session names."""
+        """Record why a fetch completed and what it read, including partitions implied by its session."""
         partitions = outcome.partitions
         shown = [
             {

@@ -14,7 +14,7 @@ from barnabas.native import accelerated
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequestTimesStatistics:
-    """The durations of one API and version.
+    """A snapshot of the request duration histograms of one API and version.
 
     Attributes:
         requests: completed, with or without a response.
@@ -33,7 +33,7 @@ class RequestTimesStatistics:
 
 
 class RequestTimes:
-    """The requests of one API and version, by duration.
+    """Counts the requests of one API and version in duration histograms.
 
     Attributes:
         total_counts, local_counts, send_counts: requests by bucket.
@@ -56,7 +56,6 @@ class RequestTimes:
         self.remote = DurationHistogram()
 
     def statistics(self) -> RequestTimesStatistics:
-        """Return the histograms."""
         return RequestTimesStatistics(
             api_key=self.api_key,
             api_version=self.api_version,
@@ -71,7 +70,10 @@ class RequestTimes:
 def count_request(
     times: RequestTimes, received_us: int, parked_us: int, responded_us: int, sent_us: int
 ) -> None:
-    """Count one request by its monotonic times. `parked_us` is -1 if it did not wait."""
+    """Add a request's total, local, remote and send durations to the histograms.
+
+    The times are monotonic. `parked_us` is -1 if the request did not wait.
+    """
     if parked_us >= 0:
         times.remote.add(responded_us - parked_us)
     local_us = (parked_us if parked_us >= 0 else responded_us) - received_us

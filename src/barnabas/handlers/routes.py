@@ -32,7 +32,6 @@ class Bound:
 
     Attributes:
         entries_max: array entries and tagged fields in the request, on all levels together.
-        bytes_max: size of the request.
         chunkings: how it is divided, oldest layout first. Without any, the handler must be quick at the
             limits or use `RequestContext.run`.
     """
@@ -97,18 +96,15 @@ _ALTER_CONFIGS = Bound(
 
 
 class Route:
-    """One supported API.
+    """One supported API: its versions, size limits and lazily imported handler.
 
     Args:
-        spec: the API in the catalogue.
         versions: those accepted; others close the connection.
         advertised: what ApiVersions reports; wider than `versions` only for Produce.
         file: the handler's module, relative to this package. It is imported with the first request, because
             importing all would double the startup time.
-        bound: the limits of one request.
 
     Attributes:
-        request: the class that decodes the request.
         handle: returns the response, or None if it responds through the context.
         error_response: returns the response to a request that failed as a whole; None closes the connection.
         check_whole: optional; raises ApiError for a request that must fail before its first chunk runs.

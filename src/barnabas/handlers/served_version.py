@@ -53,7 +53,7 @@ class ServedVersion:
         self.followers: ServedVersion | None = None
 
     def for_followers(self) -> "ServedVersion":
-        """Return the copy that counts followers' fetches separately, made on first use. It returns itself."""
+        """Return a copy with separate counters for followers' fetches, created on first use."""
         if self.followers is None:
             self.followers = ServedVersion(self.route, self.times.api_version, self.steps)
             self.followers.followers = self.followers

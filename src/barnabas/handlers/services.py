@@ -48,7 +48,7 @@ class HandlerSettings:
 
 @dataclass(slots=True, kw_only=True)
 class Services:
-    """The components of one broker.
+    """The components of one broker that request handlers use.
 
     Attributes:
         controller: in a cluster a `RemoteController`, which lacks what only forwarded routes call.

@@ -30,7 +30,7 @@ def create_later(
     call_later: Callable[[int, Callable[[], None]], object],
     creations: list[TopicCreation],
 ) -> None:
-    """Create topics in the background, as Apache Kafka does, so that an immediate retry fails too."""
+    """Create topics after a short delay, so that a client's immediate retry fails as on Apache Kafka."""
 
     def create() -> None:
         with suppress(ApiError):  # the client asks again
@@ -98,7 +98,10 @@ def _join_group(handle: Handle, context: RequestContext, request: m.JoinGroupReq
 
 
 def _controller_write(handle: Handle, context: RequestContext, request: Any) -> m.Message | None:
-    """Fail a change whose timeout has already expired, as Apache Kafka's controller does."""
+    """Run an admin request's handler, or raise REQUEST_TIMED_OUT if its timeout is not positive.
+
+    Apache Kafka's controller does the same, except for a request without entries.
+    """
     entries = request.topic_partitions if request.api_key == ApiKey.ELECT_LEADERS else request.topics
     if request.timeout_ms <= 0 and (entries != [] or getattr(request, "topic_names", None)):
         raise ApiError(
@@ -122,7 +125,6 @@ _WRAPPERS: Final[dict[int, Callable[[Handle, RequestContext, Any], m.Message | N
 
 
 def strict_routes() -> dict[int, Route]:
-    """Return the routes of `compatibility.strict`, which fail requests that Apache Kafka would fail."""
     routes = {key: copy(ROUTES[key]) for key in _WRAPPERS}
     for key, route in routes.items():
         route.handle = partial(_WRAPPERS[key], route.handle)

@@ -25,12 +25,12 @@ CLUSTER_OPERATIONS: Final = _bits(5, 7, 8, 9, 10, 11, 12)
 
 
 def is_internal(topic: str) -> bool:
-    """Whether only the broker itself writes this topic."""
+    """Return whether this is an internal topic, such as `__consumer_offsets`."""
     return topic in INTERNAL_TOPICS
 
 
 def cluster_operations(context: RequestContext) -> int:
-    """Return the client's authorized cluster operations as a bit field; 0 unless it may describe it."""
+    """Return the client's authorized cluster operations as a bit field; 0 without Describe on it."""
     may_describe = context.allows(Operation.DESCRIBE, Resource.CLUSTER, quiet=True)
     return context.authorized_operations(CLUSTER_OPERATIONS, Resource.CLUSTER) if may_describe else 0
 

@@ -47,7 +47,7 @@ _FIRST_WITH_CURRENT_LEADER = 10
 
 
 def handle(context: RequestContext, request: messages.ProduceRequest) -> messages.ProduceResponse | None:
-    """Append the records, and respond once `acks` is met (`_PendingProduce.respond`).
+    """Append the records, and respond once `acks` is met.
 
     Raises:
         ApiError: TRANSACTIONAL_ID_AUTHORIZATION_FAILED; INVALID_PRODUCER_ID_MAPPING: transactions of several
@@ -62,7 +62,10 @@ def handle(context: RequestContext, request: messages.ProduceRequest) -> message
 
 
 def resume(context: RequestContext, request: messages.ProduceRequest, admission: Admission) -> None:
-    """Serve a request that the fast path declined after it had authorized it and asked the coordinator."""
+    """Finish a transactional Produce that the fast path declined after the coordinator's check.
+
+    It is authorized already, and `admission` holds the check's results.
+    """
 
     def append(pending: _PendingProduce) -> None:
         pending.append(admission.apply(pending.known, pending.transactional))
@@ -71,7 +74,10 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 
 
 def _is_quick(pending: _PendingProduce) -> bool:
-    """Return whether the append can run inline: small batches, no codec and no first append's fsyncs."""
+    """Return whether a Produce can run inline: small, without compression, and needing no fsync first.
+
+    The first append to a log must make its topic id durable.
+    """
     hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0
     for one in pending.known:
@@ -90,7 +96,7 @@ def _is_quick(pending: _PendingProduce) -> bool:
 
 
 def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], None]) -> Steps[None]:
-    """Validate each partition's batches in steps, then call `then`.
+    """Validate each partition's batches, yielding in between, then call `then` to append them.
 
     Validating first keeps other requests from running between the transaction check and the append.
     """
@@ -206,7 +212,7 @@ class _PendingProduce:
                 known.append(AppendPartition(name, topic_id, partition.index, records))
 
     def append(self, refused: Mapping[int, AppendPartitionResult] | None = None) -> None:
-        """Append to all partitions except the refused ones."""
+        """Append the records of all partitions except those in `refused`; `respond` gets the outcome."""
         partitions = self.known
         if refused:
             self.refused = refused
@@ -229,7 +235,7 @@ class _PendingProduce:
             context.allow_pipelining(is_idempotent=bool(idempotent))
 
     def respond(self, outcome: AppendOutcome) -> None:
-        """Send the response. With acks=0, close the connection on an error instead (P1)."""
+        """Send the response. With acks=0 send none, and close the connection if a partition failed (P1)."""
         context, results = self.context, outcome.results
         self.is_complete = True
         if self.refused:

@@ -21,7 +21,7 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.FetchRequest) -> None:
-    """Start the fetch, which responds when it is done."""
+    """Start the fetch, which responds later. A follower's is counted and throttled as replication."""
     replication, counting = context.services.replication, None
     if replication is not None and (request.replica_id >= 0 or request.replica_state.replica_id >= 0):
         context.served = context.served.for_followers()
@@ -31,7 +31,6 @@ def handle(context: RequestContext, request: messages.FetchRequest) -> None:
 
 
 def error_response(request: messages.FetchRequest, error: ApiError, version: int) -> messages.FetchResponse:
-    """Return the response to a request that failed as a whole."""
     response = messages.FetchResponse(error_code=error.code, session_id=request.session_id)
     if version < FIRST_WITH_TOPIC_IDS:
         # Old clients see only partition errors.

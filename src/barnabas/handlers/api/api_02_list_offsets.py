@@ -49,7 +49,7 @@ _FIRST_FLEXIBLE = 6
 
 
 def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> None:
-    """Look up the valid partitions and respond in request order.
+    """Look up each partition's offset and respond in request order.
 
     A timestamp search that needs data outside the page cache responds asynchronously (F44).
     """
@@ -135,7 +135,6 @@ def _encode_latest(
 def error_response(
     request: messages.ListOffsetsRequest, error: ApiError, version: int
 ) -> messages.ListOffsetsResponse:
-    """Return the same error for every partition."""
     count = sum(len(topic.partitions) for topic in request.topics)
     return _response(request, iter([ListOffsetsResult(error_code=error.code)] * count), version)
 

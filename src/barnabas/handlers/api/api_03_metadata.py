@@ -51,7 +51,6 @@ _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
-    """Describe the brokers and the requested topics."""
     context.run(request, _respond(context, request))
 
 
@@ -107,7 +106,6 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
 def error_response(
     request: messages.MetadataRequest, error: ApiError, version: int
 ) -> messages.MetadataResponse:
-    """Return the same error for every topic."""
     return messages.MetadataResponse(
         error_code=error.code,
         topics=[
@@ -171,7 +169,7 @@ def _by_name(
 def _create_missing(
     context: RequestContext, request: messages.MetadataRequest, names: list[str]
 ) -> Steps[dict[str, ErrorCode]]:
-    """Auto-create unknown topics if allowed; return the result of each attempt."""
+    """Auto-create unknown topics if allowed; return the error codes known so far, by topic name."""
     services = context.services
     if not (request.allow_auto_topic_creation and services.settings.auto_create_topics_enable):
         return {}
@@ -209,7 +207,7 @@ def _missing_topic_error(name: str) -> ErrorCode:
 def _encoded(
     context: RequestContext, request: messages.MetadataRequest, found: list[TopicImage | bytes]
 ) -> Steps[list[bytes]]:
-    """Return each topic's encoded bytes, from the cache if possible."""
+    """Return each topic's encoded response entry, from the cache if possible."""
     image = context.services.image
     key = (ApiKey.METADATA, context.api_version, OPERATIONS_NOT_ASKED)
     topics = []

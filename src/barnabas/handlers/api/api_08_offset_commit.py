@@ -28,7 +28,7 @@ TopicResponse = messages.OffsetCommitResponseOffsetCommitResponseTopic
 def handle(
     context: RequestContext, request: messages.OffsetCommitRequest
 ) -> messages.OffsetCommitResponse | None:
-    """Commit the group's offsets, and respond when their records are committed."""
+    """Store the group's offsets, and respond when their log records are committed."""
     failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)
@@ -49,12 +49,14 @@ def handle(
 def error_response(
     request: messages.OffsetCommitRequest, error: ApiError, version: int
 ) -> messages.OffsetCommitResponse:
-    """Return the same error for every partition."""
     return messages.OffsetCommitResponse(topics=[_failed(topic, error.code) for topic in request.topics])
 
 
 def _remove_unknown(context: RequestContext, request: messages.OffsetCommitRequest) -> list[TopicResponse]:
-    """Resolve topic names and ids. Remove unknown partitions from the request and return their errors."""
+    """Remove unknown topics and partitions from the request and return their errors.
+
+    The other topics get both their name and id filled in.
+    """
     image = context.services.image
     by_id = context.api_version >= _FIRST_WITH_TOPIC_IDS
     failed: list[TopicResponse] = []

@@ -37,7 +37,6 @@ TopicResponse = messages.OffsetFetchResponseOffsetFetchResponseTopics
 def handle(
     context: RequestContext, request: messages.OffsetFetchRequest
 ) -> messages.OffsetFetchResponse | None:
-    """Read each group's offsets from its shard, and respond when all are ready."""
     version = context.api_version
     asked = request.groups if version >= _FIRST_WITH_GROUPS else [_only_group(request)]
     if not asked:
@@ -63,7 +62,6 @@ def handle(
 def error_response(
     request: messages.OffsetFetchRequest, error: ApiError, version: int
 ) -> messages.OffsetFetchResponse:
-    """Return the same error for every group."""
     if version >= _FIRST_WITH_GROUPS:
         return messages.OffsetFetchResponse(
             groups=[_group_error(group, error, version) for group in request.groups]
@@ -98,7 +96,7 @@ def _fetch_group(
 
 
 def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[TopicResponse]:
-    """Resolve topic names and ids. Remove unknown ids from the request and return their errors."""
+    """Remove unknown topic ids from the request and return their errors; give known topics name and id."""
     unknown: list[TopicResponse] = []
     for topic in group.topics or ():
         known = image.topics_by_id.get(topic.topic_id) if by_id else image.topics.get(topic.name)
@@ -145,7 +143,7 @@ def _single_group_response(group: GroupResponse) -> messages.OffsetFetchResponse
 
 
 def _group_error(group: Group, error: ApiError, version: int) -> GroupResponse:
-    """Return a group's error. Version 1 can only report it per partition."""
+    """Return the response entry of a failed group. Version 1 reports the error per partition."""
     if version >= _FIRST_WITH_ERROR_OF_GROUP:
         return GroupResponse(group_id=group.group_id, error_code=error.code)
     topics = [

@@ -31,7 +31,6 @@ _SHARE = 2
 def handle(
     context: RequestContext, request: messages.FindCoordinatorRequest
 ) -> messages.FindCoordinatorResponse:
-    """Find the coordinator of every key."""
     services = context.services
     if request.key_type == _GROUP:
         services.groups.ensure_topic()
@@ -47,7 +46,6 @@ def handle(
 def error_response(
     request: messages.FindCoordinatorRequest, error: ApiError, version: int
 ) -> messages.FindCoordinatorResponse:
-    """Return the same error for every key, in the layout of the request's version."""
     if version >= _FIRST_WITH_BATCH:
         return messages.FindCoordinatorResponse(
             coordinators=[_failed(key, error) for key in request.coordinator_keys]

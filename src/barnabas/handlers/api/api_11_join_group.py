@@ -26,7 +26,6 @@ _FIRST_WITHOUT_EMPTY_NAMES = 7
 
 
 def handle(context: RequestContext, request: messages.JoinGroupRequest) -> messages.JoinGroupResponse | None:
-    """Join the group, and respond when the join phase completes."""
     version = context.api_version
     if not request.group_id:
         refused = messages.JoinGroupResponse(
@@ -59,6 +58,6 @@ def error_response(
 
 
 def _for_version(response: messages.JoinGroupResponse, version: int) -> messages.JoinGroupResponse:
-    """Represent a missing protocol name as empty before v7 and as null from v7 on."""
+    """Return the response with a missing protocol name set to empty before v7, and to null from v7 on."""
     response.protocol_name = response.protocol_name or ("" if version < _FIRST_WITHOUT_EMPTY_NAMES else None)
     return response

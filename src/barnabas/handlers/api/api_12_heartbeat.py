@@ -19,7 +19,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.HeartbeatRequest) -> None:
-    """Restart the member's session."""
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     version = context.api_version

@@ -22,7 +22,6 @@ _FIRST_WITH_BATCH = 3
 
 
 def handle(context: RequestContext, request: messages.LeaveGroupRequest) -> None:
-    """Remove the members from the group."""
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     version = context.api_version

@@ -23,7 +23,6 @@ _FIRST_WITH_PROTOCOL = 5
 
 
 def handle(context: RequestContext, request: messages.SyncGroupRequest) -> None:
-    """Respond when the member's assignment is available."""
     version = context.api_version
     if version >= _FIRST_WITH_PROTOCOL and (request.protocol_type is None or request.protocol_name is None):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)

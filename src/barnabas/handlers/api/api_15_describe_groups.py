@@ -26,7 +26,6 @@ _Group = messages.DescribeGroupsResponseDescribedGroup
 
 
 def handle(context: RequestContext, request: messages.DescribeGroupsRequest) -> None:
-    """Describe each group, from its own shard."""
     groups = context.services.groups
 
     def done(described: list[_Group]) -> None:
@@ -49,7 +48,6 @@ def handle(context: RequestContext, request: messages.DescribeGroupsRequest) -> 
 def error_response(
     request: messages.DescribeGroupsRequest, error: ApiError, version: int
 ) -> messages.DescribeGroupsResponse:
-    """Return the same error for every group."""
     return messages.DescribeGroupsResponse(
         groups=[_failed(group_id, error, version) for group_id in request.groups]
     )

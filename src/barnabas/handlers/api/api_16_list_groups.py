@@ -21,7 +21,7 @@ from barnabas.timing.steps import Steps
 def handle(
     context: RequestContext, request: messages.ListGroupsRequest
 ) -> messages.ListGroupsResponse | None:
-    """Return the groups of all shards.
+    """Respond with this broker's groups that match the filters.
 
     Raises:
         ApiError: COORDINATOR_LOAD_IN_PROGRESS.

@@ -8,7 +8,7 @@ Behaviour
 - An invalid client software name or version gets INVALID_REQUEST (KIP-511).
 Versions
 - 1 throttle time; 3 client software, features (KIP-584); 4 features whose minimum is 0 (KAFKA-17011);
-  5 a client may say which cluster and node it expects (KIP-1242)
+  5 a client may name the cluster and node that it expects (KIP-1242)
 """
 
 from __future__ import annotations
@@ -45,7 +45,6 @@ def _is_valid_software_field(text: str) -> bool:
 
 
 def handle(context: RequestContext, request: messages.ApiVersionsRequest) -> messages.ApiVersionsResponse:
-    """Validate the client's software name and version, and return the supported APIs."""
     version = context.api_version
     if version >= _FIRST_WITH_SOFTWARE and not (
         _is_valid_software_field(request.client_software_name)
@@ -78,7 +77,7 @@ def error_response(
 
 
 def unsupported_version(context: RequestContext) -> messages.ApiVersionsResponse:
-    """Return the version 0 response to an unsupported request version."""
+    """Return the ApiVersions v0 response with UNSUPPORTED_VERSION and the list of supported APIs."""
     response = _served_apis(context)
     response.error_code = ErrorCode.UNSUPPORTED_VERSION
     return response

@@ -25,7 +25,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.CreateTopicsRequest) -> None:
-    """Reject duplicates and pass the other topics to the controller."""
     named = Counter(topic.name for topic in request.topics)
     twice = [name for name, count in named.items() if count > 1]
     creations: list[TopicCreation] = []
@@ -67,12 +66,11 @@ def check_whole(context: RequestContext, request: messages.CreateTopicsRequest) 
 def error_response(
     request: messages.CreateTopicsRequest, error: ApiError, version: int
 ) -> messages.CreateTopicsResponse:
-    """Return the same error for every topic."""
     return messages.CreateTopicsResponse(topics=[_failed(topic.name, error) for topic in request.topics])
 
 
 def _duplicate_assignment(topic: messages.CreateTopicsRequestCreatableTopic) -> int | None:
-    """Return the first partition that has more than one assignment."""
+    """Return the first partition that the manual replica assignment lists twice, or None."""
     placed: set[int] = set()
     for part in topic.assignments:
         if part.partition_index in placed:

@@ -29,7 +29,6 @@ _Requested = tuple[str | None, bytes]
 
 
 def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> None:
-    """Validate the entries and have the controller delete the valid ones."""
     services = context.services
     if not services.settings.delete_topic_enable:
         code = (
@@ -77,7 +76,6 @@ def _request_error(name: str | None, topic_id: bytes, count: int) -> ApiError | 
 def error_response(
     request: messages.DeleteTopicsRequest, error: ApiError, version: int
 ) -> messages.DeleteTopicsResponse:
-    """Return the same error for every topic."""
     states = [(state.name, state.topic_id) for state in request.topics]
     names: list[_Requested] = [(name, NULL_UUID) for name in request.topic_names]
     return messages.DeleteTopicsResponse(

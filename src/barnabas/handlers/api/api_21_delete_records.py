@@ -17,7 +17,6 @@ from barnabas.replica.offset_requests import DeleteRecordsPartition, DeleteRecor
 
 
 def handle(context: RequestContext, request: messages.DeleteRecordsRequest) -> None:
-    """Start the deletion, and respond when the log start offsets have advanced."""
     wanted = [
         DeleteRecordsPartition(topic=topic.name, partition=part.partition_index, offset=part.offset)
         for topic in request.topics
@@ -34,7 +33,6 @@ def handle(context: RequestContext, request: messages.DeleteRecordsRequest) -> N
 def error_response(
     request: messages.DeleteRecordsRequest, error: ApiError, version: int
 ) -> messages.DeleteRecordsResponse:
-    """Return the same error for every partition."""
     count = sum(len(topic.partitions) for topic in request.topics)
     return _response(request, [DeleteRecordsResult(error.code)] * count)
 

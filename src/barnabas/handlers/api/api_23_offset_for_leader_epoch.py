@@ -18,7 +18,6 @@ from barnabas.replica.offset_requests import EpochEndOffset, LeaderEpochPartitio
 def handle(
     context: RequestContext, request: messages.OffsetForLeaderEpochRequest
 ) -> messages.OffsetForLeaderEpochResponse:
-    """Return the end offset of each requested leader epoch, in request order."""
     wanted = [
         LeaderEpochPartition(
             topic=topic.topic,
@@ -35,7 +34,6 @@ def handle(
 def error_response(
     request: messages.OffsetForLeaderEpochRequest, error: ApiError, version: int
 ) -> messages.OffsetForLeaderEpochResponse:
-    """Return the same error for every partition."""
     count = sum(len(topic.partitions) for topic in request.topics)
     return _response(request, [EpochEndOffset(error_code=error.code)] * count)
 

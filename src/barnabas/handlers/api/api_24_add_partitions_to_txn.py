@@ -34,7 +34,6 @@ Codes = dict[TopicPartition, ErrorCode]
 
 
 def handle(context: RequestContext, request: messages.AddPartitionsToTxnRequest) -> None:
-    """Add or verify partitions, and respond when every transaction has a result."""
     if context.api_version < _FIRST_WITH_BATCH:
         _handle_one(context, request)
     else:
@@ -143,7 +142,7 @@ def _verify(
 def _is_refused(
     context: RequestContext, partitions: list[TopicPartition], done: Callable[[Codes], None]
 ) -> bool:
-    """If any partition is invalid, call `done` with the errors and return True."""
+    """Return whether a partition is unknown or not allowed; if so, call `done` with every one's error."""
     refused = {
         partition: code
         for partition in partitions

@@ -28,7 +28,6 @@ _FIRST_OF_KIP_890 = 5
 
 
 def handle(context: RequestContext, request: messages.EndTxnRequest) -> None:
-    """Commit or abort, and respond when the prepare record is committed."""
     context.services.transactions.end(
         request.transactional_id,
         ProducerIdAndEpoch(producer_id=request.producer_id, producer_epoch=request.producer_epoch),

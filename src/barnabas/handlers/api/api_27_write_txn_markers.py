@@ -32,7 +32,7 @@ _NOT_HOSTED = (
 
 
 def handle(context: RequestContext, request: messages.WriteTxnMarkersRequest) -> None:
-    """Append all markers, and respond when each is committed or rejected."""
+    """Append all transaction markers, and respond when each is replicated or has failed."""
     answers: list[messages.WriteTxnMarkersResponseWritableTxnMarkerResult | None] = [None] * len(
         request.markers
     )
@@ -55,7 +55,6 @@ def handle(context: RequestContext, request: messages.WriteTxnMarkersRequest) ->
 def error_response(
     request: messages.WriteTxnMarkersRequest, error: ApiError, version: int
 ) -> messages.WriteTxnMarkersResponse:
-    """Return the same error for every partition."""
     return messages.WriteTxnMarkersResponse(
         markers=[
             _result(

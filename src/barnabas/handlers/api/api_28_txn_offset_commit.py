@@ -72,7 +72,6 @@ def handle(
 def error_response(
     request: messages.TxnOffsetCommitRequest, error: ApiError, version: int
 ) -> messages.TxnOffsetCommitResponse:
-    """Return the same error for every partition."""
     code = error.code
     if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < _FIRST_WITH_LOAD_IN_PROGRESS:
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -95,9 +94,10 @@ class _Admission:
         self._partition = (OFFSETS_TOPIC, context.services.groups.partition_of(request.group_id))
 
     def ask(self, admitted: Callable[[], None], refused: Callable[[ApiError], None]) -> None:
-        """Have the coordinator add or verify the group's offsets partition in the transaction.
+        """Have the coordinator add or verify the offsets partition, unless the transaction is open in it.
 
-        Then calls `admitted()` or `refused(error)`, possibly before this returns.
+        Then calls `admitted()` or `refused(error)`, possibly before this returns. Verification can be
+        disabled by a setting.
         """
         context, request = self._context, self._request
         services = context.services
@@ -143,7 +143,10 @@ def _client_error(code: ErrorCode, version: int) -> ErrorCode:
 
 
 def _remove_unknown(context: RequestContext, request: messages.TxnOffsetCommitRequest) -> list[TopicResponse]:
-    """Resolve topic names and ids. Remove unknown partitions from the request and return their errors."""
+    """Remove unknown topics and partitions from the request and return their errors.
+
+    The other topics get both their name and id filled in.
+    """
     image = context.services.image
     by_id = context.api_version >= _FIRST_WITH_TOPIC_IDS
     failed: list[TopicResponse] = []

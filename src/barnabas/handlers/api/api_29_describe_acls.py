@@ -18,7 +18,6 @@ _Resource = messages.DescribeAclsResponseDescribeAclsResource
 
 
 def handle(context: RequestContext, request: messages.DescribeAclsRequest) -> None:
-    """Respond with the ACLs that match the filter, scanning them in steps."""
     if context.services.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "No Authorizer is configured on the broker")
     context.run(request, _respond(context, AclFilter.of(request)))

@@ -22,7 +22,7 @@ _Result = messages.CreateAclsResponseAclCreationResult
 
 
 def handle(context: RequestContext, request: messages.CreateAclsRequest) -> messages.CreateAclsResponse:
-    """Create the valid ACLs in one metadata commit, and return a result for each entry."""
+    """Create the valid ACLs in one metadata commit."""
     if context.services.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
     controller = context.services.controller

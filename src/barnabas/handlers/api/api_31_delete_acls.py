@@ -18,7 +18,6 @@ _Result = messages.DeleteAclsResponseDeleteAclsFilterResult
 
 
 def handle(context: RequestContext, request: messages.DeleteAclsRequest) -> None:
-    """Delete the ACLs that match each filter, scanning in steps, and respond with those deleted."""
     if context.services.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
     context.run(request, _respond(context, [AclFilter.of(one) for one in request.filters]))

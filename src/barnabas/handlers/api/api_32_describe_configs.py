@@ -53,7 +53,7 @@ _MALFORMED = (
 def handle(
     context: RequestContext, request: messages.DescribeConfigsRequest
 ) -> messages.DescribeConfigsResponse:
-    """Describe each resource. Topics with identical overrides share one config list."""
+    """Describe each resource's configs. Topics with identical overrides share one config list."""
     made: _ConfigCache = {}
     return messages.DescribeConfigsResponse(
         results=[_describe(context, request, resource, made) for resource in request.resources]
@@ -63,7 +63,6 @@ def handle(
 def error_response(
     request: messages.DescribeConfigsRequest, error: ApiError, version: int
 ) -> messages.DescribeConfigsResponse:
-    """Return the same error for every resource."""
     return messages.DescribeConfigsResponse(
         results=[_failed(resource, error) for resource in request.resources]
     )

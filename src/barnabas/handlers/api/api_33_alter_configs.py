@@ -17,7 +17,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.AlterConfigsRequest) -> messages.AlterConfigsResponse:
-    """Have the controller replace each resource's configs, and return a result for each."""
     resources = [
         ResourceAlteration(
             resource_type=resource.resource_type,
@@ -40,7 +39,6 @@ def handle(context: RequestContext, request: messages.AlterConfigsRequest) -> me
 def error_response(
     request: messages.AlterConfigsRequest, error: ApiError, version: int
 ) -> messages.AlterConfigsResponse:
-    """Return the same error for every resource."""
     return messages.AlterConfigsResponse(
         responses=[
             _response(resource.resource_type, resource.resource_name, error) for resource in request.resources

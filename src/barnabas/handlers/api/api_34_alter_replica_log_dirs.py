@@ -23,7 +23,6 @@ from barnabas.storage.topic_partition import TopicPartition
 def handle(
     context: RequestContext, request: messages.AlterReplicaLogDirsRequest
 ) -> messages.AlterReplicaLogDirsResponse:
-    """Start, redirect or cancel each replica's move to another log directory."""
     errors = {}
     for directory in request.dirs:
         for topic in directory.topics:
@@ -35,7 +34,6 @@ def handle(
 def error_response(
     request: messages.AlterReplicaLogDirsRequest, error: ApiError, version: int
 ) -> messages.AlterReplicaLogDirsResponse:
-    """Return the same error for every replica."""
     return _response(
         {
             (topic.name, partition): error.code

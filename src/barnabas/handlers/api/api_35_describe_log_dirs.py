@@ -28,7 +28,6 @@ _UNKNOWN = -1
 
 
 def handle(context: RequestContext, request: messages.DescribeLogDirsRequest) -> None:
-    """Describe every directory with its requested replicas."""
     context.run(request, _respond(context, request))
 
 

@@ -14,7 +14,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.SaslAuthenticateRequest) -> None:
-    """Continue the login that SaslHandshake began."""
     session = context.connection.sasl
     if session is None or session.is_authenticated:
         raise ApiError(ErrorCode.ILLEGAL_SASL_STATE, "This connection is not in a SASL exchange.")

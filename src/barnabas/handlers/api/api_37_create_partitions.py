@@ -23,7 +23,6 @@ from barnabas.security.resources import Operation, Resource
 
 
 def handle(context: RequestContext, request: messages.CreatePartitionsRequest) -> None:
-    """Reject duplicates and pass the other topics to the controller."""
     named = Counter(topic.name for topic in request.topics)
     growths = [_creation(topic) for topic in request.topics if named[topic.name] == 1]
     results = context.services.controller.create_partitions(growths, validate_only=request.validate_only)
@@ -49,7 +48,6 @@ def check_whole(context: RequestContext, request: messages.CreatePartitionsReque
 def error_response(
     request: messages.CreatePartitionsRequest, error: ApiError, version: int
 ) -> messages.CreatePartitionsResponse:
-    """Return the same error for every topic."""
     return messages.CreatePartitionsResponse(results=[_result(topic.name, error) for topic in request.topics])
 
 

@@ -24,7 +24,7 @@ _Result = messages.DeleteGroupsResponseDeletableGroupResult
 
 
 def handle(context: RequestContext, request: messages.DeleteGroupsRequest) -> None:
-    """Delete each group in its shard. A duplicate id gets a single result."""
+    """Delete each group and its offsets. A duplicate id gets a single result."""
     groups = context.services.groups
 
     def delete(group_id: str) -> Steps[_Result]:
@@ -57,7 +57,6 @@ def handle(context: RequestContext, request: messages.DeleteGroupsRequest) -> No
 def error_response(
     request: messages.DeleteGroupsRequest, error: ApiError, version: int
 ) -> messages.DeleteGroupsResponse:
-    """Return the same error for every group."""
     return messages.DeleteGroupsResponse(
         results=[_Result(group_id=group_id, error_code=error.code) for group_id in request.groups_names]
     )

@@ -3,7 +3,7 @@
 Triggers preferred or unclean leader elections (KIP-183, KIP-460).
 
 Behaviour
-- A partition that has the requested kind of leader gets ELECTION_NOT_NEEDED.
+- ELECTION_NOT_NEEDED: the preferred replica leads already or, in an unclean election, any replica does.
 - For all partitions (null), every topic is listed, with only the partitions that needed an election.
 - An unknown election type is INVALID_REQUEST, for the request and for each partition.
 Versions
@@ -24,7 +24,6 @@ _FIRST_WITH_KINDS = 1
 
 
 def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> messages.ElectLeadersResponse:
-    """Have the controller run the elections."""
     if request.election_type not in _KINDS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
     topics = request.topic_partitions
@@ -37,7 +36,6 @@ def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> me
 def error_response(
     request: messages.ElectLeadersRequest, error: ApiError, version: int
 ) -> messages.ElectLeadersResponse:
-    """Return the same error for every partition."""
     topics = request.topic_partitions or []
     failed = [
         ElectionResult(topic=topic.topic, partition=number, error=error.code, message=error.message)

@@ -26,7 +26,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.IncrementalAlterConfigsRequest
 ) -> messages.IncrementalAlterConfigsResponse:
-    """Alter loggers locally and pass the rest to the controller. Results are in request order."""
+    """Change log levels locally and other configs through the controller. Results are in request order."""
     resources = [_alteration(resource) for resource in request.resources]
     kept = [r for r in resources if r.resource_type != ConfigResourceType.BROKER_LOGGER]
     results = iter(
@@ -46,7 +46,6 @@ def handle(
 def error_response(
     request: messages.IncrementalAlterConfigsRequest, error: ApiError, version: int
 ) -> messages.IncrementalAlterConfigsResponse:
-    """Return the same error for every resource."""
     return messages.IncrementalAlterConfigsResponse(
         responses=[
             _response(resource.resource_type, resource.resource_name, error) for resource in request.resources

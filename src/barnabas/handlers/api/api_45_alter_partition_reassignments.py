@@ -20,7 +20,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.AlterPartitionReassignmentsRequest
 ) -> messages.AlterPartitionReassignmentsResponse:
-    """Have the controller start or cancel each partition's reassignment, and return the results."""
     wanted = [
         Reassignment(
             topic=topic.name,

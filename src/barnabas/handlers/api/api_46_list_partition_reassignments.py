@@ -19,7 +19,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.ListPartitionReassignmentsRequest
 ) -> messages.ListPartitionReassignmentsResponse:
-    """List the partitions that have adding or removing replicas."""
     topics: dict[str, messages.ListPartitionReassignmentsResponseOngoingTopicReassignment] = {}
     for name, partition in _requested(context, request):
         if not (partition.adding_replicas or partition.removing_replicas):

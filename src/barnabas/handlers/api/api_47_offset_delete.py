@@ -44,7 +44,6 @@ def handle(context: RequestContext, request: messages.OffsetDeleteRequest) -> No
 def error_response(
     request: messages.OffsetDeleteRequest, error: ApiError, version: int
 ) -> messages.OffsetDeleteResponse:
-    """Return a top-level error."""
     return messages.OffsetDeleteResponse(error_code=error.code)
 
 

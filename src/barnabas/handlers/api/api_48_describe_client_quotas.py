@@ -16,7 +16,6 @@ _EXACT, _DEFAULT, _ANY = range(3)
 
 
 def handle(context: RequestContext, request: messages.DescribeClientQuotasRequest) -> None:
-    """Validate the filter and respond with the client quotas that match it, scanning in steps."""
     for one in request.components:
         if one.entity_type and one.entity_type not in ENTITY_TYPES:
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"Quotas have no entity type {one.entity_type}")

@@ -20,7 +20,7 @@ _Result = messages.AlterClientQuotasResponseEntryData
 def handle(
     context: RequestContext, request: messages.AlterClientQuotasRequest
 ) -> messages.AlterClientQuotasResponse:
-    """Apply the quota changes of the valid entities in one metadata commit; return a result for each."""
+    """Apply the quota changes of the valid entities in one metadata commit, unless validate_only."""
     controller = context.services.controller
     entities = [quota_entity(entry.entity) for entry in request.entries]
     named = Counter(entities)

@@ -18,7 +18,6 @@ _Info = messages.DescribeUserScramCredentialsResponseCredentialInfo
 
 
 def handle(context: RequestContext, request: messages.DescribeUserScramCredentialsRequest) -> None:
-    """Respond with the SCRAM mechanisms and iterations of each requested user, or of all users."""
     stored = context.services.image.security.scram_credentials
     named = Counter(user.name for user in request.users or ())
 

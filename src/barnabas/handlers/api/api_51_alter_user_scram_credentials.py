@@ -23,7 +23,7 @@ _Result = messages.AlterUserScramCredentialsResponseAlterUserScramCredentialsRes
 def handle(
     context: RequestContext, request: messages.AlterUserScramCredentialsRequest
 ) -> messages.AlterUserScramCredentialsResponse:
-    """Apply the valid SCRAM credential changes in one metadata commit; return a result for each user."""
+    """Apply the valid SCRAM credential changes in one metadata commit."""
     controller, changes = context.services.controller, _changes(request)
     named = Counter(change.name for change in changes)
     records, results = [], []

@@ -26,7 +26,6 @@ _Partition = messages.DescribeQuorumResponsePartitionData
 def handle(
     context: RequestContext, request: messages.DescribeQuorumRequest
 ) -> messages.DescribeQuorumResponse:
-    """Describe the single-node quorum."""
     if not request.topics:
         return messages.DescribeQuorumResponse()
     asked = [

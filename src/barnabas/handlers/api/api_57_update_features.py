@@ -22,7 +22,6 @@ _FIRST_WITHOUT_RESULTS = 2
 def handle(
     context: RequestContext, request: messages.UpdateFeaturesRequest
 ) -> messages.UpdateFeaturesResponse:
-    """Have the controller change the finalized feature levels, all or none."""
     updates = [
         FeatureUpdate(feature=key.feature, level=key.max_version_level, upgrade_type=key.upgrade_type)
         for key in request.feature_updates

@@ -29,7 +29,6 @@ _CONTROLLERS = 2
 def handle(
     context: RequestContext, request: messages.DescribeClusterRequest
 ) -> messages.DescribeClusterResponse:
-    """Describe the cluster as seen through this listener."""
     if request.endpoint_type == _CONTROLLERS:
         raise ApiError(
             ErrorCode.MISMATCHED_ENDPOINT_TYPE,

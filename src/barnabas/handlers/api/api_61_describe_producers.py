@@ -24,7 +24,6 @@ _Partition = messages.DescribeProducersResponsePartitionResponse
 def handle(
     context: RequestContext, request: messages.DescribeProducersRequest
 ) -> messages.DescribeProducersResponse:
-    """Describe each partition's producers."""
     return messages.DescribeProducersResponse(
         topics=[
             messages.DescribeProducersResponseTopicResponse(
@@ -39,7 +38,6 @@ def handle(
 def error_response(
     request: messages.DescribeProducersRequest, error: ApiError, version: int
 ) -> messages.DescribeProducersResponse:
-    """Return the same error for every partition."""
     return messages.DescribeProducersResponse(
         topics=[
             messages.DescribeProducersResponseTopicResponse(

@@ -18,7 +18,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.UnregisterBrokerRequest
 ) -> messages.UnregisterBrokerResponse:
-    """Have the controller remove the broker's registration."""
     context.services.controller.unregister_broker(request.broker_id)
     return messages.UnregisterBrokerResponse()
 

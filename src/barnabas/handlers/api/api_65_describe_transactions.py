@@ -19,7 +19,6 @@ _State = messages.DescribeTransactionsResponseTransactionState
 
 
 def handle(context: RequestContext, request: messages.DescribeTransactionsRequest) -> None:
-    """Respond with the state and partitions of each transactional id, once all are read."""
     answers: dict[str, _State] = {}
     asked = list(dict.fromkeys(request.transactional_ids))
 
@@ -43,7 +42,6 @@ def handle(context: RequestContext, request: messages.DescribeTransactionsReques
 def error_response(
     request: messages.DescribeTransactionsRequest, error: ApiError, version: int
 ) -> messages.DescribeTransactionsResponse:
-    """Return the same error for every id."""
     return messages.DescribeTransactionsResponse(
         transaction_states=[_failed(one, error) for one in request.transactional_ids]
     )

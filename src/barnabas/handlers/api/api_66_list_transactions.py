@@ -62,7 +62,6 @@ def handle(context: RequestContext, request: messages.ListTransactionsRequest) -
 def error_response(
     request: messages.ListTransactionsRequest, error: ApiError, version: int
 ) -> messages.ListTransactionsResponse:
-    """Return a top-level error and no transactions."""
     return messages.ListTransactionsResponse(error_code=error.code)
 
 

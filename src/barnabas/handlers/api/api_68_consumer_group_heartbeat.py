@@ -24,7 +24,6 @@ _GROUP_VERSION = "group.version"
 
 
 def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequest) -> None:
-    """Join, heartbeat or leave, depending on the member epoch."""
     check_enabled(context.services)
     version = context.api_version
     client = group_client(context)
@@ -37,11 +36,7 @@ def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequ
 
 
 def check_enabled(services: Services) -> None:
-    """Check that the consumer protocol is enabled.
-
-    Raises:
-        ApiError: UNSUPPORTED_VERSION.
-    """
+    """Raise UNSUPPORTED_VERSION unless the settings and group.version enable KIP-848 consumer groups."""
     if not services.settings.consumer_groups_enable or not services.image.features.get(_GROUP_VERSION):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
 

@@ -22,7 +22,6 @@ _Group = messages.ConsumerGroupDescribeResponseDescribedGroup
 
 
 def handle(context: RequestContext, request: messages.ConsumerGroupDescribeRequest) -> None:
-    """Describe each group, from its own shard."""
     check_enabled(context.services)
     groups = context.services.groups
 
@@ -58,7 +57,6 @@ def handle(context: RequestContext, request: messages.ConsumerGroupDescribeReque
 def error_response(
     request: messages.ConsumerGroupDescribeRequest, error: ApiError, version: int
 ) -> messages.ConsumerGroupDescribeResponse:
-    """Return the same error for every group."""
     return messages.ConsumerGroupDescribeResponse(
         groups=[_failed(group_id, error) for group_id in request.group_ids]
     )

@@ -28,7 +28,6 @@ _ALL = (
 def handle(
     context: RequestContext, request: messages.ListConfigResourcesRequest
 ) -> messages.ListConfigResourcesResponse:
-    """List the resources of each requested type."""
     if context.api_version == 0:
         kinds: list[int] = [ConfigResourceType.CLIENT_METRICS]
     else:

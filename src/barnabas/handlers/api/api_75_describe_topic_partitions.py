@@ -34,7 +34,6 @@ _Partition = messages.DescribeTopicPartitionsResponseDescribeTopicPartitionsResp
 
 
 def handle(context: RequestContext, request: messages.DescribeTopicPartitionsRequest) -> None:
-    """Respond with one page of topic partitions, and a cursor if more follow."""
     context.run(request, _respond(context, request))
 
 
@@ -66,7 +65,6 @@ def _respond(context: RequestContext, request: messages.DescribeTopicPartitionsR
 def error_response(
     request: messages.DescribeTopicPartitionsRequest, error: ApiError, version: int
 ) -> messages.DescribeTopicPartitionsResponse:
-    """Return the same error for every topic."""
     return messages.DescribeTopicPartitionsResponse(
         topics=[
             _Topic(error_code=error.code, name=topic.name, topic_authorized_operations=OPERATIONS_NOT_ASKED)
@@ -78,7 +76,7 @@ def error_response(
 def _names(
     context: RequestContext, request: messages.DescribeTopicPartitionsRequest
 ) -> tuple[list[str], int]:
-    """Return the topics from the cursor on, and the first topic's starting partition."""
+    """Return the sorted topic names from the cursor on, and the partition at which the first one starts."""
     topics = context.services.image.topics
     names = sorted({topic.name for topic in request.topics} or topics)
     cursor = request.cursor

@@ -1,6 +1,6 @@
 """ShareGroupHeartbeat (key 76), v1.
 
-Joins a share group, keeps a member in it, returns its partitions, and lets it leave (KIP-932).
+Joins, stays in or leaves a share group, and returns the member's assignment (KIP-932).
 
 Behaviour
 - Member epoch 0 joins and -1 leaves. Null fields have not changed.
@@ -17,7 +17,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.ShareGroupHeartbeatRequest) -> None:
-    """Join, heartbeat or leave a share group, and respond when its records are committed."""
     initialize = share_groups(context).lifecycle.initialize
     checked_member_id(request.member_id)
     client = group_client(context)

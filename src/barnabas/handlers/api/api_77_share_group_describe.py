@@ -20,7 +20,6 @@ _Group = messages.ShareGroupDescribeResponseDescribedGroup
 
 
 def handle(context: RequestContext, request: messages.ShareGroupDescribeRequest) -> None:
-    """Respond with each share group's state, epochs and members."""
     share_groups(context)
 
     def describe(group_id: str) -> Steps[_Group]:
@@ -70,7 +69,6 @@ def handle(context: RequestContext, request: messages.ShareGroupDescribeRequest)
 def error_response(
     request: messages.ShareGroupDescribeRequest, error: ApiError, version: int
 ) -> messages.ShareGroupDescribeResponse:
-    """Return the same error for every group."""
     return messages.ShareGroupDescribeResponse(groups=[_failed(name, error) for name in request.group_ids])
 
 

@@ -5,7 +5,7 @@ Acknowledges records, then acquires more for a member of a share group (KIP-932)
 Behaviour
 - Session epoch 0 opens a session. -1 closes it and releases what the member still holds.
 - The response is sent after the acknowledgements are stored.
-- A partition's error does not end the wait if the previous response had it too.
+- If no partition can be fetched and the errors repeat the previous response's, the request still waits.
 Versions
 - 2 exact record limits (KIP-1206); lock renewal, which fetches nothing (KIP-1222)
 """
@@ -37,7 +37,6 @@ _new_entry = partial(messages.ShareFetchResponsePartitionData, records=b"")
 
 
 def handle(context: RequestContext, request: messages.ShareFetchRequest) -> None:
-    """Apply the acknowledgements, acquire records for the member, and respond with both results."""
     context.run(request, _serve(context, request))
 
 

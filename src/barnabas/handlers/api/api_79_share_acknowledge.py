@@ -20,7 +20,6 @@ from barnabas.timing.steps import Steps
 
 
 def handle(context: RequestContext, request: messages.ShareAcknowledgeRequest) -> None:
-    """Apply a member's acknowledgements, and respond when they are stored."""
     service = share_requests.share_groups(context).service
     if request.share_session_epoch == OPEN_EPOCH:
         raise ApiError(ErrorCode.INVALID_SHARE_SESSION_EPOCH)

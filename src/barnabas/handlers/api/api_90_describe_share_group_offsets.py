@@ -28,7 +28,6 @@ _Partition = messages.DescribeShareGroupOffsetsResponseDescribeShareGroupOffsets
 
 
 def handle(context: RequestContext, request: messages.DescribeShareGroupOffsetsRequest) -> None:
-    """Respond with each share group's start offset and lag per partition."""
     share_groups(context)
     for asked in request.groups:
         check_key_size(asked.group_id, sum(len(topic.partitions) for topic in asked.topics or ()))
@@ -119,7 +118,6 @@ def _high_watermark(context: RequestContext, name: str, number: int, done: Done)
 def error_response(
     request: messages.DescribeShareGroupOffsetsRequest, error: ApiError, version: int
 ) -> messages.DescribeShareGroupOffsetsResponse:
-    """Return the same error for every group."""
     return messages.DescribeShareGroupOffsetsResponse(
         groups=[_failed(one.group_id, error) for one in request.groups]
     )

@@ -23,7 +23,7 @@ _Partition = messages.AlterShareGroupOffsetsResponseAlterShareGroupOffsetsRespon
 
 
 def handle(context: RequestContext, request: messages.AlterShareGroupOffsetsRequest) -> None:
-    """Set an empty share group's start offsets, and respond when the share coordinator has stored them."""
+    """Set the start offsets, and respond when the share coordinator has stored them."""
     lifecycle, image = share_groups(context).lifecycle, context.services.image
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID, "The group id is invalid.")

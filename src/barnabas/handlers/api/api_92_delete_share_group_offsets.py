@@ -21,7 +21,7 @@ _Topic = messages.DeleteShareGroupOffsetsResponseDeleteShareGroupOffsetsResponse
 
 
 def handle(context: RequestContext, request: messages.DeleteShareGroupOffsetsRequest) -> None:
-    """Delete an empty share group's state for the topics, and respond when that is stored."""
+    """Delete the state, and respond when the deletion is stored."""
     lifecycle, topics = share_groups(context).lifecycle, context.services.image.topics
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID, "The group id is invalid.")

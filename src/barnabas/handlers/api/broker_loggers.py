@@ -125,7 +125,7 @@ def logger_levels() -> dict[str, str]:
 def alter_loggers(
     resource_name: str, node_id: int, alterations: Sequence[ConfigAlteration], *, validate_only: bool
 ) -> None:
-    """Set or reset levels, all or none.
+    """Set or reset log levels, all or none.
 
     Args:
         resource_name: the broker id, which must be `node_id`.

@@ -22,7 +22,7 @@ def ask_all(
     failed: Callable[[str, ApiError], Part],
     done: Callable[[list[Part]], None],
 ) -> None:
-    """Query every group, then call `done` with the results in request order.
+    """Call `ask` for every group id, then `done` with the results in the same order.
 
     Args:
         failed: builds the result for a group that failed.

@@ -21,7 +21,7 @@ _IPV6_GROUPS = 8
 
 
 def group_client(context: RequestContext) -> GroupClient:
-    """Return the request's client identity, as the group coordinator stores it."""
+    """Return the client's id, host and topic Describe check, for the group coordinator."""
     may_describe = None
     if context.services.authorizer is not None:
         may_describe = partial(context.allows, Operation.DESCRIBE, Resource.TOPIC, quiet=True)
@@ -55,9 +55,10 @@ def java_host(host: str) -> str:
 def respond_once(
     context: RequestContext, group_id: str = "", error_response: Callable[[ApiError], Message] | None = None
 ) -> Callable[[Message], None]:
-    """Return a reply callback that ignores repeats, since a commit timeout may have responded first.
+    """Return a callback that responds only once, since a commit timeout may have responded first.
 
-    A client that lost its permission while waiting gets GROUP_AUTHORIZATION_FAILED instead.
+    With `error_response`, a client that lost Read on the group while waiting gets
+    GROUP_AUTHORIZATION_FAILED instead.
     """
     context.client_id = context.client_id[:KEPT_NAME_CHARS_MAX]
     pending = [context]
@@ -80,9 +81,7 @@ def write(
 ) -> None:
     """Run an operation on a group's shard; respond when its records are committed.
 
-    Args:
-        operation: given (shard, wall time in ms).
-        error_response: makes the response to a request that failed as a whole.
+    `operation` receives the shard and the wall time in ms.
     """
     context.services.groups.write(
         group_id, operation, context.respond, lambda error: context.respond(error_response(error))

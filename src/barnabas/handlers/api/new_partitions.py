@@ -18,7 +18,10 @@ def _is_standalone(context: RequestContext) -> bool:
 
 
 def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
-    """Return a topic's partitions whose logs a standalone broker has yet to open; they show no leader."""
+    """Return a topic's partitions whose logs are still to be opened, so that they show no leader.
+
+    Empty in a cluster and under `compatibility.strict`.
+    """
     if not _is_standalone(context) or context.services.settings.compatibility_strict:
         return ()
     return context.services.replicas.partitions.waiting(topic_id)

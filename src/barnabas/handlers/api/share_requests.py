@@ -1,4 +1,4 @@
-"""What the share group handlers have in common: sessions, acknowledgements and leader hints."""
+"""Shared code of the share group handlers: sessions, acknowledgements and leader hints."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SessionRequest = messages.ShareFetchRequest | messages.ShareAcknowledgeRequest
 
 
 def share_groups(context: RequestContext) -> ShareGroups:
-    """Return the broker's share groups, or raise UNSUPPORTED_VERSION if `share.version` is 0."""
+    """Return the broker's share group components, or raise UNSUPPORTED_VERSION if `share.version` is 0."""
     if not context.services.image.features.get("share.version"):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
     return context.services.shares
@@ -41,7 +41,7 @@ def find_group(context: RequestContext, group_id: str) -> Steps[ShareGroup | Api
 
 
 def checked_member_id(member_id: str | None) -> str:
-    """Return a valid member id, or raise INVALID_REQUEST."""
+    """Return the member id, or raise INVALID_REQUEST if it is empty or too long."""
     if not member_id or len(member_id) > _MEMBER_ID_CHARS_MAX:
         raise ApiError(ErrorCode.INVALID_REQUEST)
     return member_id

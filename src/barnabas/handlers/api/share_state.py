@@ -20,7 +20,7 @@ from barnabas.timing.steps import Steps, gather
 
 
 def check_whole(_context: RequestContext, request: Any) -> None:
-    """Reject a request that is too costly, before it is split into chunks."""
+    """Raise INVALID_REQUEST if hashing the group id for every partition would take too long."""
     check_key_size(request.group_id, sum(len(topic.partitions) for topic in request.topics))
 
 
@@ -53,7 +53,6 @@ def handle(context: RequestContext, request: Any) -> None:
 
 
 def error_response(request: Any, error: ApiError, _version: int) -> Any:
-    """Return the same error for every partition."""
     api = STATE_APIS[request.api_key]
     return api.response(
         results=[

@@ -11,11 +11,7 @@ TRANSACTIONS_KIP_890: Final = 2
 
 
 def client_error(code: ErrorCode, *, is_fencing_known: bool) -> ErrorCode:
-    """Map PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for clients that predate KIP-588.
-
-    Args:
-        is_fencing_known: whether the request version supports PRODUCER_FENCED.
-    """
+    """Return the code, but INVALID_PRODUCER_EPOCH for PRODUCER_FENCED if the client predates KIP-588."""
     if code is ErrorCode.PRODUCER_FENCED and not is_fencing_known:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     return code

@@ -124,7 +124,7 @@ class Admission:
             )
 
     def verify(self, transactional_id: str, done: Callable[[], None]) -> None:
-        """Have the coordinator add or verify the queued partitions. `done` may run before this returns."""
+        """Have the coordinator add or verify the queued partitions, then call `done`, perhaps at once."""
 
         def verified(codes: Mapping[TopicPartition, ErrorCode]) -> None:
             for key in self._guards:
@@ -141,7 +141,10 @@ class Admission:
             done()
 
     def apply(self, partitions: list[AppendPartition], transactional: Iterable[int]) -> Refused:
-        """Mark the verified batches in `partitions` as such; return the rejected ones' results by index."""
+        """Return the error results of batches that failed the transaction check, by index.
+
+        Newly verified entries of `partitions` are replaced by ones that carry their verification guard.
+        """
         refused = {}
         for position in transactional:
             asked = partitions[position]
@@ -157,7 +160,7 @@ class Admission:
         return refused
 
     def allows(self, partition: Partition, head: BatchHead) -> bool:
-        """Return whether a batch is admitted, is no retry, and passes the producer check of `Log.append`."""
+        """Return whether a batch passes the transaction, epoch and sequence checks and is no duplicate."""
         key = partition.topic, partition.partition
         if self._refusal_of(key) is not None:
             return False
@@ -174,7 +177,8 @@ class Admission:
     def _refusal_of(self, key: TopicPartition) -> AppendPartitionResult | None:
         """Return a partition's error result, or None if the append may proceed.
 
-        One that was not verified needs an open transaction. The append itself rejects one that is gone.
+        A partition that skipped verification must still have the transaction open. A partition that is no
+        longer hosted is left for the append to reject.
         """
         if key in self._refused or key in self._guards or not self._is_needed:
             return self._refused.get(key)

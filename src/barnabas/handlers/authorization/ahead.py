@@ -1,4 +1,4 @@
-"""Authorizes the topics of a large request in steps, so that later checks hit the cache.
+"""Authorizes a large request's topics in advance and in steps, so that later checks hit the cache.
 
 This is for the APIs that are neither divided into chunks nor handled in steps.
 """

@@ -32,7 +32,7 @@ class Need:
     """A required ACL permission. Calling it raises if a request lacks it; `verdict` checks one entry.
 
     Attributes:
-        field: holds the resource's name, unless the entry is itself a name.
+        field: the entry's attribute with the resource name; unused if the entry is itself a name.
     """
 
     operation: Operation

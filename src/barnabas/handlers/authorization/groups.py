@@ -21,7 +21,7 @@ _COORDINATORS: Final = {0: _DESCRIBE_GROUP, 1: transactional_id(Operation.DESCRI
 
 
 def coordinator(context: RequestContext, request: m.FindCoordinatorRequest) -> Amend | None:
-    """Authorize FindCoordinator: Describe on each group or transactional id, else ClusterAction."""
+    """Authorize FindCoordinator: Describe on a group or transactional id; ClusterAction for other keys."""
     need = _COORDINATORS.get(request.key_type, cluster(Operation.CLUSTER_ACTION))
     if context.api_version >= _FIRST_WITH_KEYS:
         return each("coordinator_keys", "coordinators", need.verdict)(context, request)
@@ -36,7 +36,7 @@ def subscription(context: RequestContext, request: Any) -> None:
 
 
 def operations(context: RequestContext, _: Any) -> Amend:
-    """Return a response filter that reduces each group's authorized operations to the client's."""
+    """Return a response filter that cuts each group's authorized operations to those the ACLs allow."""
 
     def amend(response: Any) -> None:
         for one in response.groups:

@@ -1,4 +1,4 @@
-"""The permissions of every API. With an authorizer, an API that is missing here is refused."""
+"""The ACL checks of every API. With an authorizer, an API that is missing here is refused."""
 
 from collections.abc import Mapping
 from typing import Final

@@ -26,7 +26,10 @@ def configs(operation: Operation, returned: str) -> Guard:
 
 
 def created_configs(context: RequestContext, _: Any) -> Amend:
-    """Return a response filter that hides a new topic's details without DescribeConfigs (KIP-525)."""
+    """Return a CreateTopics response filter that hides details from clients without DescribeConfigs.
+
+    The details are the configs, partition count and replication factor (KIP-525).
+    """
 
     def amend(response: messages.CreateTopicsResponse) -> None:
         for result in response.topics:

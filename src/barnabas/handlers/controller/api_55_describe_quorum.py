@@ -13,7 +13,6 @@ error_response = standalone.error_response
 def handle(
     context: RequestContext, request: messages.DescribeQuorumRequest
 ) -> messages.DescribeQuorumResponse:
-    """Describe the single voter and its observers."""
     response = standalone.handle(context, request)
     for topic in response.topics:
         for partition in topic.partitions:

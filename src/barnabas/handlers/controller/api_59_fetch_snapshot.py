@@ -10,7 +10,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.FetchSnapshotRequest) -> messages.FetchSnapshotResponse:
-    """Return a piece of a metadata snapshot, from the requested byte position."""
     services = services_of(context, request.cluster_id)
     if [len(topic.partitions) for topic in request.topics] != [1]:
         raise ApiError(ErrorCode.INVALID_REQUEST)

@@ -15,7 +15,6 @@ error_response = standalone.error_response
 def handle(
     context: RequestContext, request: messages.DescribeClusterRequest
 ) -> messages.DescribeClusterResponse:
-    """Describe this controller."""
     if request.endpoint_type != _CONTROLLERS:
         raise ApiError(ErrorCode.MISMATCHED_ENDPOINT_TYPE, "This is an endpoint of type CONTROLLER")
     services = context.services

@@ -12,7 +12,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.BrokerRegistrationRequest
 ) -> messages.BrokerRegistrationResponse:
-    """Register the broker and return its epoch."""
     broker = BrokerRegistration(
         broker_id=request.broker_id,
         broker_epoch=request.previous_broker_epoch,

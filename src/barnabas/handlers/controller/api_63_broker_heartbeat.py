@@ -11,7 +11,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.BrokerHeartbeatRequest
 ) -> messages.BrokerHeartbeatResponse:
-    """Renew the broker's session."""
     return services_of(context).members.heartbeat(request)
 
 

@@ -11,7 +11,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.AllocateProducerIdsRequest
 ) -> messages.AllocateProducerIdsResponse:
-    """Reserve the next block of producer ids for the broker, and return it."""
     services = services_of(context)
     sender = services.members.registered(request.broker_id, request.broker_epoch)
     block = services.controller.allocate_producer_ids(sender)

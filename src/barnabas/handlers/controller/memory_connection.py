@@ -7,7 +7,7 @@ from barnabas.net.contracts import ClientConnection, Part
 
 
 class MemoryConnection(ClientConnection):
-    """A connection with one request in flight.
+    """An in-memory connection that carries a single request.
 
     Args:
         on_response: receives the response frame without its length, or None if the connection is closed.
