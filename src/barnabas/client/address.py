@@ -5,12 +5,10 @@ PORT_MAX = 65535
 
 
 def parse_address(text: str, *, default_port: int | None = DEFAULT_PORT) -> tuple[str, int]:
-    """Split `host:port`, `[v6]:port`, `host` or `:port`.
+    """Split `host:port`, `[v6]:port`, `host` or `:port` into host ("" if absent) and port.
 
     Args:
-        default_port: used when the text has no port; None makes the port required.
-    Returns:
-        (host, port); host is "" for `:port`.
+        default_port: None makes the port required.
     Raises:
         ValueError: no port, or not a number from 0 to 65535, or an IPv6 address without brackets.
     """
@@ -25,7 +23,7 @@ def parse_address(text: str, *, default_port: int | None = DEFAULT_PORT) -> tupl
 
 
 def parse_bootstrap(text: str) -> list[tuple[str, int]]:
-    """Return the addresses of a comma-separated list; ValueError when there is none."""
+    """Parse comma-separated addresses; raise ValueError if there is none."""
     found = [parse_address(_without_listener_name(part)) for part in text.split(",") if part.strip()]
     if not found:
         raise ValueError("no bootstrap server given")
@@ -33,7 +31,7 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
 
 
 def parse_container_address(text: str) -> tuple[str, int]:
-    """Return the host by which containers reach this machine, and the port or 0 for a free one."""
+    """Parse the HOST[:PORT] by which containers reach this machine. Without a port, 0 picks a free one."""
     host, port = parse_address(text, default_port=0)
     if "/" in text or "," in text or host.isdecimal() or host in ("", "0.0.0.0", "::"):
         raise ValueError(

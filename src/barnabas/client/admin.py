@@ -83,10 +83,7 @@ def delete_topic(cluster: Cluster, name: str) -> None:
 
 
 def create_partitions(cluster: Cluster, name: str, count: int, *, validate_only: bool = False) -> None:
-    """Add partitions to a topic (KIP-195).
-
-    Args:
-        count: the new total number of partitions.
+    """Increase a topic's partition count to `count` (KIP-195).
 
     Raises:
         BrokerError: INVALID_PARTITIONS when it has as many or more, UNKNOWN_TOPIC_OR_PARTITION ...
@@ -116,12 +113,10 @@ def list_offsets(
     *,
     read_committed: bool = False,
 ) -> dict[int, int]:
-    """Return each partition's offset for a timestamp.
+    """Return each partition's first offset at or after a timestamp; -1 if there is none.
 
     Args:
-        timestamp: milliseconds, for the first record at or after it; or LATEST, EARLIEST, MAX_TIMESTAMP.
-    Returns:
-        partition -> offset; -1 if there is no record at or after the timestamp.
+        timestamp: epoch milliseconds, or a special value such as LATEST or EARLIEST.
     """
     left = set(partitions)
     found: dict[int, int] = {}

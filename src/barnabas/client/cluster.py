@@ -1,7 +1,6 @@
 """Cluster metadata, broker connections and retries.
 
-Transient failures, such as a broker restart or a leader change, are retried with exponential backoff until a
-deadline. The last error is then raised, instead of a bare timeout.
+Transient failures are retried until a deadline. The last error is then raised, instead of a bare timeout.
 """
 
 import time
@@ -26,8 +25,6 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionInfo:
-    """A partition in a Metadata response."""
-
     topic: str
     topic_id: bytes
     partition: int
@@ -49,11 +46,7 @@ class TopicInfo:
 
 
 class Backoff:
-    """Exponential backoff with a deadline, for one series of consecutive failures.
-
-    Args:
-        timeout_s: measured from the first failure since the last progress.
-    """
+    """Exponential backoff that gives up `timeout_s` after the first of consecutive failures."""
 
     def __init__(
         self,
@@ -89,11 +82,7 @@ class Backoff:
 
 
 class Retry:
-    """A retry policy.
-
-    Args:
-        timeout_s: no attempt starts later than this after the first failure.
-    """
+    """Retries transient failures with exponential backoff, until `timeout_s` after the first one."""
 
     def __init__(
         self,
@@ -113,7 +102,7 @@ class Retry:
         return Backoff(self._timeout_s, self._sleep, self._now_s, self._on_retry)
 
     def run(self, attempt: Callable[[], Result], recover: Callable[[], None]) -> Result:
-        """Return what `attempt` returns; on a retriable failure pause, `recover` and try again."""
+        """Call `attempt` until it succeeds; after each retriable failure, pause and call `recover`."""
         backoff = self.backoff()
         while True:
             try:
@@ -124,18 +113,17 @@ class Retry:
 
 
 def is_retriable(error: ClientError) -> bool:
-    """Return whether the same request may succeed later."""
     return isinstance(error, ConnectionLostError) or (isinstance(error, BrokerError) and error.retriable)
 
 
 class Cluster:
-    """Caches one connection per broker, and the partition leaders.
+    """The client's view of a cluster: cached metadata and one connection per broker.
 
     Args:
-        bootstrap: addresses to start from, tried in order.
+        bootstrap: tried in order.
         timeout_s: how long any one operation is retried.
         on_retry: called with each failure that is about to be retried.
-        security: TLS and SASL; None for plaintext.
+        security: None for plaintext.
     """
 
     def __init__(
@@ -167,14 +155,13 @@ class Cluster:
         self.close()
 
     def close(self) -> None:
-        """Close every connection."""
         for connection in [*self._connections.values(), *([self._any] if self._any else [])]:
             connection.close()
         self._connections.clear()
         self._any = None
 
     def begin_shutdown(self) -> None:
-        """Abandon the requests in flight, and give the remaining ones only a few seconds."""
+        """Close all connections, and shorten the timeout of later requests to a few seconds."""
         self.close()
         self.timeout_s = min(self.timeout_s, _SHUTDOWN_TIMEOUT_S)
         self.retry = Retry(self.timeout_s)
@@ -204,7 +191,7 @@ class Cluster:
     def request_controller(
         self, api_key: int, request: Any, check: Callable[[Any], None], extra_wait_s: float = 0.0
     ) -> Any:
-        """Send a request to the controller, since older brokers do not forward it.
+        """Send a request to the controller, with retries. Older brokers would not forward it.
 
         `check` raises BrokerError for an error in the response.
         """
@@ -230,7 +217,7 @@ class Cluster:
         return sorted(self._addresses)
 
     def connection(self, node_id: int) -> Connection:
-        """Return the connection to a broker, opening it when there is none."""
+        """Return a broker's connection, opening it if needed."""
         connection = self._connections.get(node_id)
         if connection is None:
             address = self._addresses.get(node_id)
@@ -281,15 +268,10 @@ class Cluster:
         return self.retry.run(attempt, recover)
 
     def forget_topic(self, name: str) -> None:
-        """Drop a topic's cached metadata."""
         self._topics.pop(name, None)
 
     def refresh(self, names: list[str] | None, *, create: bool = False) -> None:
-        """Fetch metadata once.
-
-        Args:
-            names: None for all topics; an empty list for brokers only.
-        """
+        """Update the cached brokers and the named topics (None for all), without retries."""
         response = self._any_connection().request(METADATA, _metadata_request(names, create=create))
         self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
         self._controller = response.controller_id

@@ -72,8 +72,6 @@ class Resource:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Synonym:
-    """The value of a config at one source."""
-
     name: str
     value: str | None
     source: str
@@ -81,10 +79,10 @@ class Synonym:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """One effective configuration.
+    """One config in a DescribeConfigs response.
 
-    Args:
-        value: None when it is unset, or secret (`is_sensitive`).
+    Attributes:
+        value: None when it is unset or sensitive.
         source: one of SOURCES.
         type: one of TYPES.
         synonyms: the value at each source, in order of precedence.
@@ -155,7 +153,7 @@ def describe(
     keys: Iterable[str] | None = None,
     documentation: bool = False,
 ) -> list[Config]:
-    """Return the effective configuration of a resource, by name.
+    """Return the effective configs of a resource, sorted by name.
 
     Args:
         keys: None for all; names that do not exist are left out.

@@ -1,8 +1,4 @@
-"""One blocking socket to one broker.
-
-`Conversation` is the sans-IO half: it assigns correlation ids, chooses versions and matches responses to
-requests. `Connection` does the I/O. Requests may be pipelined, because brokers respond in order.
-"""
+"""One blocking connection to a broker. Requests may be pipelined, because brokers respond in order."""
 
 import math
 import socket
@@ -42,7 +38,7 @@ _OTHER_PROTOCOL = "a TLS listener (set security.protocol with --command-config),
 
 
 class Conversation:
-    """Encodes request frames and decodes response frames, without I/O."""
+    """Encodes requests and matches responses to them for one connection, without I/O."""
 
     def __init__(self, client_id: str, software_version: str) -> None:
         self._client_id = client_id
@@ -53,15 +49,10 @@ class Conversation:
 
     @property
     def in_flight(self) -> int:
-        """The number of requests awaiting a response."""
         return len(self._waiting)
 
     def handshake_frame(self, version: int | None = None) -> list[bytes]:
-        """Return the ApiVersions request that opens every connection.
-
-        Args:
-            version: None for the newest that this client supports.
-        """
+        """Return the ApiVersions request that opens every connection, by default in the newest version."""
         newest = _newest(messages.BY_KEY[API_VERSIONS])
         request = messages.ApiVersionsRequest(
             client_software_name=_SOFTWARE_NAME, client_software_version=self._software_version
@@ -146,7 +137,7 @@ def _newest(spec: messages.ApiSpec) -> int:
 
 
 class Connection:
-    """A connected, negotiated socket.
+    """A blocking connection to a broker. Creating it does the TLS, ApiVersions and SASL handshakes.
 
     Args:
         request_timeout_s: how long a response may take, in addition to the request's own wait time.
@@ -231,7 +222,6 @@ class Connection:
             raise LoginError(f"{self.address}: {error}") from None
 
     def fileno(self) -> int:
-        """Return the socket's file descriptor, for select."""
         return self._socket.fileno()
 
     @property
@@ -240,7 +230,6 @@ class Connection:
         return self._conversation.in_flight + len(self._received)
 
     def version_of(self, api_key: int) -> int:
-        """Return the version a request of this key will be sent in."""
         return self._conversation.version_of(api_key)
 
     def send(self, api_key: int, request: Any) -> None:
@@ -250,11 +239,7 @@ class Connection:
         self._send(self._conversation.request_frame(api_key, request))
 
     def receive(self, extra_wait_s: float = 0.0) -> Any:
-        """Return the response to the oldest request in flight.
-
-        Args:
-            extra_wait_s: the wait time that the request specified, added to the timeout.
-        """
+        """Return the response to the oldest request in flight. `extra_wait_s` is added to the timeout."""
         return self._received.popleft() if self._received else self._read_response(extra_wait_s)
 
     def _read_response(self, extra_wait_s: float = 0.0) -> Any:
@@ -274,7 +259,7 @@ class Connection:
         return self.receive(extra_wait_s)
 
     def close(self) -> None:
-        """Close the socket; closing twice is harmless."""
+        """Close the socket; idempotent."""
         self._socket.close()
 
     def _send(self, parts: list[bytes]) -> None:

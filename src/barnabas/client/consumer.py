@@ -58,7 +58,7 @@ class OffsetGoneError(ClientError):
 def fetched_batches(
     records: memoryview, partition: str, *, check_crc: bool
 ) -> Iterator[tuple[int, BatchHeader]]:
-    """Yield the position and header of each whole batch, or raise ClientError."""
+    """Yield the position and header of each complete batch; raise ClientError for a corrupt one."""
     try:
         for position, batch in iter_batches(records, allow_partial_tail=True):
             if check_crc and not crc_matches(records, position, batch):
@@ -69,7 +69,7 @@ def fetched_batches(
 
 
 def fetched_records(records: memoryview, partition: str, position: int, batch: BatchHeader) -> list[Record]:
-    """Return the records of one of the `fetched_batches`, or raise ClientError."""
+    """Decode the records of a fetched batch, or raise ClientError."""
     try:
         return parse_records(records, position, batch)
     except DecodeError as error:
@@ -81,7 +81,7 @@ class AbortedTransactions:
     """Filters out the batches of aborted transactions (read_committed, KIP-98).
 
     Args:
-        listed: (first offset, producer id) as the fetch response gave them.
+        listed: (first offset, producer id) of the aborted transactions in a fetch response.
     """
 
     def __init__(self, listed: list[tuple[int, int]]) -> None:
@@ -104,12 +104,10 @@ class AbortedTransactions:
 
 
 class Consumer:
-    """Reads partitions of one topic from given positions.
+    """Reads partitions of one topic.
 
     Args:
         positions: partition -> next offset to read.
-        read_committed: leave out open and aborted transactions.
-        check_crc: verify each batch's checksum.
     """
 
     def __init__(
@@ -233,7 +231,7 @@ class Consumer:
         )
 
     def _next_ready(self) -> int:
-        """Return the leader whose response should be read next."""
+        """Return the broker whose fetch response to read next; of several, the first to respond."""
         connections = {self._cluster.connection(leader): leader for leader in self._in_flight}
         if not connections:
             raise ConnectionLostError("no partition has a leader to read from")

@@ -90,12 +90,11 @@ class UnsupportedByBrokerError(ClientError):
 
 
 class BrokerError(ClientError):
-    """The broker responded with an error code.
+    """The broker responded with an error code, which may be unknown to this client.
 
     Args:
-        code: the error code, which may be unknown to this client.
         subject: the resource concerned, such as "topic orders" or "orders-0".
-        message: the broker's error message. Without one, a built-in explanation is used.
+        message: the broker's; without one, a built-in explanation is used.
         retriable: None derives it from the code.
     """
 

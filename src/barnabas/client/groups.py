@@ -1,7 +1,6 @@
-"""Group administration: lists, describes and deletes groups, and manages their committed offsets.
+"""Lists, describes and deletes groups of every type, and manages their committed offsets.
 
-Requests about a group go to its coordinator, which is looked up each time. Each group type has its own
-describe API; all results are converted to `GroupInfo`.
+Requests about a group go to its coordinator, which is looked up each time.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -41,8 +40,6 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListedGroup:
-    """A group in a ListGroups response."""
-
     group_id: str
     kind: str
     protocol_type: str
@@ -74,8 +71,8 @@ class GroupInfo:
 
     Attributes:
         kind: `classic`, `consumer` or `share`.
-        assignor: the protocol that classic members chose, or a consumer group's assignor.
-        epoch: of a consumer or share group; None for classic ones.
+        assignor: for a classic group, the protocol that its members chose.
+        epoch: None for a classic group.
     """
 
     group_id: str
@@ -94,7 +91,7 @@ class GroupInfo:
 
 
 def list_groups(cluster: Cluster, states: Iterable[str] = (), kinds: Iterable[str] = ()) -> list[ListedGroup]:
-    """Return the groups of all brokers, by name.
+    """Return the groups of all brokers, sorted by id.
 
     Args:
         states, kinds: case-insensitive filters; empty for all.
@@ -150,8 +147,6 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupInfo:
 
 
 def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, int]:
-    """Return all committed offsets of a group."""
-
     def ask(broker: int) -> dict[TopicPartition, int]:
         version = cluster.connection(broker).version_of(OFFSET_FETCH)
         request = messages.OffsetFetchRequest()
@@ -177,10 +172,10 @@ def commit_offsets(
     member_id: str = "",
     generation: int = _NO_GENERATION,
 ) -> None:
-    """Commit as a member, or set the offsets of a group without members.
+    """Commit offsets, as a member or, by default, from outside a group that has no members.
 
     Raises:
-        BrokerError: UNKNOWN_MEMBER_ID when it has members, UNKNOWN_TOPIC_OR_PARTITION ...
+        BrokerError: UNKNOWN_MEMBER_ID when the group has members, UNKNOWN_TOPIC_OR_PARTITION ...
     """
 
     def ask(broker: int) -> None:
@@ -284,7 +279,7 @@ def _check(error_code: int, group_id: str, message: str | None = None) -> None:
 
 
 def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) -> GroupInfo:
-    """Describe a group whose partitions the broker assigns."""
+    """Describe a consumer (KIP-848) or share group."""
     is_share = kind == "share"
     key = SHARE_GROUP_DESCRIBE if is_share else CONSUMER_GROUP_DESCRIBE
     request = messages.ShareGroupDescribeRequest if is_share else messages.ConsumerGroupDescribeRequest

@@ -32,11 +32,7 @@ class ReplicaInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogDirInfo:
-    """A log directory of a broker.
-
-    Attributes:
-        error: NONE, or why the directory could not be described.
-    """
+    """A broker's log directory. `error` is NONE, or why it could not be described."""
 
     broker: int
     path: str
@@ -48,11 +44,7 @@ class LogDirInfo:
 
 
 def describe_log_dirs(cluster: Cluster, brokers: Iterable[int] = ()) -> list[LogDirInfo]:
-    """Return the log directories of the given brokers, by default of all.
-
-    Raises:
-        BrokerError: a broker returned an error.
-    """
+    """Return the log directories of the given brokers, by default of all, or raise BrokerError."""
     found: list[LogDirInfo] = []
     for broker in list(brokers) or cluster.broker_ids():
         response = cluster.request_broker(

@@ -71,7 +71,7 @@ class Membership:
         return {number: committed.get((topic, number)) for topic, number in assigned if topic == self._topic}
 
     def must_rejoin(self) -> bool:
-        """Commit and send a heartbeat when that is due; return whether the assignment has ended."""
+        """Commit and send a heartbeat, at most once a second; return whether the group must rebalance."""
         if time.monotonic() < self._heartbeat_s:
             return False
         self._heartbeat_s = time.monotonic() + _HEARTBEAT_S
@@ -131,7 +131,7 @@ class Membership:
             return 0
 
     def _assign(self, members: Sequence[Any]) -> list[Any]:
-        """Return each member's range assignment, for SyncGroup. Only the group leader is sent any members."""
+        """Return the range assignments for SyncGroup. `members` is empty unless this is the group leader."""
         subscribers = defaultdict(list)
         assignments = {member.member_id: m.ConsumerProtocolAssignment() for member in members}
         for member in members:

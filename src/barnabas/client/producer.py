@@ -1,9 +1,8 @@
 """A producer that batches records and pipelines its requests.
 
-`Accumulator` fills one open batch per partition, without I/O. `Producer` keeps up to MAX_IN_FLIGHT requests
-in flight per broker. After a retriable failure it waits for all outstanding responses, then resends the
-failed batches in sequence order. This preserves the order within a partition and leaves no gap in the
-sequence numbers (KIP-98). A thread per broker would not help a command that reads from one pipe.
+After a retriable failure it waits for all outstanding responses, then resends the failed batches in order.
+This preserves the order within a partition and leaves no gap in the sequence numbers (KIP-98). A thread per
+broker would not help a command that reads from one pipe.
 """
 
 from collections import deque
@@ -23,7 +22,7 @@ from barnabas.protocol.record_batch_builder import BatchBuilder
 PRODUCE = 0
 INIT_PRODUCER_ID = 22
 MAX_IN_FLIGHT = 5
-"""The number of batches that a broker remembers per producer and partition to detect duplicates."""
+"""In-flight requests per broker: as many as the batches it remembers per producer to detect duplicates."""
 
 DEFAULT_BATCH_BYTES = 256 * 1024
 _SEQUENCE_MASK = 0x7FFFFFFF
@@ -88,7 +87,6 @@ class Accumulator:
     def add(
         self, partition: int, timestamp_ms: int, key: bytes | None, value: bytes | None, headers: Headers
     ) -> None:
-        """Append a record to its partition's open batch."""
         state = self._partitions[partition]
         size = _RECORD_OVERHEAD_BYTES + len(key or b"") + len(value or b"")
         for name, content in headers:
@@ -122,13 +120,13 @@ class Accumulator:
             self._sticky = (self._sticky + 1) % len(self._partitions)
 
     def seal_all(self) -> None:
-        """Close every open batch."""
+        """Make every open batch ready to send."""
         for partition, state in enumerate(self._partitions):
             if state.builder is not None:
                 self._seal(partition)
 
     def take(self, partition: int) -> PendingBatch | None:
-        """Return the next sealed batch of a partition."""
+        """Remove and return a partition's oldest sealed batch, if any."""
         ready = self._partitions[partition].ready
         if not ready:
             return None
@@ -137,14 +135,13 @@ class Accumulator:
         return batch
 
     def put_back(self, batches: list[PendingBatch]) -> None:
-        """Return failed batches to the front of their partitions, given in the order they were sent."""
+        """Put failed batches, given in the order they were sent, back at the front of their queues."""
         for batch in reversed(batches):
             self._partitions[batch.partition].ready.appendleft(batch)
             self.ready_bytes += len(batch.records)
 
     @property
     def ready_partitions(self) -> list[int]:
-        """Partitions with sealed batches."""
         return [partition for partition, state in enumerate(self._partitions) if state.ready]
 
 
@@ -214,10 +211,7 @@ class Producer:
         headers: Headers = (),
         partition: int | None = None,
     ) -> None:
-        """Add a record, and send any batches that are full.
-
-        Failures of earlier records are raised here or by flush.
-        """
+        """Add a record, and send any batches that are full. May raise the failure of an earlier record."""
         target = self.accumulator.choose_partition(key) if partition is None else partition
         self.accumulator.add(target, timestamp_ms, key, value, headers)
         if self.accumulator.ready_bytes:

@@ -35,7 +35,7 @@ _OFFLINE_WAIT_STEPS_MAX: Final = 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
-    """One replica's log, and what keeping it would discard from the other running replicas.
+    """The option of keeping one replica's log, with what the other running replicas would then discard.
 
     Attributes:
         discards: the number of offsets, each counted once however many replicas have it.
@@ -66,8 +66,6 @@ class StuckPartition:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaLog:
-    """The offsets of one replica."""
-
     start_offset: int
     high_watermark: int
     end_offset: int
@@ -76,7 +74,7 @@ class ReplicaLog:
 def rank_choices(
     logs: Mapping[int, ReplicaLog], shared: Mapping[frozenset[int], int], leader: int
 ) -> list[Choice]:
-    """Return a choice for each replica, sorted by committed records lost, then by all records lost.
+    """Return the cost of keeping each log, sorted by committed records lost, then by all records lost.
 
     Args:
         shared: for each pair of replicas, the offset below which their logs are the same.
@@ -138,9 +136,10 @@ class _Logs:
         return AcceptedLoss(leader_epoch=info.leader_epoch, end_offset=end_offset, replicas=info.replicas)
 
     def _epoch_end(self, broker: int, epoch: int) -> Any:
-        """Return the Fetch result that has the end of the latest epoch up to this one; None without epochs.
+        """Ask a replica where its latest leader epoch up to `epoch` ends; None if it has no such epoch.
 
-        Followers do not serve OffsetForLeaderEpoch, but any replica returns the diverging epoch in a Fetch.
+        Returns a Fetch partition result, with the end in `diverging_epoch`. Fetch is used because followers
+        do not serve OffsetForLeaderEpoch.
         """
         info = self.info
         for tried in range(epoch, -1, -1):  # an epoch above the replica's last is out of range
@@ -192,7 +191,7 @@ class Recovery:
         self._stopping: dict[tuple[str, int], set[int]] = {}
 
     def survey(self) -> list[StuckPartition]:
-        """Return the stuck partitions. Changes nothing."""
+        """Return the partitions that need recovery, and set `incomplete`. Changes nothing in the cluster."""
         for one in self.incomplete:
             self._cluster.forget_topic(one.topic)  # it may have been deleted
         selected = [
@@ -229,7 +228,7 @@ class Recovery:
         )
 
     def choice(self, stuck: StuckPartition) -> Choice | None:
-        """Return the replica whose log to keep; None while a possibly more complete one is unavailable."""
+        """Return the replica whose log to keep; None if none qualifies or a needed replica is unavailable."""
         stopping = self._stopping.get((stuck.topic, stuck.partition), ())
         if set(stuck.unavailable).difference(self._without, stopping):
             return None
@@ -262,7 +261,10 @@ class Recovery:
         return notices if self._stopping else [*notices, *self._obstacles(stuck)]
 
     def withdraw(self) -> list[str]:
-        """Bring back the replicas that were taken offline. Return the partitions that still lack a leader."""
+        """Undo an unfinished recovery: withdraw the chosen replicas, and request leader elections.
+
+        Returns the partitions that had a leader before the recovery and had none when checked.
+        """
         asked = self._handing_over.values()
         keys = ((one.topic_id, one.partition) for one in asked)
         _store(self._cluster, {config_name(CHOSEN_REPLICA, key): None for key in keys})
@@ -279,7 +281,7 @@ class Recovery:
         return [f"{one.topic}-{one.partition}" for one in offline]
 
     def _wait_for(self, rivals: set[int], stuck: StuckPartition, kept: int) -> Iterator[str]:
-        """Yield instructions to stop the brokers that keep a competing replica online.
+        """Count a step of waiting for `rivals` to go offline; after too many, yield advice to stop them.
 
         Only one set of brokers is stopped at a time, because another partition may need them.
         """

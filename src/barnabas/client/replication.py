@@ -22,7 +22,7 @@ _PROBLEMS: Final[dict[int, str]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerStatus:
-    """A broker's address and `state`: active, fenced, or unreachable (silent, but not fenced yet)."""
+    """A broker's address and `state`: active, fenced, or unreachable (not fenced yet)."""
 
     id: int
     host: str
@@ -37,7 +37,7 @@ class PartitionStatus:
 
     Attributes:
         lag: the records each follower lacks; None if it or the leader did not respond.
-        problems: for each replica on an active broker that cannot work: offline, or stuck as a follower.
+        problems: replica -> "offline" (storage error) or "stuck" (a follower that cannot replicate).
         log_ends: the leader epoch and log end offset of each replica that responded.
     """
 

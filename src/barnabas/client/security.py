@@ -52,7 +52,6 @@ def delete_credential(cluster: Cluster, user: str, mechanism: str) -> bool:
 
 
 def list_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
-    """Return the ACLs that a filter selects."""
     return [
         Acl(
             one.resource_type,
@@ -69,7 +68,6 @@ def list_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
 
 
 def create_acls(cluster: Cluster, acls: Iterable[Acl]) -> None:
-    """Store ACLs."""
     creations = [
         m.CreateAclsRequestAclCreation(resource_pattern_type=fields.pop("pattern_type"), **fields)
         for fields in map(Acl._asdict, acls)
@@ -87,7 +85,6 @@ def delete_acls(cluster: Cluster, filters: Iterable[AclFilter]) -> list[Acl]:
 
 
 def list_quotas(cluster: Cluster) -> dict[QuotaEntity, dict[str, float]]:
-    """Return all client quotas."""
     entries = _request(cluster, m.DescribeClientQuotasRequest(), "quotas").entries or ()
     return {quota_entity(entry.entity): {one.key: one.value for one in entry.values} for entry in entries}
 

@@ -34,18 +34,15 @@ _RETRIABLE = RETRIABLE | _REJOIN | {
 
 
 class Acknowledge(IntEnum):
-    """The acknowledgement type for processed records."""
-
     ACCEPT = 1
     RELEASE = 2
     REJECT = 3
 
 
 class ShareConsumer:
-    """A share group consumer. Records whose acknowledgement fails are redelivered (at least once).
+    """A share group member. Records whose acknowledgement fails are redelivered (at least once).
 
     Attributes:
-        partitions: assigned to this member.
         is_failing: the last poll failed and will be retried.
     """
 
@@ -187,7 +184,7 @@ class ShareConsumer:
             )
 
     def _records(self, entry: Any) -> list[ConsumedRecord]:
-        """Return the acquired records; the batches may hold others too."""
+        """Return the records of a ShareFetch result that this member acquired; batches may hold more."""
         number = entry.partition_index
         held = [range(one.first_offset, one.last_offset + 1) for one in entry.acquired_records]
         found = []

@@ -14,7 +14,7 @@ class ShareOffset(NamedTuple):
     """A share group's progress in one partition. A value is None while it is unknown.
 
     Attributes:
-        start_offset: all records before it are finished. It trails by one acknowledgement.
+        start_offset: all records before it are finished. It may omit the latest acknowledgement.
         lag: the records that are not finished.
     """
 

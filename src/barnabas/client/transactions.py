@@ -30,8 +30,6 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListedTransaction:
-    """A transactional id in a ListTransactions response."""
-
     transactional_id: str
     producer_id: int
     state: str
@@ -40,11 +38,7 @@ class ListedTransaction:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionInfo:
-    """The coordinator's state for a transactional id.
-
-    Attributes:
-        start_ms: wall time; -1 without a transaction.
-    """
+    """A transactional id's state at its coordinator. `start_ms` is wall time, -1 without a transaction."""
 
     transactional_id: str
     coordinator: int
@@ -58,11 +52,7 @@ class TransactionInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenTransaction:
-    """An open transaction, as reported by a partition leader.
-
-    Attributes:
-        last_ms: wall time of the producer's last batch.
-    """
+    """An open transaction as a partition leader reports it. `last_ms` is its last batch's timestamp."""
 
     topic: str
     partition: int
@@ -128,7 +118,6 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
 
 
 def open_transactions(cluster: Cluster, partitions: Iterable[TopicPartition]) -> Iterator[OpenTransaction]:
-    """Yield the transactions that are open in partitions."""
     for topic, number in partitions:
         request = messages.DescribeProducersRequest(
             topics=[messages.DescribeProducersRequestTopicRequest(name=topic, partition_indexes=[number])]
@@ -244,7 +233,7 @@ def _check(error_code: int, transactional_id: str, message: str | None = None) -
 
 
 def transaction_at(cluster: Cluster, topic: str, number: int, start_offset: int) -> OpenTransaction:
-    """Return the transaction that began at an offset of a partition.
+    """Return the open transaction that began at an offset of a partition.
 
     Raises:
         ClientError: no open transaction starts at that offset.
