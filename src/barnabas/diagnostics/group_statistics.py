@@ -1,7 +1,7 @@
 """Group statistics: totals, one row per group and one row per committed offset.
 
-Rows are yielded in chunks so that the event loop can do other work in between. Lag is not included; the
-caller computes it from the committed offset and the high watermark in each row.
+Rows are yielded in chunks, to let the event loop run. The caller computes lag from the committed offset and
+the high watermark in each row.
 """
 
 from __future__ import annotations

@@ -67,11 +67,7 @@ Raises:
 
 
 class LocalCommands:
-    """Handles the requests on the admin socket (`net.contracts.ConnectionHandler`).
-
-    Attributes:
-        local: set once before the first request.
-    """
+    """Handles the requests on the admin socket. `local` must be set before the first one."""
 
     __slots__ = ("_commands", "answered", "failed", "local")
 
@@ -83,7 +79,6 @@ class LocalCommands:
         self.failed = 0
 
     def statistics(self) -> dict[str, int]:
-        """Return the numbers of successful and failed requests."""
         return {"answered": self.answered, "failed": self.failed}
 
     def connection_opened(self, connection: Connection) -> None:

@@ -1,7 +1,7 @@
 """The admin socket command `explain`: how a Fetch would be served now.
 
 Arguments: {"fetch": {...}}, with the fields of `FetchQuery`. `"layout": true` adds the log's segments and
-bounds, and `"transactional_ids": false` omits those ids. The result is that of `explain/request.py`. Worker
+offsets, and `"transactional_ids": false` omits those ids. The result is that of `explain/request.py`. Worker
 threads first load any uncached pages, so that the event loop does not block on the disk.
 """
 
@@ -47,7 +47,7 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
 
 
 def _layout(broker: ExplainedBroker, question: FetchQuery) -> dict[str, object] | None:
-    """Return an online partition's segments, log start offset, and where its LSO, HW and log end lie."""
+    """Return a partition's segments, log start, LSO, high watermark and log end; None if not online."""
     partition = broker.partitions.by_name.get((question.topic, question.partition))
     if partition is None or partition.state is not PartitionState.ONLINE:
         return None

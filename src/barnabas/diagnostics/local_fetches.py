@@ -30,7 +30,7 @@ _RECORDING_US: Final = 30_000_000
 
 
 class _Completions:
-    """Records why each client's last parked fetch completed. Unregisters itself when no longer polled."""
+    """Records why each recent client's last parked fetch completed. Unregisters when no longer polled."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -49,7 +49,7 @@ class _Completions:
 
 
 def _pending(fetch: DelayedFetch) -> PendingFetch | None:
-    """Return the request of a parked fetch, if any, through its callback, so parking stores nothing extra."""
+    """Return a parked fetch's request, or None. It is found through the callback, to keep parking cheap."""
     found = getattr(getattr(fetch.respond, "__wrapped__", fetch.respond), "__self__", None)
     return found if isinstance(found, PendingFetch) else None
 
@@ -151,7 +151,7 @@ def _cause(partition: Partition, offset: int, isolation: FetchIsolation) -> str:
 
 
 def _describe(services: Services, fetch: DelayedOperation, wait: _Wait, topic: str) -> dict[str, Any]:
-    """Describe a parked fetch as a dict, with its most lagging partition, which explains the wait best."""
+    """Describe a parked fetch as a dict. Its most lagging partition gives the reason for the wait."""
     params, shown, cause, behind = wait.params, None, "records", -1
     for request in wait.requested:
         partition = services.replicas.partitions.by_name.get((request.topic, request.partition))

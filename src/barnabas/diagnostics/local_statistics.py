@@ -1,8 +1,7 @@
 """The admin socket command `statistics`: all of a broker's metrics as one JSON object.
 
-Each value comes from the `statistics()` of the object that owns it. Partition rows are yielded in chunks so
-that the event loop can do other work in between. They are lists in the order of PARTITION_COLUMNS, which
-halves their size and encoding time.
+Partition rows are yielded in chunks, to let the event loop run. They are lists in the order of
+PARTITION_COLUMNS, which halves their size and encoding time.
 """
 
 from __future__ import annotations
@@ -56,11 +55,7 @@ IMAGE_PARTITIONS_PER_PIECE: Final = 2_000
 
 
 def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
-    """Yield the statistics as JSON.
-
-    Args:
-        arguments: {"partitions": false} omits the rows of partitions and groups.
-    """
+    """Yield all broker metrics as chunks of JSON. `"partitions": false` omits partition and group rows."""
     services = local.services
     yield _json(_overall(local))[:-1]
     counts = yield from _count_image(services.image)

@@ -18,7 +18,7 @@ IDS_PER_PIECE: Final = 2_000
 
 
 def transaction_statistics(services: Services) -> Iterator[bytes]:
-    """Yield the statistics as JSON, or null if no transaction has been used yet."""
+    """Yield the transaction statistics as JSON, or null if the coordinator has not been used yet."""
     transactions = services.made_transactions
     if transactions is None:
         yield b"null"

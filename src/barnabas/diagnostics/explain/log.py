@@ -22,13 +22,14 @@ REPORTED_HEADERS_MAX: Final = 200
 """The most scanned headers that are reported. With a corrupt index, the scan could cover a whole segment."""
 
 LogStep = tuple[str, str, str, dict[str, object]]
-"""Name, rule, text, facts."""
+"""(name, rule id, text, JSON facts) of an explanation step."""
 
 
 class LogRead(NamedTuple):
     """The parameters of a log read.
 
     Attributes:
+        bound: where reading stops: the log end, high watermark or last stable offset.
         max_bytes: the smallest remaining byte limit.
         limit_words: a description of that limit.
     """
@@ -86,7 +87,7 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
 
 
 def _find(log: Log, offset: int) -> tuple[list[LogStep], _BatchLocation | None]:
-    """Return the steps of the segment search for an offset, and its batch's location or None (F18)."""
+    """Find an offset's batch; return the explanation's steps, and its location or None (F18)."""
     steps: list[LogStep] = []
     segment = log.segments.floor(offset)
     why = "the last one whose base offset is at or below the fetch offset"
@@ -109,7 +110,7 @@ def _find(log: Log, offset: int) -> tuple[list[LogStep], _BatchLocation | None]:
 def _position_steps(
     segment: LogSegment, offset: int, found: tuple[int, int] | None, *, in_memory: bool
 ) -> list[LogStep]:
-    """Return the steps that translate an offset into a file position (F19)."""
+    """Return the explanation's steps on finding an offset's file position, in memory or by index (F19)."""
     if in_memory:
         where = (
             "none reaches the offset" if found is None else f"batch at byte {found[0]}, {found[1]} bytes long"

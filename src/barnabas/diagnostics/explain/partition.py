@@ -1,9 +1,8 @@
 """Explains step by step how one partition of a fetch would be served, for `barnabas explain fetch`.
 
 The result comes from `FetchReader.read`, the code that serves clients. The steps then retrace it by calling
-the same pure functions (`Partition.access_error`, `Segments.floor`, `LogSegment.find`, `reason_to_respond`
-and so on), and `ExplainError` is raised if they disagree with it. An observer in the read path was rejected
-because it would slow down every fetch.
+the same pure functions, and `ExplainError` is raised if they disagree with it. An observer in the read path
+was rejected because it would slow down every fetch.
 
 An explanation does not affect follower state, parked fetches or counters, and releases its slices
 immediately. Its only side effect is that data at a remote offset is downloaded into the cache.
@@ -56,7 +55,7 @@ _REASON_TEXTS: Final = {
 
 
 class _RemainingLimit(NamedTuple):
-    """The bytes that earlier partitions left of the limit, and whether they were all empty (F6, F7)."""
+    """What earlier partitions left of a fetch's max_bytes, and whether they were all empty (F6, F7)."""
 
     left_bytes: int
     is_first: bool
@@ -68,13 +67,13 @@ class ExplainError(AssertionError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainStep:
-    """One step of an explanation.
+    """One step of a fetch explanation.
 
     Attributes:
-        name: a machine-readable name, such as `segment`.
+        name: machine-readable, such as `segment`.
         rule: the id of the fetch rule that applies, such as `F18`.
         text: one line: what happens, and why.
-        facts: the same information as JSON-serializable values.
+        facts: the same as JSON-serializable values.
     """
 
     name: str
@@ -112,7 +111,6 @@ def explain_fetch(
     """Explain how the partition `requests[focus]` of a fetch would be served.
 
     Args:
-        reader, partitions: the replica manager's.
         requests: all partitions of the fetch, in order. Earlier ones use up part of the byte limit.
     Raises:
         ExplainError: a bug in this module.
@@ -155,7 +153,7 @@ def _partition_steps(
     result: FetchPartitionResult,
     share: _RemainingLimit,
 ) -> list[ExplainStep]:
-    """Return the steps from the partition lookup to the slice."""
+    """Return the explanation's steps for one partition, from its lookup to its records or an early end."""
     partition = partitions.by_name.get((request.topic, request.partition))
     steps = [_lookup(partition, request, result)]
     if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
@@ -229,7 +227,7 @@ def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
 
 
 def _failed_read(log: Log, read: LogRead, result: FetchPartitionResult) -> ExplainStep:
-    """Repeat a failed log read to report its cause."""
+    """Repeat a failed log read, and return the explanation's step with the cause."""
     code = result.error_code
     why = f"{code.name} ({int(code)})"
     try:
@@ -362,7 +360,7 @@ def _offsets(partition: Partition) -> ExplainStep:
 
 
 def _lagging_replicas(partition: Partition) -> tuple[str, dict[str, object]]:
-    """Return which replicas keep the high watermark below the log end offset, as text and as facts."""
+    """Return why the high watermark is below the log end offset, as text and as JSON facts."""
     replica_set, end = partition.replica_set, partition.log.log_end_offset
     if not partition.is_leader:
         return f"; this follower learns the high watermark from leader {partition.leader_id}", {}
@@ -479,7 +477,7 @@ def _recheck(
     results: Sequence[FetchPartitionResult],
     records_bytes: int,
 ) -> tuple[FetchReason | None, ExplainStep]:
-    """Return why a delayed fetch completes at once (None if it is parked), and the step for it (F25)."""
+    """Run the check before a fetch is parked (F25); return why it completes (or None), and the step."""
     watched = [partitions.by_name[request.topic, request.partition] for request in requests]
     positions = [result.offset_metadata for result in results]
     reason = reason_to_respond(params, requests, watched, positions, None)

@@ -53,11 +53,7 @@ class FetchQuery:
         return f"User:{self.user.removeprefix('User:') or 'ANONYMOUS'}"
 
     def check(self) -> None:
-        """Check that the values fit into a Fetch request of this version.
-
-        Raises:
-            ValueError: a value out of its field's range, or a field that the version lacks.
-        """
+        """Raise ValueError for a value out of its Fetch field's range, or a field that the version lacks."""
         if not OLDEST_VERSION <= self.version <= NEWEST_VERSION:
             raise ValueError(f"Fetch has versions {OLDEST_VERSION} to {NEWEST_VERSION}, not {self.version}")
         for name in ("partition", "max_bytes", "partition_max_bytes", "min_bytes", "max_wait_ms",

@@ -1,11 +1,7 @@
-"""Explains how a whole Fetch request would be served, as a JSON document.
+"""Explains how a whole Fetch request would be served. `partition.py` has the steps for one partition.
 
-This file has the handler's steps: version, session, limits, topic, response and sending. `partition.py` has
-the steps for one partition. The decisions come from the handler's own functions, such as `fetch_params` and
-`FetchSessionCache.resume`. A session is copied before it is changed.
-
-The same code explains from a running broker (`local_explain.py`) and from a data directory
-(`offline/directory_view.py`): both fill in an `ExplainedBroker`.
+The decisions come from the Fetch handler's own functions, and a session is copied before it is changed. A
+running broker and a data directory are explained by the same code, through `ExplainedBroker`.
 """
 
 from __future__ import annotations
@@ -51,7 +47,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerSending:
-    """How a listener sends slices (F41).
+    """How a listener sends the records of a fetch response (F41).
 
     Attributes:
         zero_copy: False for TLS, because the process must read the data to encrypt it.
@@ -64,7 +60,7 @@ class ListenerSending:
     zero_copy_min_bytes: int
 
     def how_sent(self, length: int) -> str:
-        """Return how a slice of this size is sent, as a key of `_HOW_SENT`."""
+        """Return how records of this size are sent: "encrypt", "sendfile", "copy" or "stage" (in chunks)."""
         if not self.zero_copy:
             return "encrypt"
         if length >= self.zero_copy_min_bytes:
@@ -82,12 +78,7 @@ _HOW_SENT: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainedBroker:
-    """The broker state that an explanation reads.
-
-    Attributes:
-        sessions: None without a running broker.
-        holder_of: looks up a producer's transaction; None without a running broker.
-    """
+    """The broker state that a fetch explanation reads. `sessions` and `holder_of` need a running broker."""
 
     image: MetadataImage
     settings: HandlerSettings
@@ -101,7 +92,7 @@ class ExplainedBroker:
 
 
 def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
-    """Return the explanation as a JSON-serializable dict of `request`, `steps` and `answer`.
+    """Return how a Fetch would be served, as a JSON-serializable dict of `request`, `steps` and `answer`.
 
     Raises:
         ValueError: the parameters do not fit into a Fetch request.
@@ -120,7 +111,7 @@ def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
 
 
 def cold_pages(broker: ExplainedBroker, question: FetchQuery) -> ColdReadError | None:
-    """Return the disk reads that the explanation would block on, or None if there are none (F44).
+    """Return a ColdReadError with the uncached file ranges that the explanation needs, or None (F44).
 
     Only the requested partition is checked, not the others in its session.
     """
@@ -147,8 +138,6 @@ def cold_pages(broker: ExplainedBroker, question: FetchQuery) -> ColdReadError |
 
 
 class _ExplanationBuilder:
-    """Builds one explanation."""
-
     def __init__(self, broker: ExplainedBroker, question: FetchQuery) -> None:
         self.broker = broker
         self.question = question
@@ -287,7 +276,7 @@ class _ExplanationBuilder:
         )  # fmt: skip
 
     def _session(self) -> FetchSession | None:
-        """Add the session step. For an incremental fetch, return an updated copy of the session."""
+        """Add the step on the fetch session. Return an updated copy of it if it continues, else None."""
         request = self.request
         session_id, epoch = request.session_id, request.session_epoch
         facts = {"session_id": session_id, "session_epoch": epoch}
@@ -426,7 +415,6 @@ class _ExplanationBuilder:
 
 
 def _copy_session(session: FetchSession) -> FetchSession:
-    """Return a deep copy of a session, which is safe to modify."""
     partitions = {}
     for key, cached in session.partitions.items():
         copy = CachedPartition(

@@ -19,11 +19,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionHolder:
-    """The coordinator's state for a producer's transaction.
-
-    Attributes:
-        open_ms: the time since its first partition was added; -1 if no transaction is open.
-    """
+    """A transaction at its coordinator. `open_ms` is its age, or -1 if it is not open."""
 
     transactional_id: str
     state: str
@@ -36,8 +32,6 @@ HolderOf = Callable[[int], "TransactionHolder | None"]
 
 
 def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> HolderOf:
-    """Return a function that searches `transactions` by producer id."""
-
     def holder_of(producer_id: int) -> TransactionHolder | None:
         from barnabas.coordinator.transactions.state import state_name  # noqa: PLC0415 - no start needs it
 
@@ -55,10 +49,9 @@ def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> Ho
 
 
 def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep | None:
-    """Return a step that names the transaction holding back the last stable offset, if there is one.
+    """Return an explanation step on the transaction that keeps the last stable offset back, if any.
 
-    Args:
-        holder_of: None without a running coordinator.
+    `holder_of` is None without a running coordinator.
     """
     unstable = partition.log.first_unstable_offset
     if unstable is None or unstable.message_offset >= partition.high_watermark:
