@@ -4,8 +4,7 @@ The broker's own metadata log, log manager and replica layer run on an OverlayDi
 repairs, truncations and writes in memory. So the directory can be inspected after a crash, while a broker
 uses it, or without write access. The other partitions are hidden so that the log manager does not open them.
 
-`notes` lists how a running broker may differ: startup after an unclean shutdown bumps the leader epoch. Fetch
-sessions exist only in a broker's memory.
+A running broker may differ: it has fetch sessions, and bumps the leader epoch after an unclean shutdown.
 """
 
 from __future__ import annotations
@@ -47,11 +46,7 @@ class DirectoryViewError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DirectoryView:
-    """A directory's partition, as a broker started on it would serve it.
-
-    Attributes:
-        notes: how a running broker may differ.
-    """
+    """One partition as a broker started on its files would serve it. `notes` say how that may differ."""
 
     broker: ExplainedBroker
     notes: tuple[str, ...]
@@ -67,10 +62,8 @@ def view_partition(
     entropy: Entropy,
     progress: Callable[[RecoveryProgress], None] | None = None,
 ) -> DirectoryView:
-    """Open one partition of `log.dirs` for inspection. The partition need not exist.
+    """Open one partition of `log.dirs` without changing any file. The partition need not exist.
 
-    Args:
-        progress: receives the progress of log recovery.
     Raises:
         DirectoryViewError: a directory is missing, or there is no metadata log.
         MetadataError, LogManagerError, ApiError, OSError: as at startup.
@@ -151,7 +144,7 @@ def _explained(
 def _metadata(  # noqa: PLR0917 - called once
     settings: Settings, metadata_dir: str, node_id: int, disk: Disk, clock: Clock, entropy: Entropy
 ) -> Controller:
-    """Return a controller that has replayed the metadata log and leads nothing."""
+    """Return a controller that has only replayed the metadata log."""
     log = MetadataLog(
         directory=LogDirectory(disk, metadata_dir),
         node_id=node_id,
@@ -199,7 +192,7 @@ def elect(image: MetadataImage, node_id: int, topic_id: bytes, partition: int) -
 
 
 def state_note(disk: Disk, log_dirs: list[str]) -> str:
-    """Return a note that results are as after a broker's startup, with a caveat without a clean shutdown."""
+    """Return a note that the result is that of a restarted broker, warning if shutdown was unclean."""
     if all(disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in log_dirs):
         return "as a broker started on these files would respond"
     return (

@@ -1,8 +1,7 @@
 """`barnabas doctor`: finds and repairs corruption in data directories.
 
-The checks never write. Like dump-log, they parse the file formats themselves, and use the storage layer only
-for the producer and transaction rules. A repair rebuilds derived files with the storage layer's own log
-recovery, which startup relies on anyway.
+The checks never write. They compare the files with each other instead of opening the logs as a broker would.
+A repair rebuilds derived files with the storage layer's own log recovery, which startup relies on anyway.
 
     examination.py    checks all of a broker's directories
     directory.py      one log directory and its checkpoints

@@ -14,16 +14,7 @@ LINKED_ENDINGS = (".log",)
 
 
 class Backup:
-    """The backup of one data directory.
-
-    Args:
-        root: the data directory.
-        target: the backup directory, created on first use.
-
-    Attributes:
-        target: the backup directory.
-        used: whether anything has been backed up.
-    """
+    """The backup of the data directory `root`. `target` is created on first use, which sets `used`."""
 
     def __init__(self, root: str, target: str) -> None:
         self.root = root
@@ -59,7 +50,6 @@ class Backup:
         _sync_dir(os.path.dirname(path))
 
     def sync(self) -> None:
-        """Fsync the backup's directories."""
         for folder, _, _ in os.walk(self.target):
             _sync_dir(folder)
 

@@ -65,10 +65,9 @@ class GoodBatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentPlace:
-    """The context in which a segment is checked.
+    """What a scan must know about a segment's position in its log.
 
     Attributes:
-        path: of its log file.
         limit: the next segment's base offset; None for the last segment.
         gaps: whether offsets may be missing: the topic is compacted.
         synced_to: data at or after this offset was never guaranteed to be on disk.
@@ -89,16 +88,12 @@ class SegmentScan:
     """Iterates over a segment's valid batches in order, and collects findings.
 
     Attributes:
-        findings: those about a batch are added before it is yielded.
+        findings: those about a batch are added before the batch is yielded.
         next_offset: the offset after the last valid batch.
     """
 
     def __init__(self, file: DiskFile, place: SegmentPlace, next_offset: int) -> None:
-        """Prepare to scan a segment's log file.
-
-        Args:
-            next_offset: the previous segment's end offset, or this base offset if higher or unknown.
-        """
+        """Start at `next_offset`: the previous segment's end, or this base offset if higher or unknown."""
         self.findings: list[Finding] = []
         self.next_offset = next_offset
         self._file = file
@@ -124,7 +119,7 @@ class SegmentScan:
     # Finding batches
 
     def _batch_at(self, position: int) -> tuple[GoodBatch | None, int, tuple[str, str]]:
-        """Return the batch at a position or None, the next position, and the (kind, cause) of any error."""
+        """Return the batch at a position or None, the next position, and any corruption's (kind, cause)."""
         header = self._header(position)
         if header is not None and (content := self._verified(position, header)):
             batch = GoodBatch(position=position, header=header, content=content)
@@ -153,12 +148,12 @@ class SegmentScan:
         return header if _is_plausible(header) else None
 
     def _verified(self, position: int, header: BatchHeader) -> bytes | None:
-        """Return the batch's bytes if its checksum is valid."""
+        """Return the batch's bytes, or None if its checksum is wrong."""
         content = self._reader.read(position, header.size_bytes)
         return content if crc_matches(content, 0, header) else None
 
     def _resync(self, position: int, header: BatchHeader | None) -> int:
-        """Return the position of the next valid batch, or the file size."""
+        """Search past corruption; return the position of the next valid batch, or the file size."""
         if header is not None:
             end = position + header.size_bytes
             if end == self._size or self._is_good_at(end):
@@ -175,7 +170,6 @@ class SegmentScan:
         return self._size
 
     def _search(self, piece: bytes, start: int) -> int | None:
-        """Return the file position of the first valid batch in a chunk, if any."""
         at = piece.find(MAGIC, MAGIC_POSITION) - MAGIC_POSITION
         while at >= 0 and at + HEADER_BYTES <= len(piece):
             header = BatchHeader._make(HEADER.unpack_from(piece, at))

@@ -38,7 +38,6 @@ class Cluster:
     Attributes:
         image: None when there is no metadata log among the directories, or it cannot be replayed.
         properties: the meta.properties of each directory that has one.
-        metadata_root: the directory that contains the metadata log.
         deleted_topic_ids: of topics that were deleted since the newest snapshot of the metadata.
     """
 
@@ -49,7 +48,7 @@ class Cluster:
     findings: list[Finding] = field(default_factory=list)
 
     def topic_id(self, topic: str) -> bytes | None:
-        """Return the id that a topic's partitions must have."""
+        """Return a topic's id in the metadata; None if it is unknown."""
         known = None if self.image is None else self.image.topics.get(topic)
         return None if known is None else known.topic_id
 

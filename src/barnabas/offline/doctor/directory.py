@@ -38,10 +38,9 @@ class RootReport:
     """The state of a log directory, and the findings about it.
 
     Attributes:
-        path: of the directory.
         clean: whether it has a clean shutdown marker.
         broker_epoch: the epoch in that marker, if any.
-        offsets: the contents of each checkpoint file that is not corrupt.
+        offsets: file name -> contents, for each checkpoint that is not corrupt.
         lock: held during the examination; None if it was not acquired.
     """
 

@@ -17,7 +17,7 @@ from barnabas.system.disk import Disk
 _EPOCH = Struct(">i")
 _EPOCH_POSITION = 12
 _RUN_BATCHES_MAX = 64
-"""The most batches remembered per run. A longer run is assumed to have the correct epoch."""
+"""If more consecutive batches than this have the same leader epoch, it is assumed to be correct."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -31,13 +31,12 @@ class _Run:
 
 
 class EpochRuns:
-    """The epochs of a log's batches, in order."""
+    """Collects the leader epochs of a log's batches in order, to find corrupt ones."""
 
     def __init__(self) -> None:
         self._runs: list[_Run] = []
 
     def batch(self, epoch: int, base_offset: int, path: str, position: int) -> None:
-        """Record the next batch's epoch."""
         if not self._runs or self._runs[-1].epoch != epoch:
             self._runs.append(_Run(epoch=epoch, first_offset=base_offset))
         run = self._runs[-1]
@@ -61,7 +60,7 @@ class EpochRuns:
 
         Args:
             file: the entries of leader-epoch-checkpoint; None if it is missing or corrupt.
-            may_lack_from: as in check_epoch_file().
+            may_lack_from: the offset from which that file may lack epochs, if any.
         """
         for number, run in enumerate(self._runs):
             is_lacking = may_lack_from is not None and run.first_offset >= may_lack_from
@@ -81,7 +80,7 @@ class EpochRuns:
                 )
 
     def _correct_epoch(self, number: int, file: Sequence[tuple[int, int]] | None) -> int | None:
-        """Return the correct epoch for consecutive batches, or None without evidence that theirs is wrong."""
+        """Return the right leader epoch for a run of same-epoch batches; None if theirs seems right."""
         run = self._runs[number]
         if run.more:
             return None
@@ -112,7 +111,7 @@ def check_epoch_file(
     may_lack_from: int | None,
     compacted: bool,
 ) -> tuple[list[tuple[int, int]] | None, Finding | None]:
-    """Return the checkpoint's entries (None if it is corrupt) and any finding about it.
+    """Check leader-epoch-checkpoint; return its entries (None if it is corrupt) and any finding.
 
     Args:
         seen: (epoch, first offset) of the batches.
@@ -155,7 +154,7 @@ def _difference(
     may_lack_from: int | None,
     compacted: bool,
 ) -> str | None:
-    """Describe the first mismatch between the checkpoint and the batches; see check_epoch_file()."""
+    """Describe the first mismatch between leader-epoch-checkpoint and the batches, or return None."""
     starts = dict(entries)
     for number, (epoch, first) in enumerate(seen):
         start = starts.pop(epoch, None)
@@ -177,7 +176,7 @@ def _difference(
 
 
 def is_as_written(disk: Disk, path: str, lines: Sequence[str]) -> bool:
-    """Whether a checkpoint with these lines is byte for byte what a broker writes."""
+    """Whether the checkpoint file is byte for byte what a broker writes for these lines."""
     file = disk.open_readonly(path)
     try:
         return file.read_at(0, file.size()) == content_of(lines)

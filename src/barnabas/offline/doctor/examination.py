@@ -44,7 +44,7 @@ class CannotExamineError(Exception):
 
 @dataclass(slots=True, kw_only=True)
 class Examination:
-    """The results for all directories."""
+    """The doctor's results for all of a broker's log directories."""
 
     roots: list[RootReport] = field(default_factory=list)
     cluster: Cluster = field(default_factory=Cluster)
@@ -52,7 +52,6 @@ class Examination:
     findings: list[Finding] = field(default_factory=list)
 
     def all_findings(self) -> Iterator[Finding]:
-        """Yield the findings about the cluster, then each directory, then each partition."""
         yield from self.findings
         yield from self.cluster.findings
         for root in self.roots:
@@ -66,7 +65,6 @@ class Examination:
         return all(finding.severity is Severity.NOTE for finding in self.all_findings())
 
     def release(self) -> None:
-        """Release the directory locks."""
         for root in self.roots:
             if root.lock is not None:
                 root.lock.close()
@@ -108,11 +106,7 @@ def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool)
 
 
 def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tell: OnProgress) -> Examination:
-    """Lock and examine the directories.
-
-    Args:
-        jobs: the number of processes.
-        live: see `lock_roots`.
+    """Lock log directories as `lock_roots` does, and check them in `jobs` processes. The locks stay held.
 
     Raises:
         CannotExamineError: a directory is missing, in use or unreadable.
@@ -189,7 +183,7 @@ def _examine_one(question: PartitionToExamine) -> PartitionReport:
 
 
 def _refuse_special_files(root: str) -> None:
-    """Raise OSError if the directory or its metadata log contains a pipe or a device."""
+    """Raise OSError if the log directory has a pipe or device, or its metadata log an irregular file."""
     with os.scandir(root) as entries:
         for entry in entries:
             if stat.S_IFMT(os.lstat(entry.path).st_mode) in _SPECIAL:
@@ -200,12 +194,9 @@ def _refuse_special_files(root: str) -> None:
 
 
 def _require_regular_files(folder: str) -> None:
-    """Reject a directory in which a broker's file is a pipe, a device, a directory or a dangling link.
+    """Raise OSError for a pipe, device or dangling link, or a directory named like a partition's file.
 
     Opening a pipe blocks until there is a writer, and reading a device may never end.
-
-    Raises:
-        OSError: with the file's path.
     """
     with os.scandir(folder) as entries:
         for entry in entries:

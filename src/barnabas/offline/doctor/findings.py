@@ -10,8 +10,6 @@ FINDINGS_PER_PARTITION_MAX = 10_000
 
 
 class Severity(Enum):
-    """The impact of a finding."""
-
     DAMAGE = "damage"
     """Records are lost or would be served incorrectly."""
     DERIVED = "derived"
@@ -19,12 +17,9 @@ class Severity(Enum):
     START = "start"
     """Barnabas or Apache Kafka would fail to start, or would mark the partition as stray."""
     NOTE = "note"
-    """Informational."""
 
 
 class Fix(Enum):
-    """How a finding is repaired."""
-
     NONE = "none"
     """No repair: startup handles it, or an operator must decide."""
     RESTORE = "restore"
@@ -46,7 +41,6 @@ class Loss:
     Attributes:
         first_offset, last_offset: inferred from the adjacent batches; -1 if unknown.
         records: the number of offsets in that range; -1 if unknown.
-        size_bytes: the bytes removed.
     """
 
     first_offset: int = -1
@@ -72,15 +66,11 @@ NO_LOSS = Loss()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One problem or note.
+    """One problem or note that the doctor reports.
 
     Attributes:
         kind: a stable machine-readable name, such as "batch-crc".
-        file: path.
         position: the byte position; None if the finding is about the whole file.
-        offset: the log offset, if any.
-        cause: a human-readable description.
-        fix: what a repair does.
         loss: what repairing only this finding loses. `PartitionReport.cut_loss` has what truncating the log
             would lose.
         end: the byte position after the corrupt range; only for batches.
@@ -125,8 +115,6 @@ class PartitionReport:
     """A partition's totals and findings.
 
     Attributes:
-        path: its directory.
-        name: `topic-partition`.
         log_start_offset: of the first segment.
         log_end_offset: the offset after the last valid batch.
         cut_loss: what truncating the log at its first corrupt batch would lose.

@@ -48,13 +48,13 @@ class _IndexCheck:
             file.close()
 
     def fault(self, position: int, cause: str) -> None:
-        """Note that an entry is wrong."""
+        """Count a wrong entry, and keep the position and cause of the first."""
         if not self._faults:
             self._first = position, cause
         self._faults += 1
 
     def findings(self) -> Iterator[Finding]:
-        """Yield the finding, if any. Call it after `finish`."""
+        """Yield one finding for all wrong entries, if there are any. Call it after `finish`."""
         if self._faults:
             position, cause = self._first
             more = f", and {self._faults - 1} more" if self._faults > 1 else ""
@@ -71,7 +71,7 @@ class _IndexCheck:
         )
 
     def _unpadded(self, *, clean: bool) -> bytes:
-        """Return the entries without their zero padding, and record an invalid file size.
+        """Return the entries without their zero padding. Record a partial entry or bad padding as an error.
 
         A running Kafka broker preallocates 10 MiB of zeros, so padding is an error only after a clean
         shutdown.
@@ -185,7 +185,7 @@ class TimeIndexCheck(_IndexCheck):
 
 
 def _is_record(batch: GoodBatch, offset: int, timestamp: int) -> bool:
-    """Return whether an entry points at the exact record, as brokers before Kafka 3 wrote it."""
+    """Return whether the batch has a record with this offset and timestamp, as Kafka before 3 indexed."""
     if not batch.header.base_offset <= offset <= batch.header.last_offset:
         return False
     try:

@@ -21,12 +21,7 @@ _FIELDS = {
 
 
 def check_metadata_files(disk: Disk, path: str, last_epoch: int) -> Iterator[Finding]:
-    """Check the snapshots and quorum-state of a metadata log.
-
-    Args:
-        path: its directory.
-        last_epoch: of its last batch; -1 without one.
-    """
+    """Check a metadata log's snapshots and quorum-state. `last_epoch` is its last batch's, or -1."""
     snapshots = [name for name in disk.list_dir(path) if name.endswith(SUFFIX)]
     for name in snapshots:
         yield from check_snapshot(disk, f"{path}/{name}", is_newest=name == snapshots[-1])
@@ -34,7 +29,7 @@ def check_metadata_files(disk: Disk, path: str, last_epoch: int) -> Iterator[Fin
 
 
 def check_snapshot(disk: Disk, path: str, *, is_newest: bool) -> Iterator[Finding]:
-    """Check a snapshot's batches, and that it is complete."""
+    """Yield findings for a metadata snapshot that has corrupt batches or is incomplete."""
     file = disk.open_readonly(path)
     try:
         place = SegmentPlace(path=path, base_offset=0, limit=None, gaps=False, synced_to=_EVERYTHING)
@@ -82,7 +77,7 @@ def _check_quorum_state(disk: Disk, path: str, last_epoch: int) -> Iterator[Find
 
 
 def _is_as_written(disk: Disk, path: str) -> bool:
-    """Return whether the fields match the file's version, and votedId and votedDirectoryId agree."""
+    """Return whether quorum-state has its version's fields, a consistent vote and no control characters."""
     file = disk.open_readonly(path)
     try:
         content = file.read_at(0, file.size())

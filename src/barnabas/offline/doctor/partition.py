@@ -71,19 +71,13 @@ class PartitionToExamine:
 
 @dataclass(slots=True, kw_only=True)
 class _Files:
-    """A partition directory's file names, with its segment and snapshot offsets."""
-
     bases: list[int] = field(default_factory=list)
     snapshots: list[int] = field(default_factory=list)
     names: set[str] = field(default_factory=set)
 
 
 def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionReport:
-    """Check all files of a partition.
-
-    Raises:
-        OSError: a file cannot be read.
-    """
+    """Check all files of a partition. Raises OSError if one cannot be read."""
     report = PartitionReport(path=question.path, name=question.name)
     files = _classify_files(disk, question, report)
     _Examination(disk, question, report, files).run()
@@ -173,7 +167,7 @@ def _is_as_written(disk: Disk, path: str, topic_id: bytes) -> bool:
 
 
 class _Examination:
-    """One pass over all segments."""
+    """Checks a partition's segments, indexes, producer snapshots and leader epochs in one pass."""
 
     def __init__(
         self, disk: Disk, question: PartitionToExamine, report: PartitionReport, files: _Files
@@ -284,9 +278,9 @@ class _Examination:
         scan.findings.clear()
 
     def _with_lost_end(self, finding: Finding) -> Finding:
-        """Return a finding about corrupt last batches with the fix DROP instead of CUT, if possible.
+        """Turn a finding that would truncate a corrupt tail into one that drops it and keeps the end offset.
 
-        That needs a recovery point or a snapshot that shows where the log ended.
+        That needs a recovery point or a snapshot that shows where the log ended; otherwise it is unchanged.
         """
         if finding.fix is not Fix.CUT or finding.severity is not Severity.DAMAGE:
             return finding
@@ -400,7 +394,7 @@ class _Examination:
         return entries
 
     def _epochs_incomplete_from(self) -> int | None:
-        """Return the offset from which the checkpoint may lack epochs; None after a clean shutdown."""
+        """Return the offset from which leader-epoch-checkpoint may lack epochs; None if it is complete."""
         question = self._question
         return None if question.clean and not question.live else max(question.recovery_point or 0, 0)
 

@@ -23,7 +23,7 @@ SNAPSHOT_BYTES_MAX = 256 * 1024 * 1024
 
 
 class Known(Enum):
-    """How much of an aborted transaction is certain."""
+    """How much of a transaction index entry can be derived from the log's batches."""
 
     ALL = "all"
     END = "end"
@@ -33,7 +33,7 @@ class Known(Enum):
 
 
 class ProducerTracker:
-    """The state of all producers up to a batch.
+    """Replays a partition's batches into producer state, to check snapshots and transaction indexes.
 
     Attributes:
         aborted: the transactions aborted since the caller last cleared it, each with its certainty.
@@ -56,7 +56,7 @@ class ProducerTracker:
         return not self._states.producers
 
     def batch(self, batch: GoodBatch, segment_base_offset: int) -> None:
-        """Apply a batch."""
+        """Apply a batch to the producer state, and add a transaction that it aborts to `aborted`."""
         if batch.header.producer_id < 0:
             return
         head = parse_head(batch.content, 0, 0)
@@ -98,7 +98,7 @@ class ProducerTracker:
         self._certain = False
 
     def compare(self, disk: Disk, path: str) -> Iterator[Finding]:
-        """Compare a snapshot with the current state, and yield a finding if they differ."""
+        """Yield a finding if a producer snapshot is corrupt or contradicts the batches replayed so far."""
         try:
             entries = read_snapshot(disk, path)
         except SnapshotError as error:
@@ -125,11 +125,7 @@ class ProducerTracker:
 
 
 def read_snapshot(disk: Disk, path: str) -> list[SnapshotEntry]:
-    """Return the entries of a producer snapshot.
-
-    Raises:
-        SnapshotError: the file is not a valid snapshot.
-    """
+    """Return a producer snapshot's entries, or raise SnapshotError."""
     size = disk.size(path)
     if size > SNAPSHOT_BYTES_MAX:
         raise SnapshotError(f"{size} bytes are too many for a producer snapshot")

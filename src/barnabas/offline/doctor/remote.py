@@ -18,7 +18,7 @@ from barnabas.tiered.store import CorruptObjectError, ObjectStore
 
 
 def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> None:
-    """Add findings about the remote tier; without a store, only a note that it was not checked.
+    """Check the partitions' data in tiered storage and add findings; without a store, only add a note.
 
     Raises:
         StoreError: the store is unavailable.

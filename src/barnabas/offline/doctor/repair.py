@@ -45,8 +45,6 @@ class CannotRepairError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Action:
-    """One change that a repair made."""
-
     path: str
     what: str
 
@@ -73,8 +71,6 @@ class Repaired:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Plan:
-    """The repairs planned for one partition."""
-
     question: PartitionToExamine
     report: PartitionReport
     rewrites: Sequence[SegmentRewrite]
@@ -228,7 +224,7 @@ def _plan(question: PartitionToExamine, report: PartitionReport, mode: str) -> _
 
 
 def _missing_end(question: PartitionToExamine, report: PartitionReport) -> list[Finding]:
-    """Return the findings about synced batches missing from a log's end, placed after its last byte."""
+    """Return the findings about synced batches missing from a log, moved to its last segment's end."""
     return [
         replace(finding, file=last, position=os.path.getsize(last))
         for finding in report.findings

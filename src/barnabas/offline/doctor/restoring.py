@@ -35,12 +35,11 @@ _POLYNOMIAL = 0x82F63B78
 
 
 def one_bit(value: int) -> bool:
-    """Whether exactly one bit is set."""
     return value != 0 and value & (value - 1) == 0
 
 
 def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
-    """Return the patches that repair the batch, or none if it cannot be repaired.
+    """Return the patches that repair the batch; none if it is intact or cannot be repaired.
 
     Args:
         data: at least `size` bytes, starting with the batch.
@@ -97,7 +96,7 @@ def records_are_whole(batch: bytes) -> bool:
 def _flipped_bit(syndrome: int, length: int) -> int | None:
     """Return the index (byte * 8 + bit, lowest first) of the flipped bit that explains a CRC error, if any.
 
-    The search starts with the syndrome of the last bit and steps backwards through the `length` bytes.
+    `syndrome` is the stored CRC xor the computed one, over `length` bytes.
     """
     # In the reflected form the last bit to enter the register is bit 7 of the last byte: its syndrome is the
     # polynomial itself. Each bit before it is one step of the register further.

@@ -26,13 +26,7 @@ _DELTA_MAX = 2**31 - 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentRewrite:
-    """The changes to make to a segment file.
-
-    Attributes:
-        patches: the bytes to restore.
-        dropped: the corrupt ranges to remove.
-        end: the position to truncate at, if any.
-    """
+    """The changes to a segment file: bytes to restore, corrupt ranges to drop, and where to truncate."""
 
     path: str
     patches: Sequence[Patch] = ()
@@ -93,10 +87,10 @@ def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
     disk.sync_dir(os.path.dirname(path))
 
 
-def _copy(  # noqa: PLR0917 - from, to, and where
+def _copy(  # noqa: PLR0917 - two files and three positions
     source: DiskFile, target: DiskFile, start: int, end: int, at: int, patches: Sequence[Patch]
 ) -> int:
-    """Copy a range with its patches; return its length."""
+    """Copy bytes [start, end) to position `at` of the target, with their patches; return the length."""
     position = start
     while position < end:
         piece = bytearray(source.read_at(position, min(_PIECE_BYTES, end - position)))

@@ -1,7 +1,7 @@
 """`barnabas dump-log`: prints and checks the files of a log directory.
 
-It parses the formats independently of the storage layer, which would not notice its own bugs when reading
-back what it wrote. Only the record batch codec is shared.
+It parses indexes and state files independently of the storage layer, which would not notice its own bugs when
+reading back what it wrote. Only the reading of record batches is shared.
 
     findings.py          rows and problems, what every reader yields
     batches.py           .log and .checkpoint files: batches and records

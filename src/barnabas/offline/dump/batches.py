@@ -29,8 +29,6 @@ DecodeRecord = Callable[[Record], dict[str, Any]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchSpan:
-    """A batch's file position and header."""
-
     position: int
     header: BatchHeader
 
@@ -39,10 +37,9 @@ class BatchSpan:
 class BatchOptions:
     """How much of each batch to show.
 
-    Args:
+    Attributes:
         deep: yield records too, and check each against its batch.
         print_data: show keys, values and headers.
-        decode: the record decoder, for internal topics.
     """
 
     deep: bool = False
@@ -68,7 +65,7 @@ def dump_batches(file: DiskFile, base_offset: int | None, options: BatchOptions)
     """Yield the batches, their records if `deep` is set, and any problems.
 
     Args:
-        base_offset: from the file name, and the lowest valid offset; None if the name has none.
+        base_offset: the lowest valid offset, from the file name; None if the name has none.
     """
     next_offset = base_offset
     last_epoch = -1
@@ -112,7 +109,7 @@ def _check_order(header: BatchHeader, position: int, next_offset: int | None, *,
 
 
 def batch_values(header: BatchHeader, position: int, valid: bool) -> dict[str, Any]:
-    """Return a batch's fields as they are shown."""
+    """Return a batch's header fields by name, for dump-log's output."""
     codec = header.attributes & 0x07
     try:
         codec_name = header.codec.name.lower()

@@ -48,9 +48,9 @@ _KNOWN_NAMES = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DumpOptions:
-    """What to show. The checks always run.
+    """What dump-log shows. Files are checked in any case, but records only with `deep`.
 
-    Args:
+    Attributes:
         deep: records too.
         print_data: keys, values and headers of records.
         decode: decode the records of internal topics.
@@ -78,11 +78,7 @@ def files_under(disk: Disk, path: str) -> Iterator[str]:
 
 
 def dump_file(disk: Disk, path: str, options: DumpOptions) -> Findings:
-    """Yield a file's contents and problems.
-
-    Raises:
-        OSError: it cannot be read.
-    """
+    """Yield a file's contents and problems. Raises OSError if it cannot be read."""
     file = disk.open_readonly(path)
     try:
         yield from _dump(disk, path, file, options)
@@ -140,7 +136,6 @@ def _dump_state(name: str, file: DiskFile) -> Findings:
 
 
 def _split_temporary_suffix(name: str) -> tuple[str, str]:
-    """Split a file name into its base name and its temporary suffix, if any."""
     for ending in _TEMPORARY_SUFFIXES:
         if name.endswith(ending):
             return name.removesuffix(ending), ending

@@ -7,12 +7,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """One item in a file, such as a batch, a record or an index entry.
-
-    Args:
-        kind: "batch", "record", "entry" ...
-        values: its fields in the order to show them, JSON-ready.
-    """
+    """One item in a file, such as a batch, a record or an index entry. `values` are JSON-serializable."""
 
     kind: str
     values: dict[str, Any]
@@ -20,11 +15,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """Corruption or, if `damage` is False, an informational note.
-
-    Args:
-        position: byte in the file, or None when it is about the file as a whole.
-    """
+    """Corruption or, if `damage` is False, a note. `position` is in bytes; None for the whole file."""
 
     text: str
     position: int | None = None
@@ -37,15 +28,12 @@ Findings = Iterator[Finding]
 
 @dataclass(slots=True, kw_only=True)
 class Tally:
-    """Counts over all files."""
-
     files: int = 0
     batches: int = 0
     records: int = 0
     problems: list[tuple[str, Problem]] = field(default_factory=list)
 
     def add(self, path: str, finding: Finding) -> None:
-        """Count one finding of a file."""
         if isinstance(finding, Problem):
             self.problems.append((path, finding))
             return

@@ -30,7 +30,7 @@ class SegmentSpans:
         return cls(spans, [span.header.last_offset for span in spans])
 
     def holding(self, offset: int) -> BatchSpan | None:
-        """Return the batch that contains the offset."""
+        """Return the batch that contains the offset, if any."""
         index = bisect_right(self.last_offsets, offset - 1)
         if index == len(self.spans) or self.spans[index].header.base_offset > offset:
             return None
@@ -38,11 +38,7 @@ class SegmentSpans:
 
 
 def dump_offset_index(file: DiskFile, base_offset: int, log: SegmentSpans | None) -> Findings:
-    """Yield the entries of a .index: batch last offset -> where the batch begins.
-
-    Args:
-        log: None if the index has no segment to compare with.
-    """
+    """Yield an offset index's entries, and a Problem for each that is out of order or contradicts `log`."""
     by_position = {span.position: span for span in log.spans} if log is not None else {}
     previous = (-1, -1)
     for at, fields in _entries(file, _OFFSET_ENTRY):
@@ -68,7 +64,7 @@ def dump_offset_index(file: DiskFile, base_offset: int, log: SegmentSpans | None
 
 
 def dump_time_index(file: DiskFile, base_offset: int, log: SegmentSpans | None) -> Findings:
-    """Yield the entries of a .timeindex: largest timestamp so far -> offset of its batch's end."""
+    """Yield a time index's entries, and a Problem for each that is out of order or contradicts `log`."""
     previous = (-1, -1)
     for at, fields in _entries(file, _TIME_ENTRY):
         if isinstance(fields, Problem):
@@ -93,7 +89,7 @@ def dump_time_index(file: DiskFile, base_offset: int, log: SegmentSpans | None) 
 
 
 def dump_transaction_index(file: DiskFile, base_offset: int, log: SegmentSpans | None) -> Findings:
-    """Yield the aborted transactions of a .txnindex."""
+    """Yield a transaction index's entries, and a Problem for each that is invalid or contradicts `log`."""
     previous = -1
     for at, fields in _entries(file, _TRANSACTION_ENTRY):
         if isinstance(fields, Problem):
@@ -131,8 +127,8 @@ def _entries(file: DiskFile, layout: Struct) -> Iterator[tuple[int, tuple[int, .
     while position < whole:
         chunk = file.read_at(position, min(_CHUNK_ENTRIES * layout.size, whole - position))
         for at in range(0, len(chunk) - layout.size + 1, layout.size):
-            # The first entry may be all zeros only in a time index that was never written; a real
-            # offset index entry has a position above 0, since the first batch never gets one.
+            # An all-zero entry starts the padding. A real offset index entry has a position above 0,
+            # since the first batch never gets one.
             if chunk[at : at + layout.size] == zero:
                 yield from _padding(file, position + at, whole)
                 whole = 0

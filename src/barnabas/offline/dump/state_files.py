@@ -14,7 +14,7 @@ _NO_TRANSACTION = -1
 
 
 def dump_producer_snapshot(data: bytes) -> Findings:
-    """Yield the producers of a .snapshot."""
+    """Yield a row for each producer in a producer snapshot, and Problems if it is corrupt."""
     if len(data) < _SNAPSHOT_HEAD.size:
         yield Problem(text=f"{len(data)} bytes are too few for a producer snapshot")
         return
@@ -47,7 +47,7 @@ def dump_producer_snapshot(data: bytes) -> Findings:
 
 
 def dump_checkpoint(data: bytes, fields: tuple[str, ...]) -> Findings:
-    """Yield the lines of a text checkpoint: version 0, count, then `fields` separated by blanks."""
+    """Yield a text checkpoint's entries as rows with the columns `fields`, and Problems if it is invalid."""
     if not data:
         # Kafka creates some checkpoints empty and writes them later.
         yield Problem(text="nothing written yet", damage=False)
