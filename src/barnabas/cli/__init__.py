@@ -1,1 +1,1 @@
-"""The command line: argument parsing, signals, output, and the small client that the commands use."""
+"""The command line: argument parsing, signals and output."""

@@ -33,7 +33,7 @@ _OPERATIONS = {_word(Operation, one): one for one in Operation}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Selection:
-    """The options that all subcommands share."""
+    """The users, resources, operations and hosts that an `acls` command line names."""
 
     user: tuple[str, ...]
     topic: tuple[str, ...]

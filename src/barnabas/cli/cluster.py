@@ -340,7 +340,10 @@ def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: flo
 
 
 def _withdraw(recovery: Recovery) -> None:
-    """Bring partitions back online. Checks repeatedly, since a replica may be about to go offline."""
+    """Undo an interrupted recovery until its partitions have leaders again, or warn that they may not.
+
+    It checks repeatedly, since a replica may be about to go offline.
+    """
     with suppress(ClientError):
         for attempt in range(_WITHDRAWALS_MAX):
             if not recovery.withdraw() and attempt > 1:

@@ -16,7 +16,7 @@ _KEY_PREFIXES = ("security.", "ssl.", "sasl.", "client.", "config.providers")
 
 
 def command_config_option(command: Command) -> Command:
-    """Add the --command-config option. `client_options` returns its settings."""
+    """Add --command-config, whose settings `client_options` returns."""
     return click.option(
         "--command-config",
         metavar="FILE",

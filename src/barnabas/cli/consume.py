@@ -39,7 +39,7 @@ _WRITE_BYTES = 64 * 1024
 
 
 class StartOffset(ParamType):
-    """earliest, latest, a number, or a negative number counted from the end."""
+    """An option type: earliest, latest, an offset, or a negative number counted from the end."""
 
     name = "offset"
 
@@ -56,7 +56,7 @@ class StartOffset(ParamType):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Where to start: an offset as StartOffset takes it, or a time; exactly one is given."""
+    """Where to start consuming. Exactly one is given: `offset` as StartOffset parses it, or `time_ms`."""
 
     offset: str | int | None
     time_ms: int | None
@@ -86,7 +86,7 @@ class Start:
     def resume(
         self, cluster: Cluster, topic: str, committed: dict[int, int | None], *, read_committed: bool
     ) -> dict[int, int]:
-        """Return the committed offsets, clamped to the log's range, or `positions` where there is none."""
+        """Return each partition's committed offset, clamped to its log, or else the configured start."""
         known = {number: offset for number, offset in committed.items() if offset is not None}
         first, last = (
             admin.list_offsets(cluster, topic, [*known], end) for end in (admin.EARLIEST, admin.LATEST)
@@ -304,7 +304,7 @@ def _consume(
     rendered = dict(consumer.positions)
 
     def flush() -> bool:
-        """Write the output, then mark it for commit. Return whether the assignment still holds."""
+        """Write the output, then mark it for commit. Return False if the member must rejoin its group."""
         _write(sys.stdout.buffer, pending)
         if member is not None:
             member.processed |= rendered
@@ -362,7 +362,10 @@ def _consume_shared(
     idle_s: float | None,
     quiet: bool,
 ) -> None:
-    """Write records, then acknowledge them. Waiting for an assignment does not count as idle."""
+    """Print a share group's records and acknowledge them, until `records_max` or `idle_s` is reached.
+
+    Waiting for an assignment does not count as idle.
+    """
     progress = Progress("consumed", quiet=quiet)
 
     def process(records: list[ConsumedRecord]) -> Acknowledge:

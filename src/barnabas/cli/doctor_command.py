@@ -146,7 +146,6 @@ class _Progress:
         self._bytes = 0
 
     def update(self, report: PartitionReport, done: int, count: int) -> None:
-        """Update the line after a partition is examined."""
         self._bytes += report.size_bytes
         if self._live:
             sys.stderr.write(
@@ -155,7 +154,6 @@ class _Progress:
             sys.stderr.flush()
 
     def done(self) -> None:
-        """Clear the line."""
         if self._live:
             sys.stderr.write("\r\x1b[K")
 

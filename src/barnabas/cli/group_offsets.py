@@ -36,7 +36,7 @@ _UNIT_MS = {"days": 86_400_000, "hours": 3_600_000, "minutes": 60_000, "seconds"
 
 
 class Duration(ParamType):
-    """An ISO 8601 duration of days, hours, minutes and seconds."""
+    """An option type that parses an ISO 8601 duration, from days to seconds, into milliseconds."""
 
     name = "duration"
 
@@ -51,7 +51,7 @@ class Duration(ParamType):
 
 
 class TopicPartitions(ParamType):
-    """TOPIC, or TOPIC:0,1 for some of its partitions."""
+    """An option type: TOPIC, or TOPIC:0,1 for some of its partitions."""
 
     name = "TOPIC[:N,...]"
 
@@ -205,8 +205,7 @@ def new_offset(strategy: str, value: Any, held: PartitionOffsets, since: int) ->
     """Return the new offset for a reset strategy, clamped to the partition's range.
 
     Args:
-        strategy: the option's name.
-        value: the option's value.
+        strategy, value: the reset option's name, such as "shift_by", and its value.
         since: the first offset at or after the requested time; -1 if there is none.
     Raises:
         CommandFailed: --shift-by without a committed offset.

@@ -22,12 +22,9 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 
 
 Bootstrap = list[tuple[str, int]]
-"""Hosts and ports, as --bootstrap-server gives them."""
 
 
 class BootstrapServers(ParamType):
-    """An option type that parses HOST:PORT[,HOST:PORT...] into addresses."""
-
     name = "HOST:PORT,..."
 
     def convert(
@@ -42,8 +39,6 @@ class BootstrapServers(ParamType):
 
 
 class KeyValue(ParamType):
-    """An option type that parses KEY=VALUE into a pair."""
-
     name = "KEY=VALUE"
 
     def convert(
@@ -58,7 +53,7 @@ class KeyValue(ParamType):
 
 
 class TopicName(ParamType):
-    """A topic; completion asks the broker for the names."""
+    """An option type for a topic name, whose shell completion queries the broker."""
 
     name = "topic"
 
@@ -71,7 +66,7 @@ class TopicName(ParamType):
 
 
 class GroupName(ParamType):
-    """A group; completion asks the broker for the names."""
+    """An option type for a group id, whose shell completion queries the broker."""
 
     name = "group"
 
@@ -137,12 +132,10 @@ def bootstrap_option(command: Command) -> Command:
 
 
 def output_choice() -> "click.Choice[str]":
-    """Return the option type of --output: plain or json."""
     return click.Choice(["plain", "json"])
 
 
 def output_option(command: Command) -> Command:
-    """Add --output plain|json."""
     return _output_option(command, "A table, or one JSON document for programs.")
 
 
@@ -160,11 +153,7 @@ def _output_option(command: Command, help_text: str) -> Command:
 def filter_option(
     name: str, parameter: str, values: Sequence[str], help_text: str
 ) -> Callable[[Command], Command]:
-    """Return a repeatable option whose value is one of `values`, case-insensitively.
-
-    Args:
-        help_text: what the option selects. The values are appended to it.
-    """
+    """Return a repeatable option that takes one of `values`, in any case. Its help lists them."""
     return click.option(
         name,
         parameter,

@@ -23,7 +23,7 @@ _UNSAFE_IN_JSON = re.compile(r"[\x7f-\x9f\ud800-\udfff]")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Column:
-    """A table column. Numbers are right-aligned."""
+    """A table column, right-aligned if `number` is set."""
 
     heading: str
     number: bool = False
@@ -62,7 +62,7 @@ def print_json(document: Any, *, indent: int | None = 2) -> None:
 def print_table(
     columns: Sequence[Column], rows: Sequence[Sequence[Cell]], *, title: str | None = None
 ) -> None:
-    """Write a table for people, or aligned text where standard output is no terminal."""
+    """Print a table: drawn by rich at a terminal, otherwise as aligned text."""
     if title:
         print_line(title)
     if sys.stdout.isatty():
@@ -72,7 +72,7 @@ def print_table(
 
 
 def plain_table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]]) -> str:
-    """Return headings and rows with two blanks between columns, no trailing blanks."""
+    """Return a table as aligned text, with two spaces between columns and none trailing."""
     lines = [[column.heading for column in columns], *[[_cell_text(cell) for cell in row] for row in rows]]
     widths = [max(len(line[index]) for line in lines) for index in range(len(columns))]
     text = []
@@ -86,11 +86,7 @@ def plain_table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]]) -> st
 
 
 def counted(count: int, singular: str, plural: str | None = None) -> str:
-    """Return a number and what it counts: `1 batch`, `2,000 batches`.
-
-    Args:
-        plural: None adds an s.
-    """
+    """Return a count with its noun: `1 batch`, `2,000 batches`. The plural adds an s by default."""
     return f"{count:,} {singular if count == 1 else plural or singular + 's'}"
 
 

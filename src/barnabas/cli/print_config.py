@@ -27,10 +27,7 @@ _COLUMNS = (
 
 
 def print_config(options: ServeOptions, *, output: str) -> None:
-    """Write a table, or one JSON document.
-
-    Args:
-        output: plain or json.
+    """Print every broker setting with its value, source and status, as a table or as JSON.
 
     Raises:
         click.UsageError: the settings would prevent startup.

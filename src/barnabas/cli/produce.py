@@ -264,7 +264,7 @@ def _check_partition(partition: int | None, partitions: int) -> None:
 
 
 def _pieces(file: IO[bytes], delimiter: bytes | None, linger_ms: float) -> Iterator[bytes | None]:
-    """Yield lines of text, or exactly the bytes between delimiters; and _PAUSE when the input pauses."""
+    """Yield lines of text, or the exact bytes between delimiters, and _PAUSE when the input pauses."""
     reader = TextLines(warn_once()) if delimiter is None else DelimitedReader(delimiter)
     for chunk in _chunks(file, linger_ms / 1000):
         yield from [_PAUSE] if chunk is None else reader.feed(chunk)

@@ -10,12 +10,7 @@ _INTERVAL_S = 0.2
 
 
 class Progress:
-    """Counts records and bytes, and reports the progress.
-
-    Args:
-        verb: a past participle, such as "produced".
-        quiet: print nothing.
-    """
+    """Counts records and bytes, and reports them after a `verb` such as "produced"."""
 
     def __init__(
         self, verb: str, *, quiet: bool = False, now_s: Callable[[], float] = time.monotonic
@@ -32,11 +27,10 @@ class Progress:
 
     @property
     def seconds(self) -> float:
-        """The elapsed time."""
         return self._now_s() - self._began
 
     def add(self, size_bytes: int) -> None:
-        """Count one record."""
+        """Count one record, and update the live line if that is due."""
         self.records += 1
         self.bytes += size_bytes
         if self._live and self._now_s() - self._shown_at >= _INTERVAL_S:
@@ -53,7 +47,6 @@ class Progress:
         return f"{self._verb} {records}, {size_text(self.bytes)}, in {seconds:.2f} s{rate}"
 
     def finish(self) -> None:
-        """Print the summary."""
         if self._shown:
             sys.stderr.write("\r\x1b[K")
         if not self._quiet:

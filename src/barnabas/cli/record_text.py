@@ -100,7 +100,7 @@ def unescape(text: str) -> str:
 
 
 def unescape_bytes(text: str) -> bytes:
-    """Return the bytes that an escaped text stands for."""
+    """Return text as UTF-8, with its backslash escapes replaced."""
     return unescape(text).encode("utf-8", "surrogateescape")
 
 
@@ -133,7 +133,7 @@ def parse_time(text: str) -> int:
 
 
 def compile_template(template: str, null: bytes) -> Callable[[ConsumedRecord], bytes]:
-    """Return a function that renders a record.
+    """Return a function that formats a record by a template.
 
     Args:
         template: text with {field}s and escapes; {{ and }} stand for braces.
@@ -166,10 +166,10 @@ def _template_parts(template: str) -> Iterator[tuple[str, str | None]]:
 
 
 def bytes_from_json(content: Any) -> bytes | None:
-    """The inverse of `bytes_to_json`.
+    """Return the bytes of a JSON string or {"base64": ...}, or None for null.
 
     Raises:
-        ValueError: neither a string, null nor {"base64": ...}.
+        ValueError: anything else.
     """
     if content is None:
         return None
@@ -184,7 +184,6 @@ def bytes_from_json(content: Any) -> bytes | None:
 
 
 def record_to_json(record: ConsumedRecord) -> bytes:
-    """Return one JSON line, with its line end."""
     return json.dumps(record_document(record), ensure_ascii=False).encode() + b"\n"
 
 
@@ -207,12 +206,12 @@ def record_document(record: ConsumedRecord) -> dict[str, Any]:
 def record_from_json(
     line: bytes, warn: Callable[[str], None] | None = None, as_json: Sequence[str] = ()
 ) -> InputRecord:
-    """Read a JSON line. `value` is required; what a consumer adds (topic, offset) is ignored.
+    """Parse a JSON line into a record. `value` is required; topic and offset are ignored.
 
     A key or value that is an object, array, number or boolean is stored as its JSON text.
 
     Args:
-        warn: called when the line has fields that are not part of a record.
+        warn: called for unknown fields, and for decoded data that is stored as JSON.
         as_json: which of "key" and "value" keep their JSON text even if they are strings.
     Raises:
         InputError: not such a line.
@@ -319,11 +318,7 @@ class LineFormat:
         return separator is not None and not line.strip() and separator not in line
 
     def parse(self, line: bytes) -> InputRecord:
-        """Return the record of a line.
-
-        Raises:
-            InputError: a separator that should be there is missing.
-        """
+        """Parse a line into a record. Raises InputError for a missing separator."""
         headers: Headers = ()
         key: bytes | None = None
         rest = line
@@ -354,10 +349,7 @@ class LineFormat:
 
 
 class DelimitedReader:
-    """Splits a stream of chunks into records, without I/O.
-
-    The last record needs no trailing delimiter, and an empty remainder is not a record.
-    """
+    """Splits a stream of chunks into records at a delimiter, without I/O."""
 
     def __init__(self, delimiter: bytes) -> None:
         if not delimiter:
@@ -384,7 +376,7 @@ class DelimitedReader:
         return pieces
 
     def finish(self) -> bytes | None:
-        """Return what is left when the stream ends."""
+        """Return the last record if it has no trailing delimiter, or else None."""
         rest = bytes(self._rest)
         self._rest.clear()
         return rest or None

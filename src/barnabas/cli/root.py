@@ -49,7 +49,7 @@ _COMMANDS = {
 
 
 class CommandFailed(click.ClickException):
-    """The command could not do what was asked; its message is the whole explanation."""
+    """A failure that is printed as one line on standard error, with exit code 1."""
 
     exit_code = EXIT_FAILURE
 
@@ -58,7 +58,7 @@ class CommandFailed(click.ClickException):
 
 
 class LazyGroup(click.Group):
-    """Lists the commands and their one-line help without importing them."""
+    """The root command: imports a subcommand only when it is used, and turns errors into exit codes."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
         return sorted(_COMMANDS)

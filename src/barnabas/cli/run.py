@@ -183,10 +183,12 @@ def _by_broker(overrides: tuple[tuple[str, str], ...]) -> dict[str, dict[str, st
 
 @dataclass(slots=True, kw_only=True)
 class _Runs:
-    """Gives each run of the command a fresh broker.
+    """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
     Attributes:
-        is_observed: whether to inject faults, and to set `is_hit` and `seen` after each run.
+        is_observed: whether to inject faults, and to set the next two after each run.
+        is_hit: a request met the fault.
+        seen: the brokers' request counts by API.
     """
 
     make: Callable[[], Kafka]
@@ -239,7 +241,10 @@ class _Runs:
 def _explore(
     runs: _Runs, arguments: tuple[str, ...], budget: int, timeout_s: float, *, shows_report: bool
 ) -> int:
-    """Rerun the command with each fault; return 0 only if faults were injected and it survived them."""
+    """Rerun the command with up to `budget` faults, one at a time, and return an exit code.
+
+    It is 0 only if a fault hit a request, and the command neither failed twice with one nor once without.
+    """
 
     def run(fault: Fault | None) -> Outcome:
         with runs.one(fault) as (kafka, variables):

@@ -29,7 +29,10 @@ def _shell_code(code: int) -> int:
 
 
 def run_in_foreground(arguments: Sequence[str], variables: Mapping[str, str]) -> int:
-    """Return the exit code as a shell would. The broker outlives the command, also after a signal."""
+    """Run a command and return its exit code as a shell would.
+
+    Stop signals are forwarded to it instead of ending this process, so that the broker outlives it.
+    """
     child: subprocess.Popen[bytes] | None = None
     early: list[int] = []
 
@@ -70,7 +73,7 @@ def _guarding(group: int) -> Iterator[None]:
 def run_unattended(
     arguments: Sequence[str], variables: Mapping[str, str], timeout_s: float
 ) -> tuple[str | None, str]:
-    """Return why the command failed, if it did, and the end of its output.
+    """Run a command without input; return why it failed (or None), and the end of its output.
 
     The time limit, or a signal to this process, kills the command's whole process group.
     """

@@ -59,7 +59,7 @@ def decoding_renderer(
     template: Callable[[ConsumedRecord], bytes] | None,
     map_entries: MapEntries = None,
 ) -> Callable[[ConsumedRecord], bytes]:
-    """Return a renderer that decodes keys and values. Without a template it writes JSON lines."""
+    """Return a function that decodes a record by its schemas and formats it, by default as a JSON line."""
     from barnabas.registry import serde
     from barnabas.registry.errors import DataError
     from barnabas.registry.formats import Style
@@ -104,7 +104,6 @@ def decoding_renderer(
 
 
 def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options that `Encoder` takes."""
     for part, default in (("key", "keys are not encoded"), ("value", "TOPIC-value")):
         command = click.option(
             f"--{part}-message", metavar="NAME", help="The Protobuf message.  [default: the first]"
@@ -123,11 +122,7 @@ def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 class Encoder:
-    """Encodes the JSON in a record's key and value.
-
-    Attributes:
-        parts: which of "key" and "value" it encodes.
-    """
+    """Encodes JSON keys and values with registry schemas. `parts` names which of the two it encodes."""
 
     def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
         self._encoders: dict[str, Callable[..., bytes]] = {}
@@ -155,7 +150,7 @@ class Encoder:
                 raise CommandFailed(f"{error}{hint}") from None
 
     def encode(self, record: InputRecord) -> InputRecord:
-        """Return the record with its non-null key and value encoded by their schemas. Raises InputError."""
+        """Return the record with its non-null `parts` encoded by their schemas, or raise InputError."""
         for part, encode in self._encoders.items():
             if (data := getattr(record, part)) is not None:
                 try:

@@ -42,7 +42,7 @@ class StoppedError(Exception):
 
 
 class UsageError(Exception):
-    """The options are invalid. The message says why."""
+    """The options are invalid."""
 
 
 def serve(options: ServeOptions) -> int:
@@ -276,7 +276,7 @@ def _make_scratch() -> str:
 
 
 def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
-    """Install handlers: the first signal stops, the second abandons requests in flight, the third exits.
+    """Stop the broker on a signal. A second one abandons requests in flight, and a third exits at once.
 
     SIGHUP counts only as a first signal, because a closing terminal may send it more than once.
 
@@ -319,7 +319,6 @@ class RecoveryLines:
     A terminal gets one live line; other outputs get a line every few seconds.
 
     Args:
-        now_s: the clock, replaceable in tests.
         is_stopping: checked on each progress report. If true, StoppedError aborts startup.
     """
 
@@ -373,8 +372,6 @@ def _megabytes(size_bytes: int) -> str:
 
 
 def _log_to_stderr() -> None:
-    """Log INFO and above to standard error."""
-
     class Bounded(logging.Formatter):
         """Truncates long lines, which clients can cause with group ids, member ids or rebalance reasons."""
 

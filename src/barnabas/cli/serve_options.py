@@ -1,7 +1,6 @@
 """The options of `barnabas serve`, and a fast parser for them that avoids click.
 
-One table describes the options; `parse_serve_options` and the click command are both made from it, so
-that the two cannot drift apart.
+The parser and the click command are both built from one table, so that they cannot drift apart.
 """
 
 import re
@@ -12,17 +11,16 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServeOptions:
-    """What the user asked for, not yet checked against the broker's configuration.
+    """The options of `barnabas serve`, not yet checked against the broker's configuration.
 
-    Args:
+    Attributes:
         data_dir: log.dirs; None takes a directory under the user's data home.
         listen: HOST:PORT; None leaves `listeners` to the configuration; port 0 picks a free one.
-        config: path of a server.properties file.
         overrides: KEY=VALUE. They take precedence over the file, and later ones over earlier ones.
         metrics: HOST:PORT; None leaves `metrics.listener` to the configuration.
         console, schema_registry: the same for `console.listener` and `schema.registry.listener`.
         ephemeral: keep everything in a temporary directory that is removed at the end.
-        testing: allow what is meant for tests only.
+        testing: allow fault injection and the embedded controller.
         topics: NAME[:PARTITIONS] to create at startup.
         seed: path of a TOML file with topics, records and users to create at startup.
         container_listener: HOST[:PORT] to advertise for an additional listener on all interfaces.
@@ -48,8 +46,6 @@ class ServeOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OptionSpec:
-    """One option of `serve`: its flag, its ServeOptions field and its help text."""
-
     flag: str
     field: str
     metavar: str | None
@@ -58,7 +54,6 @@ class OptionSpec:
 
     @property
     def is_switch(self) -> bool:
-        """Whether the option is a flag without a value."""
         return self.metavar is None
 
 
@@ -169,7 +164,7 @@ def parse_topics(texts: Sequence[str]) -> dict[str, int]:
 
 
 def parse_serve_options(arguments: Sequence[str]) -> ServeOptions | None:
-    """Read a well-formed `serve` line.
+    """Parse the arguments of `barnabas serve` without click.
 
     Returns:
         The options, or None if click must handle the command line: help, an unknown or abbreviated option, a

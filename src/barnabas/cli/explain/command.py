@@ -22,8 +22,6 @@ FETCH_VERSION_MAX = 18
 
 
 class SessionName(ParamType):
-    """An option type that parses a fetch session's ID:EPOCH into two numbers."""
-
     name = "ID:EPOCH"
 
     def convert(
@@ -47,7 +45,6 @@ command.add_command(explain_share)
 
 
 def _request_options(decorated: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options for the fields of a Fetch request."""
     options = [
         click.option("--isolation", type=click.Choice(["read_uncommitted", "read_committed"]),
                      default="read_uncommitted", show_default=True, help="The isolation level."),

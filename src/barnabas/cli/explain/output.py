@@ -12,7 +12,7 @@ _COLUMNS = (
 
 
 def print_explanation(explanation: dict[str, Any]) -> None:
-    """Write an explanation to standard output; coloured and wrapped for a terminal."""
+    """Print a fetch explanation's steps and response."""
     print_line(_title(explanation), bold=True)
     for note in explanation["notes"]:
         print_line(f"({note})")

@@ -25,7 +25,7 @@ _OPEN_ATTEMPTS_MAX = 5
 
 
 def explain_running(bootstrap: list[tuple[str, int]] | None, question: dict[str, Any]) -> dict[str, Any]:
-    """Request an explanation from a broker on this machine.
+    """Ask a broker on this machine how it would serve a Fetch.
 
     Args:
         bootstrap: None tries the broker of the default data directory, then localhost:9092.
