@@ -37,7 +37,7 @@ ALL_LOG_DIRS: Final = "*"
 
 
 def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: BrokerConfigs) -> None:
-    """Check the changed broker configs against the resulting configuration.
+    """Validate a dynamic change of the named broker configs from `before` to `after`.
 
     Raises:
         ApiError: INVALID_REQUEST.
@@ -53,7 +53,7 @@ def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: Bro
 
 
 def static_problems(static: Mapping[str, str]) -> Iterator[str]:
-    """Yield an error message for each static setting that fails the checks of dynamic broker configs."""
+    """Yield what is invalid in the static cordoned directories, cleaner buffer, retention or roll time."""
     configs = BrokerConfigs(broker={}, cluster={}, static=static)
     for check in (_check_cordoned, _check_cleaner_buffer, _check_retention_ms, _check_roll_ms):
         try:

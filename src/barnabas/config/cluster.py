@@ -18,7 +18,7 @@ _BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
 
 
 def static_voters(settings: Settings) -> dict[int, tuple[str, int]]:
-    """Return `controller.quorum.voters` by node id."""
+    """Return `controller.quorum.voters` as node id -> (host, port)."""
     entries = (entry.partition("@") for entry in settings.strings(_VOTERS))
     return {int(node_id): _address(_VOTERS, address) for node_id, _, address in entries}
 
@@ -56,7 +56,7 @@ def inter_broker_listener(settings: Settings) -> ListenerAddress:
 
 
 def check_cluster(settings: Settings) -> None:
-    """Raise SettingsError for settings with which a broker cannot be a member."""
+    """Raise SettingsError for settings with which a broker cannot join a cluster."""
     if not controller_addresses(settings):
         raise SettingsError(f"process.roles=broker needs {_BOOTSTRAP} or {_VOTERS}")
     if not settings.strings("controller.listener.names"):

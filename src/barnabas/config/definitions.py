@@ -38,7 +38,7 @@ CLIENT_METRICS: Final = ConfigTable(CLIENT_METRICS_KEYS)
 BROKER_SYNONYMS: Final[Mapping[str, tuple[tuple[str, int], ...]]] = {
     synonyms[0][0]: synonyms for synonyms in TOPIC_SYNONYMS.values() if len(synonyms) > 1
 }
-"""Broker config -> itself and its fallbacks in coarser units, each with a unit conversion factor."""
+"""Broker config -> itself and its fallbacks, each with a unit conversion factor."""
 
 
 class ConfigSource(IntEnum):
@@ -86,7 +86,6 @@ class BrokerConfigs:
     static: Mapping[str, str]
 
     def layers(self) -> tuple[tuple[ConfigSource, Mapping[str, str]], ...]:
-        """Return (source, values) in order of precedence."""
         return (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, self.broker),
             (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, self.cluster),
@@ -132,9 +131,9 @@ class BrokerConfigs:
 
 
 def broker_definition(name: str) -> ConfigDefinition | None:
-    """Return the definition of a broker config, also of a listener (`listener.name.x.`); None if unknown.
+    """Return a broker config's definition, or None if it is unknown.
 
-    Such a prefix may name a SASL mechanism, too: `listener.name.x.plain.sasl.jaas.config`.
+    A listener prefix is allowed, also with a mechanism: `listener.name.x.plain.sasl.jaas.config`.
     """
     if name in BROKER:
         return BROKER.definition(name)
@@ -192,7 +191,7 @@ def topic_value(
 
 
 def describe_topic(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list[ConfigEntry]:
-    """Return every config of a topic: all that are public, and internal ones that are set."""
+    """Return a topic's effective configs for DescribeConfigs; internal ones only if they are set."""
     entries = []
     for name in TOPIC.names():
         definition = TOPIC.definition(name)
@@ -219,7 +218,7 @@ def describe_topic(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list
 
 
 def describe_broker(brokers: BrokerConfigs, *, own: bool = False) -> list[ConfigEntry]:
-    """Return every config of a broker, including unknown keys that are set.
+    """Return a broker's configs for DescribeConfigs; unknown and internal keys only if they are set.
 
     Args:
         own: include the configs that Apache Kafka does not have.
@@ -282,7 +281,7 @@ def describe_cluster_default(cluster: Mapping[str, str]) -> list[ConfigEntry]:
 
 
 def describe_group(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list[ConfigEntry]:
-    """Return every config of a group; they fall back to `group.` broker configs."""
+    """Return a group's configs, which fall back to `group.*` broker configs; internal ones only if set."""
     entries = []
     for name in GROUP.names():
         definition = GROUP.definition(name)
@@ -301,7 +300,7 @@ def describe_group(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list
 
 
 def group_fallback(name: str, brokers: BrokerConfigs) -> tuple[str, str | None]:
-    """Return the broker config a group config falls back to, and its effective text."""
+    """Return the name and value that a group config falls back to: a broker config, or its own default."""
     broker_name = "group.streams.assignors" if name == "streams.assignor.name" else f"group.{name}"
     if broker_name not in BROKER:
         definition = GROUP.definition(name)
@@ -313,7 +312,6 @@ def group_fallback(name: str, brokers: BrokerConfigs) -> tuple[str, str | None]:
 
 
 def describe_client_metrics(overrides: Mapping[str, str]) -> list[ConfigEntry]:
-    """Return every config of a client metrics subscription."""
     entries = []
     for name in CLIENT_METRICS.names():
         definition = CLIENT_METRICS.definition(name)

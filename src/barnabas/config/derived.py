@@ -43,7 +43,7 @@ _CONTAINER: Final = "CONTAINER"
 def resolve_values(
     values: Values, files: Collection[str], environ: Mapping[str, str], read_text: ReadText
 ) -> frozenset[str]:
-    """Decode file values and resolve config provider references in place; return the keys that had any."""
+    """Decode file values and resolve provider references in place; return the keys that were resolved."""
     texts, provided = texts_of(values), set()
     for name, (raw, source) in values.items():
         text = as_latin_1(raw) if source.text in files else raw
@@ -65,7 +65,7 @@ def resolve_values(
 
 
 def set_data_dir(values: Values, path: str, source: SettingSource) -> str | None:
-    """Set log.dirs to one literal path and return it; None if it must be read as a comma-separated list."""
+    """Set log.dirs to `path`. Return it, or None if it is a comma-separated list of existing log dirs."""
     values["log.dirs"] = (path, source)
     if _is_formatted(path) or not _are_formatted(path):
         return path
@@ -82,7 +82,7 @@ def _are_formatted(paths: str) -> bool:
 
 
 def derive_node_id(values: Values, broker_id: int, metadata_dir: str) -> None:
-    """Set node.id from broker.id if only that is set (not -1), and the log directory does not disagree."""
+    """Take node.id from broker.id if only that is set, unless the data belongs to the default node.id."""
     node_id, source = values["node.id"]
     if broker_id == -1 or broker_id == int(node_id):
         return
@@ -105,7 +105,7 @@ def _stored_node_id(path: str) -> str | None:
 def derive_listeners(values: Values) -> None:
     """Let KAFKA_ADVERTISED_LISTENERS stand in for listeners that are not set, as the container images do.
 
-    They bind all interfaces. No container shields this process, so a loopback address stays on loopback.
+    They bind all interfaces. A loopback address stays on loopback, since no container shields this process.
     """
     text, source = values.get("advertised.listeners", ("", BUILT_IN))
     if source.text != "KAFKA_ADVERTISED_LISTENERS" or values["listeners"][1] != BUILT_IN:

@@ -52,7 +52,7 @@ def variable_to_key(variable: str) -> str:
 
 
 class Environment:
-    """Turns variables into settings, and remembers which ones were not used."""
+    """Turns environment variables into broker settings, and remembers which ones were not used."""
 
     def __init__(self, environ: Mapping[str, str], read_text: ReadText) -> None:
         self._environ = environ
@@ -81,7 +81,7 @@ class Environment:
         return found
 
     def cluster_id(self) -> str | None:
-        """Return the id to format empty log directories with."""
+        """Return the cluster id in the environment, if any, to format empty log directories with."""
         for variable in ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"):
             text = self._take_or_read(variable).strip()
             if re.fullmatch(r"[A-Za-z0-9_.+/=-]{1,100}", text):

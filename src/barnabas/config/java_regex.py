@@ -35,7 +35,7 @@ _ANCHORS: Final = {"A": r"\A", "z": r"\Z", "Z": _LAST_LINE_END, "b": r"\b", "B":
 
 
 def compile_java(pattern: str) -> re.Pattern[str]:
-    """Return the equivalent pattern, or raise ValueError if it is invalid or cannot be translated."""
+    """Compile a Java regular expression; raise ValueError if it is invalid or cannot be translated."""
     # Java, too, replaces quotations first, so they also work inside classes.
     unquoted = re.sub(
         r"(?s)\\Q(.*?)(?:\\E|\Z)|\\.",

@@ -44,7 +44,7 @@ class ListenerAddress:
 
     Attributes:
         name: upper case.
-        host: as written, without brackets; empty for all interfaces.
+        host: without brackets; empty for all interfaces.
         port: 0 lets the system choose.
     """
 
@@ -60,7 +60,6 @@ class ListenerAddress:
 
     @property
     def is_loopback(self) -> bool:
-        """Whether only this machine can connect to it."""
         return self.host.lower() in _LOOPBACK or self.host.startswith("127.")
 
     def __str__(self) -> str:
@@ -69,7 +68,7 @@ class ListenerAddress:
 
 
 def parse_protocol_map(entries: Sequence[str]) -> dict[str, SecurityProtocol]:
-    """Return listener name -> protocol.
+    """Parse NAME:PROTOCOL entries into name -> protocol. Each protocol's own name is included.
 
     Raises:
         ListenersError: an entry is not NAME:PROTOCOL, or there is no such protocol.
@@ -105,12 +104,12 @@ def client_protocols(texts: Mapping[str, str]) -> dict[str, SecurityProtocol | N
 def parse_listeners(
     entries: Sequence[str], protocols: Mapping[str, SecurityProtocol], *, shared_ports: bool = False
 ) -> tuple[ListenerAddress, ...]:
-    """Return the listeners of a comma-separated list.
+    """Parse NAME://host:port entries.
 
     Args:
         shared_ports: allow an address twice, as advertised listeners behind a proxy may.
     Raises:
-        ListenersError: malformed, a name without a protocol, or a name or port used twice.
+        ListenersError: malformed, a name without a protocol, or a name or address used twice.
     """
     found: list[ListenerAddress] = []
     for entry in entries:

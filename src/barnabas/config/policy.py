@@ -42,7 +42,7 @@ _PROTECTIVE: Final = (
     r"listeners|listener\.security\..*|ssl\.client\.auth|authorizer\..*|.*\.policy\.class\.name"
     r"|(metadata\.)?log\.dirs?|log\.retention\.(ms|minutes|hours)|log\.cleanup\.policy|log\.flush\.interval\..*"
 )
-"""Keys whose default admits everyone, or keeps data elsewhere or less durably than the user asked."""
+"""A misspelling of these keys is refused: their default admits everyone, or could lose or misplace data."""
 
 _TLS_RESTRICTION: Final = r"ssl\.(client\.auth|truststore|enabled\.protocols|cipher\.suites)"
 _SASL_KEY: Final = r"sasl\.|connections\.max\.reauth|connection\.failed\.auth|java\.security"
@@ -62,7 +62,7 @@ _JAAS_KEY: Final = "sasl.jaas.config"
 
 
 def nearest_key(name: str) -> str | None:
-    """Return the broker key of which `name` looks like a misspelling."""
+    """Return the broker key of which `name` looks like a misspelling, if any."""
     if name in _REPLACED or name.startswith(("zookeeper.", "confluent.")) or len(name) > _NAME_CHARS_MAX:
         return None
     spelled = re.sub("[_-]", ".", name.lower()).removeprefix("kafka.").removeprefix("cfg.")
@@ -70,7 +70,7 @@ def nearest_key(name: str) -> str | None:
 
 
 def is_meant_as_key(name: str) -> bool:
-    """Whether a name is a broker key or resembles one, so that it can be printed."""
+    """Whether a name is or resembles a broker key, and so is safe to print rather than a stray secret."""
     return bool(
         name in BROKER
         or name in _REPLACED

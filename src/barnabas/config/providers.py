@@ -23,7 +23,6 @@ REFERENCE: Final = r"\$\{([^{}:]*):(?:([^}:]*):)?([^}]*)\}"
 
 
 def provider_names(texts: Mapping[str, str]) -> list[str]:
-    """Return the names that `config.providers` declares."""
     return texts.get("config.providers", "").replace(",", " ").split()
 
 
@@ -42,7 +41,7 @@ def _kind(name: str, texts: Mapping[str, str]) -> str:
 
 
 def resolve(text: str, texts: Mapping[str, str], environ: Mapping[str, str], read_text: ReadText) -> str:
-    """Replace the references to declared providers, once; other text stays literal.
+    """Replace each `${provider:...}` of a declared provider with its value, which is not scanned again.
 
     Args:
         texts: all settings, which declare the providers.

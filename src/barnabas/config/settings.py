@@ -1,8 +1,8 @@
 """The broker's configuration: server.properties files, KAFKA_* variables and overrides in one table.
 
-Every key is one of Apache Kafka's (or one of ours, see config/definitions.py). Later sources win:
-defaults, files in order, environment, overrides. Each value remembers its source, so that the effective
-configuration can be printed. policy.py decides what happens to a key that is not applied.
+Later sources win: defaults, files in order, environment, overrides. Each value remembers its source, so that
+the effective configuration can be printed. broker_table.py defines the keys, and policy.py decides what
+happens to one that is not applied.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class Settings:
         provided: frozenset[str] = frozenset(),
         system_properties: Mapping[str, str] | None = None,
     ) -> None:
-        """Hold the given values, which are parsed on first use.
+        """Store settings, which are parsed on first use.
 
         Args:
             values: key -> text and source; texts are well-formed (see `load_settings`).
@@ -118,23 +118,19 @@ class Settings:
         return parsed
 
     def integer(self, name: str) -> int:
-        """Return an INT, LONG or SHORT."""
         value = self.value(name)
         assert isinstance(value, int), f"{name} is no integer"
         return value
 
     def optional_integer(self, name: str) -> int | None:
-        """Return an integer that may be unset."""
         return None if self.value(name) is None else self.integer(name)
 
     def number(self, name: str) -> float:
-        """Return a DOUBLE."""
         value = self.value(name)
         assert isinstance(value, float), f"{name} is no number"
         return value
 
     def boolean(self, name: str) -> bool:
-        """Return a BOOLEAN."""
         value = self.value(name)
         assert isinstance(value, bool), f"{name} is no boolean"
         return value
@@ -152,7 +148,7 @@ class Settings:
         return [str(item) for item in value or ()]
 
     def is_set(self, name: str) -> bool:
-        """Whether a key was given by a file, the environment, an override or the shipped values."""
+        """Whether a key was given by a file, the environment, an override or the built-in settings."""
         return name in self._set
 
     @property
@@ -195,7 +191,6 @@ class Settings:
 
     @property
     def node_id(self) -> int:
-        """`node.id`."""
         return self.integer("node.id")
 
     @property
@@ -205,24 +200,23 @@ class Settings:
 
     @property
     def is_clustered(self) -> bool:
-        """Whether this node is a broker under remote controllers."""
+        """Whether this node is only a broker, in a cluster with separate controllers."""
         return self.strings("process.roles") == ["broker"]
 
     @property
     def is_strict(self) -> bool:
-        """`compatibility.strict`."""
         return self.boolean("compatibility.strict")
 
     @property
     def log_dirs(self) -> list[str]:
-        """`log.dirs`, else `log.dir`, each once."""
+        """The --data-dir path, else `log.dirs`, else `log.dir`, without duplicates."""
         if self._data_dir is not None:
             return [self._data_dir]
         return list(dict.fromkeys(self.strings("log.dirs") or self.strings("log.dir")))
 
     @property
     def listeners(self) -> tuple[ListenerAddress, ...]:
-        """The listeners for clients; those of the controller are not opened, since it is in this process."""
+        """The client listeners: all but those in `controller.listener.names`."""
         controllers = {name.upper() for name in self.strings("controller.listener.names")}
         return tuple(listener for listener in self._all_listeners() if listener.name not in controllers)
 
@@ -262,7 +256,7 @@ class Settings:
         }
 
     def entries(self) -> Iterator[SettingEntry]:
-        """Yield every key with its effective value and where it comes from, by name."""
+        """Yield each key's effective value and source, sorted by name; internal keys only if they are set."""
         for name in sorted({*BROKER.names(), *self._set}):
             text, source = self._set.get(name, (None, DEFAULT))
             if text is None:
@@ -288,7 +282,6 @@ def load_settings(
 
     Args:
         files: server.properties files; later ones win.
-        environ: variables as Kafka's container images read them.
         overrides: "key=value" strings, which have the highest precedence.
         read_text: returns a file's text; None reads the file system.
         listen: HOST:PORT to move the client listener to.
@@ -423,7 +416,7 @@ def _check_listeners(settings: Settings, provided: frozenset[str]) -> None:
 
 
 def _check_supported(settings: Settings) -> None:
-    """Refuse settings that this broker would otherwise silently ignore."""
+    """Raise SettingsError for unusable roles, voters, cluster, tiered storage or offsets codec settings."""
     if not settings.strings("process.roles"):
         raise SettingsError("process.roles must be broker,controller (standalone) or broker (in a cluster)")
     voters = settings.strings("controller.quorum.voters")

@@ -13,7 +13,7 @@ _UNIT_MS = {"D": 86_400_000, "H": 3_600_000, "M": 60_000, "S": 1000}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareGroupConfig:
-    """A share group's effective configs; each field is named after its `share.*` key."""
+    """A share group's effective configs, named after their `share.*` or `group.share.*` keys."""
 
     assignment_interval_ms: int = 1000
     auto_offset_reset: str = "latest"

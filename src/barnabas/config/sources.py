@@ -37,12 +37,11 @@ ReadText = Callable[[str], str]
 
 
 def texts_of(values: Values) -> dict[str, str]:
-    """Return the values without their sources."""
     return {name: text for name, (text, _) in values.items()}
 
 
 def read_text_file(path: str) -> str:
-    """Return a UTF-8 or UTF-16 file. Bytes that are not UTF-8 become surrogate escapes; see `as_latin_1`."""
+    """Read a UTF-8 or UTF-16 file. Bytes that are not UTF-8 become surrogate escapes; see `as_latin_1`."""
     with open(path, "rb") as file:
         content = file.read(FILE_BYTES_MAX + 1)
     if len(content) > FILE_BYTES_MAX:
@@ -71,7 +70,8 @@ def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | No
     """Return what a properties file sets, or raise SettingsError.
 
     Args:
-        is_key: recognizes the names that are surely meant as keys, for a file whose keys may be printed.
+        is_key: recognizes config keys. With it, a line that may be part of a secret gets the name
+            "line N of PATH", so that all names are safe to print.
     """
     content = read_file(path, read_text)
     if "\0" in content or content.startswith(("{", "<?xml")):

@@ -5,8 +5,6 @@ from typing import Final, NamedTuple
 
 
 class Effect(StrEnum):
-    """Whether a config key is applied, has no effect or is refused, as --print-config shows it."""
-
     APPLIED = "applied"
     NONE = "no effect"
     REFUSED = "refused"

@@ -30,7 +30,7 @@ MEDIUM: Final = "MEDIUM"
 LOW: Final = "LOW"
 
 REQUIRED: Final = "\0"
-"""The default of a required config."""
+"""Marks a config that has no default."""
 
 DefinitionRow = tuple[str, str, str | None, str, str, str]
 """name, type, default as text or None for null or REQUIRED, importance, validator, flags.
@@ -75,8 +75,6 @@ class UnknownConfigError(ConfigError):
 
 @dataclass(frozen=True, slots=True)
 class ConfigDefinition:
-    """One config's type, default, validator and flags."""
-
     name: str
     type: str
     default_text: str | None
@@ -88,7 +86,6 @@ class ConfigDefinition:
 
     @property
     def required(self) -> bool:
-        """Whether it has no default."""
         return self.default_text == REQUIRED
 
     @property
@@ -100,7 +97,6 @@ class ConfigDefinition:
 
     @property
     def sensitive(self) -> bool:
-        """Whether its value is never shown."""
         return self.type == PASSWORD
 
     @property
@@ -115,15 +111,11 @@ class ConfigDefinition:
 
     @property
     def internal(self) -> bool:
-        """Hidden from clients."""
+        """Whether DescribeConfigs omits it unless it is set."""
         return "internal" in self.flags
 
     def parse(self, text: str) -> ConfigValue:
-        """Parse and validate `text`.
-
-        Raises:
-            ConfigError: wrong type, or rejected by the validator.
-        """
+        """Parse and validate a value, or raise ConfigError."""
         value = parse_type(self.name, text, self.type)
         if not self.validator:
             return value
@@ -149,15 +141,10 @@ class ConfigTable:
         return len(self._rows)
 
     def names(self) -> list[str]:
-        """Return all names in table order."""
         return list(self._rows)
 
     def definition(self, name: str) -> ConfigDefinition:
-        """Return the definition of a name.
-
-        Raises:
-            UnknownConfigError: there is none.
-        """
+        """Return a config's definition, or raise UnknownConfigError."""
         found = self._definitions.get(name)
         if found is None:
             row = self._rows.get(name)
@@ -172,11 +159,7 @@ class ConfigTable:
 
 
 def parse_type(name: str, text: str, type_name: str) -> ConfigValue:
-    """Parse `text` as a type, without running the validator.
-
-    Raises:
-        ConfigError: it is not a value of that type.
-    """
+    """Parse `text` as a type without running the validator, or raise ConfigError."""
     trimmed = text.strip()
     if type_name in _INTEGER_BITS:
         bits = _INTEGER_BITS[type_name]
@@ -230,11 +213,7 @@ def java_double_text(value: float) -> str:
 
 
 def validate(name: str, value: ConfigValue, validator: str) -> None:
-    """Check a parsed value against a validator string.
-
-    Raises:
-        ConfigError: the value is rejected.
-    """
+    """Raise ConfigError if a parsed value fails a validator string such as `1..`."""
     kind, _, rest = validator.partition(" ")
     if ".." in kind:
         _validate_range(name, value, kind)
