@@ -17,15 +17,11 @@ WILDCARD: Final = "*"
 
 
 class Pattern(IntEnum):
-    """How an ACL's resource name is compared."""
-
     LITERAL = 3
     PREFIXED = 4
 
 
 class Permission(IntEnum):
-    """What a matching ACL decides."""
-
     DENY = 2
     ALLOW = 3
 
@@ -47,7 +43,7 @@ class Acl(NamedTuple):
         return cls(*[getattr(message, name) for name in cls._fields])
 
     def covers(self, name: str) -> bool:
-        """Return whether the pattern applies to a resource of this name."""
+        """Return whether this ACL's literal, wildcard or prefix pattern matches a resource name."""
         if self.pattern_type == Pattern.PREFIXED:
             return name.startswith(self.resource_name)
         return self.resource_name in (name, WILDCARD)
@@ -79,7 +75,7 @@ class AclFilter(NamedTuple):
         return found
 
     def select(self, records: SecurityRecords) -> Steps[dict[bytes, Acl]]:
-        """Return the stored ACLs that pass the filter, by id."""
+        """Return the stored ACLs that match, by id. Yields after each ACL to let the event loop run."""
         kind, name, pattern = self[:3]
         if kind != ANY and name is not None and pattern not in (ANY, MATCH):
             by_principal = records.acls_by_pattern.get((kind, pattern, name), {})
@@ -94,7 +90,6 @@ class AclFilter(NamedTuple):
         return found
 
     def selects(self, acl: Acl) -> bool:
-        """Return whether the ACL passes the filter."""
         name = self.resource_name_filter
         if self.pattern_type_filter == MATCH:
             name_fits = name is None or acl.covers(name)

@@ -1,4 +1,4 @@
-"""Decides by the ACLs in the metadata image, with the results of Kafka's StandardAuthorizer (KIP-801).
+"""Authorizes by the ACLs in the metadata image, as Kafka's StandardAuthorizer does (KIP-801).
 
 A decision costs one lookup per distinct length of name prefixes and of network masks, however many ACLs there
 are. It is cached per principal and host until an ACL changes.
@@ -20,7 +20,7 @@ _log = logging.getLogger("kafka.authorizer.logger")
 
 _EVERYONE: Final = "User:*"
 _CACHED_MAX: Final = 120_000
-"""Decisions and clients together. Clients choose the names, so the cache must be bounded."""
+"""The most cached decisions and clients together. Clients choose the names, so the cache must be bounded."""
 _CACHED_NAME_CHARS_MAX: Final = 255
 _LINES_PER_SECOND_MAX: Final = 100
 _IMPLIED_BY: Final = {
@@ -30,11 +30,7 @@ _IMPLIED_BY: Final = {
 
 
 class Authorizer:
-    """The ACL decisions of one node.
-
-    Attributes:
-        denials: how many operations were denied.
-    """
+    """Decides and caches what clients may do under the ACLs. `denials` counts denied operations."""
 
     def __init__(
         self,
@@ -128,7 +124,7 @@ class Access:
         self._is_super = principal in authorizer.super_users
 
     def allows(self, operation: Operation, resource: Resource, name: str | None) -> bool:
-        """Return whether the operation is allowed on a resource; without a name, on any of its type."""
+        """Return whether the operation is allowed on the named resource or, for None, on at least one."""
         allowed = self._is_super or self.decisions.get((operation, resource, name))
         if allowed is None:
             allowed = (

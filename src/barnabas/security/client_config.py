@@ -28,7 +28,7 @@ class ClientSecurity:
     """How a client secures its connections. The defaults are plaintext without a login.
 
     Attributes:
-        unused_options: those of `sasl.jaas.config` that do nothing, for a warning.
+        unused_options: the options in `sasl.jaas.config` that have no effect.
     """
 
     tls: "ssl.SSLContext | None" = None

@@ -37,8 +37,6 @@ _HTTPS_OPTIONS: Final = r"ssl\.((key|trust)store\..*|key\.password|enabled\.prot
 
 @dataclass(frozen=True, slots=True)
 class LoginModule:
-    """A login module's class name and options."""
-
     name: str
     options: dict[str, str] = field(repr=False)
     needs_quotes: list[str] = field(default_factory=list, compare=False)

@@ -8,8 +8,6 @@ CLUSTER_NAME: Final = "kafka-cluster"
 
 
 class Resource(IntEnum):
-    """A resource type."""
-
     TOPIC = 2
     GROUP = 3
     CLUSTER = 4
@@ -19,8 +17,6 @@ class Resource(IntEnum):
 
 
 class Operation(IntEnum):
-    """Something that a principal may do with a resource."""
-
     ALL = 2
     READ = 3
     WRITE = 4

@@ -39,8 +39,6 @@ _MALFORMED: Final = (jwt.PyJWTError, ValueError, TypeError, LookupError, Overflo
 
 
 class _Key(jwt.PyJWK):
-    """A public key with its entry in the key set."""
-
     def __init__(self, entry: dict[str, Any]) -> None:
         # Only the public half can verify, and PyJWT refuses algorithms that are not for signatures.
         super().__init__({name: value for name, value in entry.items() if name not in ("d", "alg")})
@@ -54,7 +52,7 @@ class _Key(jwt.PyJWK):
 
 
 Keys = dict[str | None, tuple[_Key, Sequence[str]]]
-"""Key id, numbered if it is repeated -> the key and the algorithms that it may be used with."""
+"""Key id (numbered if repeated) -> the key and the algorithms that it may be used with."""
 
 
 def parse_keys(document: bytes) -> Keys:
@@ -117,7 +115,7 @@ class KeySet:
         self._is_busy = False
 
     def refresh_every(self, interval_ms: int) -> None:
-        """Download now and then periodically, so that revoked keys stop being accepted."""
+        """Download the keys now and at each interval, so that revoked keys stop being accepted."""
 
         def again() -> None:
             self._backoff_ms = self._backoff_min_ms
@@ -129,7 +127,7 @@ class KeySet:
         start()
 
     def refresh(self, done: Callable[[], None]) -> Cancel:
-        """Call `done` after a new download of the keys; return a function that cancels the callback."""
+        """Call `done` after the next attempt to download the keys; return a function that cancels that."""
         waiting, ticket = self._waiting, object()
         waiting[ticket] = done
         if not self._is_busy:
@@ -232,7 +230,7 @@ class TokenValidator:
     def _key(self, token: str) -> tuple[_Key, Sequence[str]] | None:
         """Return the first key that fits a token's header, with its algorithms, or None.
 
-        Like Kafka, try no other if the signature differs.
+        As in Kafka, no other key is tried if the signature does not match.
         """
         header = _part(token, 0)
         algorithm = header["alg"]

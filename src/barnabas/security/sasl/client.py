@@ -21,7 +21,7 @@ Login = Generator[messages.Message | Callable[[], object], Any, int | None]
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """A mechanism with a user and a password, or with a blocking function that returns a token."""
+    """A client's SASL mechanism, with a user and password or a blocking function that returns a token."""
 
     mechanism: str
     user: str = ""

@@ -51,7 +51,7 @@ class OAuthBearerServer(ServerExchange):
 
 
 def oauthbearer_client(token: Callable[[], str], extensions: Mapping[str, str]) -> ClientExchange:
-    """Obtain a token and send it."""
+    """Yield the client's steps of an OAUTHBEARER login: the call that gets a token, then its messages."""
     bearer = yield token
     pairs = "".join(f"{key}={value}\x01" for key, value in {"auth": f"Bearer {bearer}", **extensions}.items())
     if (yield f"n,,\x01{pairs}\x01".encode()):

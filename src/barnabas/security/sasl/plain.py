@@ -14,7 +14,7 @@ def digest(password: str) -> bytes:
 
 
 class PlainServer(ServerExchange):
-    """Checks a password against the digests of each user's password."""
+    """The server's side of a PLAIN login. `digests` maps each user to the digest of its password."""
 
     def __init__(self, digests: Mapping[str, bytes]) -> None:
         self._digests = digests
@@ -33,5 +33,5 @@ class PlainServer(ServerExchange):
 
 
 def plain_client(user: str, password: str) -> ClientExchange:
-    """Send the password."""
+    """Yield the client's only message of a PLAIN login."""
     yield f"\0{user}\0{password}".encode()

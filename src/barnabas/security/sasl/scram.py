@@ -71,7 +71,7 @@ SCRAM_BY_NUMBER: Final = {one.number: one for one in SCRAM.values()}
 
 
 class ScramServer(ServerExchange):
-    """Checks a client's proof.
+    """The server's side of a SCRAM login.
 
     Args:
         find: returns a user's UserScramCredentialRecord, or None.
@@ -122,7 +122,7 @@ class ScramServer(ServerExchange):
 
 
 def scram_client(scram: Scram, user: str, password: str, nonce: str) -> ClientExchange:
-    """Prove the password, and check that the server knows the user's credential."""
+    """Yield the client's steps of a SCRAM login, and verify the server's signature."""
     bare = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
     challenge = _parse(_SERVER_FIRST, (yield f"n,,{bare}".encode()).decode(errors="replace"))
     iterations = int(challenge["iterations"])
