@@ -1,4 +1,4 @@
-"""The buckets of clients and addresses, following the quotas in the metadata image."""
+"""Token buckets for client and per-address quotas, kept in step with the metadata image."""
 
 import logging
 from collections import OrderedDict
@@ -42,11 +42,10 @@ class Window(NamedTuple):
 
     @classmethod
     def of(cls, settings: Settings, prefix: str) -> "Window":
-        """Read the two settings that begin with `prefix`."""
         return cls(settings.integer(f"{prefix}.num"), settings.integer(f"{prefix}.size.seconds"))
 
     def bucket(self, rate: float, now_ms: int, *, full: bool = False) -> Bucket:
-        """Return a token bucket for `rate` whose capacity is the window less one sample (at least one).
+        """Return a token bucket for `rate` that holds the credit of all samples but one, and at least one.
 
         It starts with one sample's credit, or with all of it if `full`.
         """

@@ -60,7 +60,7 @@ def check_types(types: Sequence[str]) -> None:
 
 
 def check_entity(entity: QuotaEntity) -> Collection[str]:
-    """Return the keys that can be set for an entity, or raise INVALID_REQUEST."""
+    """Return the quota keys that can be set for an entity, or raise INVALID_REQUEST."""
     if not entity:
         raise invalid("The entity needs a user, a client id or an IP address")
     check_types([kind for kind, _ in entity])
@@ -85,5 +85,4 @@ def check_quota(entity: QuotaEntity, key: str, value: float) -> None:
 
 
 def invalid(why: str) -> ApiError:
-    """Return the error for a malformed quota request."""
     return ApiError(ErrorCode.INVALID_REQUEST, why)
