@@ -45,5 +45,4 @@ class FetchDataInfo:
 
     @property
     def size(self) -> int:
-        """The size of `records` in bytes; 0 if there are none."""
         return self.records.length if self.records is not None else 0

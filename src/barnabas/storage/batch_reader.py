@@ -30,7 +30,6 @@ class BatchReader:
         self._buffer_position = 0
 
     def read(self, position: int, length: int) -> bytes:
-        """Return bytes of the file; fewer than `length` if it ends first."""
         at = position - self._buffer_position
         if at < 0 or at + length > len(self._buffer):
             self._buffer = self._file.read_at(position, self._read_size(position, length))

@@ -30,7 +30,7 @@ _FOR_TIMESTAMP = Struct(">qi4xb6xi8xq")
 
 
 class BatchPlace(NamedTuple):
-    """The offsets and byte range of a batch."""
+    """A batch's offsets and its byte range in the file."""
 
     base_offset: int
     last_offset: int
@@ -71,7 +71,7 @@ class BatchHead(NamedTuple):
 
 
 def corrupt(file: DiskFile, position: int, what: str) -> ApiError:
-    """Return the error for an invalid batch."""
+    """Return a CORRUPT_MESSAGE error that names the file and position."""
     return ApiError(ErrorCode.CORRUPT_MESSAGE, f"{file.path} at byte {position}: {what}")
 
 
@@ -165,7 +165,7 @@ def read_heads(
 
 
 def read_heads_in_order(file: DiskFile, end: int, base_offset: int) -> Iterator[BatchHead]:
-    """Yield a segment's headers. Raise CORRUPT_MESSAGE for offsets that its index could not hold."""
+    """Yield a segment's batch headers. Raise CORRUPT_MESSAGE if offsets go back or overflow its index."""
     due = base_offset
     for head in read_heads(file, 0, end):
         if head.base_offset < due or head.last_offset - base_offset > RELATIVE_OFFSET_MAX:

@@ -2,7 +2,8 @@
 
 The order of checks and the error codes are those of Apache Kafka 4.4. A typical batch goes to disk as a view
 of the request frame. If its timestamp fields change, it gets a new header before the same records. Only a
-different `compression.type`, an unportable framing or wrong offset deltas rewrite the records.
+different `compression.type`, a framing that some clients cannot read or wrong offset deltas rewrite the
+records.
 
 `walk_records` summarizes the records without creating objects. They are visited one by one only if the
 summary shows that some break a rule.
@@ -51,7 +52,7 @@ from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.system.disk import Buffer
 
 RECORD_ERRORS_MAX = 1000
-"""Per partition in a response. A batch can have millions of invalid records."""
+"""The most record errors per partition in a response. A batch can have millions of invalid records."""
 
 QUICK_BYTES_MAX = limits.INLINE_BATCH_RECORDS_MAX * RECORD_BYTES_MIN
 """An uncompressed batch up to this size is always cheap to validate."""
@@ -114,7 +115,7 @@ ValidBatch = tuple[HeaderFields, tuple[memoryview, ...]]
 
 
 def appended_at(validated: ValidBatch | ApiError, now_ms: int) -> ValidBatch:
-    """Return a batch that was validated earlier with its LogAppendTime renewed, or raise its error."""
+    """Return an earlier validation's batch, with any LogAppendTime set to `now_ms`, or raise its error."""
     if isinstance(validated, ApiError):
         raise validated
     fields, parts = validated
@@ -135,7 +136,7 @@ def validate_produced_records(  # noqa: PLR0912 - the checks of P2 and P3 in ord
     decompressed_bytes_max: int = limits.DECOMPRESSED_BATCH_BYTES_MAX,
     quickly: bool = False,
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Validate the records of one partition of a Produce request (P2) and stamp them (P3).
+    """Validate one partition's produced records (P2) and set the batch's timestamp fields (P3).
 
     Args:
         api_version: of the request; zstd needs 7 (KIP-110).
@@ -290,7 +291,7 @@ def _whole_batch_length(frame: memoryview, position: int) -> int | None:
 def _check_header(
     header: BatchHeader, frame: memoryview, rules: ValidationRules, origin: AppendOrigin
 ) -> None:
-    """Validate the header's fields, in Kafka's order."""
+    """Raise ApiError for a produced batch's invalid size, CRC or header field, checked in Kafka's order."""
     invalid = ErrorCode.INVALID_RECORD
     size_bytes = header.batch_length + LOG_OVERHEAD_BYTES
     if header.base_offset != 0:
@@ -319,7 +320,7 @@ def _check_header(
 def _reject_invalid_records(
     fields: HeaderFields, section: Buffer, delta_range: tuple[int, int], rules: ValidationRules, now_ms: int
 ) -> None:
-    """Raise RecordsRejectedError if any record breaks a rule. Timestamp -1 is always allowed."""
+    """Raise RecordsRejectedError for records with a missing key or a timestamp out of range (except -1)."""
     header = BatchHeader._make(fields)
     highest = now_ms + rules.timestamp_after_max_ms
     lowest = now_ms - rules.timestamp_before_max_ms
@@ -368,6 +369,6 @@ def _rewritten(
 def _restamped(
     header: BatchHeader, stored: memoryview, timestamp_type: TimestampType, max_timestamp: int
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Return the batch with a new header before the same records."""
+    """Return the batch with its header's timestamp fields and CRC replaced, and the same records."""
     header = restamped_header(header, stored, timestamp_type, max_timestamp)
     return header, (memoryview(HEADER.pack(*header)), stored)

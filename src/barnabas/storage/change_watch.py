@@ -34,25 +34,23 @@ class ChangeWatch:
         return iter(self._watchers or ())
 
     def add(self, watcher: Watcher) -> None:
-        """Call the watcher on the next change."""
         if self._watchers is None:
             self._watchers = {}
         self._watchers[watcher] = None
 
     def discard(self, watcher: Watcher) -> None:
-        """Remove the watcher, if present."""
         if self._watchers is not None:
             self._watchers.pop(watcher, None)
 
     def notify(self) -> None:
-        """Drop the fast path's cached decisions and call each watcher once, for any change to the log."""
+        """Drop the fast path's cached decisions and call each watcher once. Use for any change to the log."""
         self.grant = None
         self.advanced()
 
     def advanced(self) -> None:
         """Call each watcher once, but keep the fast path's cached decisions.
 
-        Only for a change of nothing but the log end offset or the high watermark.
+        Use only if nothing but the log end offset or the high watermark changed.
         """
         watchers = self._watchers
         if watchers:

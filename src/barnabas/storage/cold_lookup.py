@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from barnabas.storage.segment import LogSegment
 
 SCAN_BYTES: Final = 64 * 1024
-"""Loaded for a header scan: many times `index.interval.bytes`, including the start of the response."""
+"""Readahead for a header scan: many times `index.interval.bytes`, so it covers the first records too."""
 
 RANGES_MAX: Final = 64
 """The most files that one lookup holds open."""
@@ -43,9 +43,9 @@ def try_read_at(
 
 
 def try_read_index(leased: LeasedFile, position: int, length: int) -> Buffer:
-    """Read bytes of a cached index file; otherwise raise ColdReadError for the whole file.
+    """Read bytes of an index file if they are in the page cache; otherwise raise ColdReadError.
 
-    All of it is loaded, because a bisection would miss at every step.
+    The error requests the whole file, because a bisection would miss at every step.
     """
     data = leased.file.try_read_at(position, length)
     if data is None:

@@ -41,7 +41,7 @@ class PendingDeletions:
         return len(self._due)
 
     def add(self, path: str, due_ms: int) -> None:
-        """Unlink a file or a directory tree at monotonic time `due_ms`."""
+        """Schedule a file or a directory tree to be unlinked at monotonic time `due_ms`."""
         self._sequence += 1
         heapq.heappush(self._due, (due_ms, self._sequence, path))
 
@@ -92,7 +92,6 @@ class PendingDeletions:
 
 
 def remove_tree(disk: Disk, path: str) -> None:
-    """Unlink a file or a directory tree."""
     if not disk.is_dir(path):
         disk.unlink(path)
         return

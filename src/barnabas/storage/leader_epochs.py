@@ -1,9 +1,9 @@
 """The leader epoch cache and its file, `leader-epoch-checkpoint` (KIP-101, KIP-279).
 
 It serves OffsetForLeaderEpoch and the divergence check of a fetch (F16). Kafka syncs the file for every new
-epoch. Here it is written only before the recovery point moves, on roll and on close, so that electing leaders
-for ten thousand partitions costs no syncs. Recovery restores later epochs from the batches. An epoch without
-batches is lost in a crash, and the next leader assigns it again.
+epoch. Here it is written only on a flush, on close and before the recovery point is checkpointed, so that
+electing leaders for ten thousand partitions costs no syncs. Recovery restores later epochs from the batches.
+An epoch without batches is lost in a crash, and the next leader assigns it again.
 """
 
 from bisect import bisect_left, bisect_right
@@ -138,7 +138,6 @@ class LeaderEpochs:
             self._unwritten_from = _FROM_START
 
     def clear(self) -> None:
-        """Remove all epochs."""
         if self._entries:
             self._unwritten_from = _FROM_START
         self._entries = []

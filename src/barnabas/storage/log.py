@@ -2,7 +2,7 @@
 
 The log owns the offsets and the list of segments. Producer state, leader epochs, the recovery point,
 truncation and segment replacement belong to collaborators. It does not know the leader or the high watermark:
-callers pass the bound of a read or deletion.
+callers pass the offset at which a read or deletion must stop.
 
 An append is one positioned write of a new 16-byte prefix and the producer's bytes. The base offset and leader
 epoch are outside the CRC, so the records are neither copied nor checked again (P3). With `flush.messages`,
@@ -176,7 +176,6 @@ class Log:
 
     @property
     def name(self) -> str:
-        """`topic-partition`."""
         return f"{self.topic}-{self.partition}"
 
     @property
@@ -196,7 +195,6 @@ class Log:
 
     @property
     def size(self) -> int:
-        """Bytes of all batches."""
         return self.segments.size
 
     @property
@@ -220,7 +218,6 @@ class Log:
         return SegmentReplacer(self)
 
     def statistics(self) -> dict[str, int]:
-        """Return the log's metrics."""
         return {
             "log_start_offset": self.log_start_offset,
             "log_end_offset": self.log_end_offset,
@@ -356,7 +353,7 @@ class Log:
     def offset_for_timestamp(
         self, timestamp: int, scan_bytes: int | None = None, progress: SearchProgress | None = None
     ) -> TimestampOffset | None:
-        """Return the first record at or after `timestamp`, for ListOffsets.
+        """Find the first record at or after `timestamp`, or None, for ListOffsets.
 
         Args:
             timestamp: milliseconds, or -1 latest, -2 earliest, -3 the largest timestamp (KIP-734), -4
@@ -541,7 +538,7 @@ class Log:
         return AppendInfo(first_offset, next_offset - 1, append_time_ms, self.log_start_offset, size)
 
     def _withhold_from(self, end: LogOffsetMetadata) -> None:
-        """Withhold the records from `end` on until they are synced, because `flush.messages` is reached.
+        """Delay reads and acks of the records from `end` on until synced, as `flush.messages` requires.
 
         With a setting of N, at most N - 1 unsynced records are visible. Records appended during the sync are
         released with it if there are fewer than N.
@@ -673,10 +670,11 @@ class Log:
         self.delete_segments_before_start()
 
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
-        """Delete the sealed segments that end before the log start offset, and return how many.
+        """Delete the segments that lie wholly before the log start offset, and return how many.
 
-        They stay during compaction. A tiered log's first segment does not imply its start, so it deletes only
-        below a `checkpointed_start`. After a crash the offsets would otherwise appear lost.
+        They stay during compaction. A tiered log's first segment does not imply its start offset, so it
+        deletes only once that is checkpointed (`checkpointed_start`). After a crash the offsets would
+        otherwise appear lost.
         """
         if self.cleaning is not None:
             return 0
@@ -697,7 +695,7 @@ class Log:
         return len(gone)
 
     def delete_oldest_segments(self, segments: Sequence[LogSegment]) -> None:
-        """Delete a prefix of the segments by advancing the log start. Roll first if it is all of them."""
+        """Delete these oldest segments by advancing the log start offset. Roll first if they are all."""
         if not segments:
             return
         self.directory.check()
@@ -806,7 +804,7 @@ class Log:
         return work
 
     def finish_flush(self, work: FlushWork, error: OSError | None = None) -> None:
-        """Advance the recovery point after `work` ran, or take the directory offline if it failed."""
+        """Advance the recovery point after `work` ran; if it failed, take the directory offline and raise."""
         work.release()
         directory = work.directory or self.directory
         if error is None:
@@ -819,7 +817,7 @@ class Log:
             self._release(work.log_end if is_same_log else None)
 
     def sync_cut(self) -> None:
-        """Sync the last truncation step unless a flush has. The recovery point stays. Raises as `flush`."""
+        """Sync the last truncation unless a flush has. The recovery point stays. Raises as `flush`."""
         if work := self.begin_cut_sync():
             self.finish_flush(work, work.try_run())
 
@@ -828,7 +826,7 @@ class Log:
         return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
 
     def _release(self, synced_end: LogOffsetMetadata | None) -> None:
-        """Release the withheld records after a sync up to `synced_end`, which is None if unknown."""
+        """After a sync up to `synced_end` (None if unknown), release the records held by `flush.messages`."""
         durability = self.durability
         if not self.flush_is_due:
             durability.held = None
@@ -878,7 +876,7 @@ class Log:
         return work
 
     def _write_idle(self) -> None:
-        """Write what an unchanged log needs at shutdown, with few syncs.
+        """At shutdown, write an unchanged log's topic id and leader epochs if needed, with few syncs.
 
         If an empty log is lost, the metadata recreates it.
         """
@@ -890,6 +888,6 @@ class Log:
             active.leased.file.sync()  # after a clean shutdown, the file size is trusted
 
     def abandon(self) -> None:
-        """Close all files without writing, because the directory failed or the log is being deleted."""
+        """Close all segment files without writing or syncing."""
         for segment in self.segments:
             segment.abandon()

@@ -79,7 +79,7 @@ class LogConfig:
 
     @property
     def roll_ms(self) -> int:
-        """The age at which a segment rolls. In a compacted log, max.compaction.lag.ms also bounds it."""
+        """The age at which a segment rolls. max.compaction.lag.ms caps it in a compacted log."""
         if "compact" in self.cleanup_policy and self.max_compaction_lag_ms > 0:
             return min(self.max_compaction_lag_ms, self.segment_ms)
         return self.segment_ms

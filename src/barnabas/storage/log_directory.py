@@ -16,7 +16,7 @@ FailureListener = Callable[["LogDirectory", OSError], None]
 
 
 class LogDirectory:
-    """A log directory.
+    """A directory of `log.dirs`, and whether it is online.
 
     Args:
         on_failure: called once, when the directory goes offline.
@@ -44,7 +44,7 @@ class LogDirectory:
 
     @property
     def online(self) -> bool:
-        """False after an I/O error."""
+        """False once an I/O error has taken the directory offline."""
         return self.failure is None
 
     def remember_place(self) -> None:
@@ -77,9 +77,6 @@ class LogDirectory:
         """Take the directory offline and return the error to raise. Only the first failure is reported.
 
         A shortage of descriptors or memory leaves the directory online.
-
-        Args:
-            doing: the operation that failed, such as "appending to t-0".
         """
         if self.failure is None and error.errno not in SHORTAGES:
             self.failure, self.failed_while = error, doing

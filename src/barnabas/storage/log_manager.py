@@ -49,8 +49,6 @@ class LogManager:
     """Locks and loads the log directories, runs their periodic tasks, and closes them at shutdown.
 
     Args:
-        directories: `log.dirs`, in order.
-        config_for: returns a topic's effective LogConfig.
         topic_id_for: see LogOpening.
         on_directory_failure: called once for each directory that goes offline after startup.
         run_blocking: runs background syncs and writes, in order.
@@ -62,7 +60,6 @@ class LogManager:
     Attributes:
         was_clean: every directory had a clean shutdown; valid after `start`.
         cleaner: set by its creator once there is a log to compact.
-        recovery: the progress of crash recovery.
     """
 
     def __init__(
@@ -207,7 +204,7 @@ class LogManager:
         self._started = True
 
     def _load(self, directory: LogDirectory, step: Callable[[], None]) -> None:
-        """Run one loading step if the directory is online. A failure takes it offline."""
+        """Run one loading step if the directory is online. An I/O error takes it offline."""
         try:
             if directory.online:
                 step()
@@ -258,7 +255,6 @@ class LogManager:
 
     @property
     def locks(self) -> Collection[DiskFile]:
-        """The lock files of the directories."""
         return self._locks.values()
 
     # Logs --------------------------------------------------------------------------------------
@@ -383,7 +379,6 @@ class LogManager:
         self._unlock()
 
     def statistics(self) -> dict[str, int]:
-        """Return the storage metrics."""
         return {
             "logs": len(self.registry.logs),
             "offline_directories": sum(not directory.online for directory in self.directories),

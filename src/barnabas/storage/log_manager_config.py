@@ -8,7 +8,7 @@ from barnabas.storage.log_config import INT64_MAX
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogManagerConfig:
-    """Broker configs; each attribute is Kafka's `log.*` or `producer.*` name."""
+    """Broker-wide storage configs, mostly named after Kafka's `log.*` and `producer.*` ones."""
 
     flush_offset_checkpoint_interval_ms: int = 60_000
     flush_start_offset_checkpoint_interval_ms: int = 60_000

@@ -47,9 +47,7 @@ class LogRegistry:
         misfits: logs that did not end where their checkpoint said at startup.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
         config: replaced when the broker's configs change.
-        placement: chooses the directory of a new log.
         group_commit: syncs logs that reach `flush.messages`; must be stopped at shutdown.
-        flush_times: how long syncs take.
         checkpoints: the periodic checkpoint files; its `writes` must be stopped at shutdown.
         make_future_logs: set by the owner of the worker threads; called when the first log moves.
         made_future_logs: its result; None until then.
@@ -105,7 +103,7 @@ class LogRegistry:
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes | None, config: LogConfig, *, is_new: bool = True
     ) -> Log:
-        """Return a log, creating it in the directory with the fewest logs if needed.
+        """Return a log, creating it if needed in the requested directory or the one with the fewest logs.
 
         Args:
             is_new: the partition was just created, so no offline directory can have its log.
@@ -166,7 +164,6 @@ class LogRegistry:
         return open_log(opening).log
 
     def add(self, key: TopicPartition, opened: Log) -> None:
-        """Register an opened log."""
         self.logs[key] = opened
         opened.flushes = self.group_commit
         opened.producers.admit = self._producer_limit.admit
@@ -174,7 +171,7 @@ class LogRegistry:
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
 
     def _forget_stale(self, key: TopicPartition) -> None:
-        """Rewrite the checkpoints if needed, so that a new log inherits no offsets from an old namesake."""
+        """Rewrite the checkpoints if needed, so that a new log inherits no offsets from a deleted one."""
         if self._is_any_stale or key in self._stale:
             for directory in self.directories:
                 if directory.online:
@@ -256,7 +253,6 @@ class LogRegistry:
         StepRunner(run_blocking=self._run_syncs).run(steps())
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
-        """Return the logs of one directory."""
         return self.checkpoints.logs_of(directory)
 
     def drop_logs_of(self, directory: LogDirectory) -> None:
@@ -275,7 +271,7 @@ class LogRegistry:
     # Checkpoints -------------------------------------------------------------------------------
 
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
-        """Keep the contents of a directory's checkpoint files, after its logs were added."""
+        """Store what a directory's checkpoints held at startup. Call after its logs were added."""
         self.unopened.update(loaded.unopened)
         self.misfits |= loaded.misfits
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
@@ -290,7 +286,7 @@ class LogRegistry:
         self.checkpoints.write_high_watermarks(high_watermarks)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once the current log start offsets of these directories are durable."""
+        """Call back once each directory's current log start offsets are durable, or it is offline."""
         self.checkpoints.when_log_starts_are_written(changed, then)
 
     # Moves -------------------------------------------------------------------------------------

@@ -52,7 +52,7 @@ class TimestampOffset(NamedTuple):
 
 
 class SearchPausedError(Exception):
-    """A search stopped to keep the event loop free. Run `work` on a worker thread, then search again."""
+    """A search stopped to keep the event loop free. Run any `work` on a worker thread, then search again."""
 
     def __init__(self, work: Callable[[], None] | None = None) -> None:
         super().__init__()
@@ -120,7 +120,7 @@ def _first_at_or_after(
 def _of_max_timestamp(
     log: Log, scan_bytes: int | None, progress: SearchProgress | None
 ) -> TimestampOffset | None:
-    """KIP-734: the first record that has the largest timestamp of the log."""
+    """Return the first record that has the log's largest timestamp, or None (KIP-734)."""
     latest: LogSegment | None = None
     for segment in log.segments:
         if segment.max_timestamp >= 0 and (latest is None or segment.max_timestamp > latest.max_timestamp):

@@ -29,7 +29,6 @@ def delete_name(key: TopicPartition, unique: str) -> str:
 
 
 def stray_name(key: TopicPartition, unique: str) -> str:
-    """Return the directory name of a partition that the metadata does not know."""
     return _unique_name(key, unique, STRAY_SUFFIX)
 
 

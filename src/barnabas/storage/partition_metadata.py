@@ -55,7 +55,6 @@ def read_topic_id(disk: Disk, directory: str) -> bytes | None:
 
 
 def topic_id_content(topic_id: bytes) -> bytes:
-    """Return the content of partition.metadata for a topic id."""
     return _HEAD + uuid_text(topic_id).encode("ascii")
 
 

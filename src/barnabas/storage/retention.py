@@ -35,7 +35,7 @@ _AGES_PER_READ = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetentionRules:
-    """The inputs of a check that are the same for all logs.
+    """The inputs of a retention check that are the same for all logs.
 
     Attributes:
         now_ms: wall time.
@@ -85,7 +85,7 @@ def delete_expired(
 def expired_by_time(
     retained: Log, high_watermark: int, rules: RetentionRules, count_max: int | None = None
 ) -> list[LogSegment]:
-    """Return the oldest segments whose records are all older than retention.ms; -1 keeps everything."""
+    """Return the leading segments below the high watermark that exceed retention.ms; none if it is -1."""
     expired: list[LogSegment] = []
     if retained.config.retention_ms < 0:
         return expired
@@ -117,7 +117,7 @@ def _is_expired(retained: Log, segment: LogSegment, rules: RetentionRules) -> bo
 def expired_by_size(
     retained: Log, high_watermark: int, _: RetentionRules, count_max: int | None = None
 ) -> list[LogSegment]:
-    """Return the oldest segments without which the log still has retention.bytes; -1 keeps everything."""
+    """Return the oldest committed segments without which the log still has retention.bytes; none for -1."""
     retention_bytes = retained.config.retention_bytes
     expired: list[LogSegment] = []
     if retention_bytes < 0:
@@ -202,7 +202,7 @@ class Retention:
             self._dropping.clear()
 
     def check_soon(self, key: TopicPartition) -> None:
-        """Queue one log without waiting for the next check."""
+        """Queue one log for retention without waiting for the next periodic check."""
         self._left[key] = None
 
     def _queue_first(self, key: TopicPartition) -> None:

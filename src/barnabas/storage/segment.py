@@ -138,7 +138,6 @@ class LogSegment:
         return f"LogSegment({self.path('')}, {self.size} bytes)"
 
     def path(self, suffix: str) -> str:
-        """Return the path of one of the segment's files."""
         return file_stem(self.directory, self.base_offset) + suffix
 
     # Loaded on demand ----------------------------------------------------------------------------
@@ -352,7 +351,6 @@ class LogSegment:
 
     @property
     def mtime_ms(self) -> int:
-        """The modification time of the log file."""
         return self._disk.mtime_ms(self.path(LOG_SUFFIX))
 
     @property
@@ -417,7 +415,7 @@ class LogSegment:
                 self.trim_recent()
 
     def trim_recent(self) -> None:
-        """Drop the older half of the cached positions."""
+        """Drop the older half of the cached batch positions."""
         drop = RECENT_BATCHES_MAX // 2
         self._recent_floor = self._recent_offsets[drop - 1]
         del self._recent_offsets[:drop], self._recent_positions[:drop]
@@ -430,7 +428,7 @@ class LogSegment:
     # Finding -----------------------------------------------------------------------------------
 
     def remembers(self, offset: int) -> bool:
-        """Whether `find` can serve `offset` from the cached positions."""
+        """Whether `find` can serve `offset` from the cached positions of recent batches."""
         return offset > self._recent_floor
 
     def find(self, offset: int, may_wait: bool = True) -> tuple[int, int] | None:
@@ -463,7 +461,7 @@ class LogSegment:
         return None if place is None else (place.position, place.size)
 
     def _leads_past(self, start: int, offset: int, place: batch_scan.BatchPlace | None) -> bool:
-        """Return whether a scan from an index entry may have skipped `offset`. A sound entry precedes it."""
+        """Whether the index entry at position `start` is wrong, so that a scan from it may skip `offset`."""
         if place is None:
             return start + HEADER_BYTES > self.size
         return place.position == start and place.base_offset > offset
@@ -502,7 +500,7 @@ class LogSegment:
         self.mark_sealed()
 
     def mark_sealed(self) -> None:
-        """Mark the segment as read-only. Its indexes must already be written."""
+        """Mark the segment as no longer appended to. Its indexes must already be written."""
         self.sealed = True
         if self._offset_index is not None:
             self._cache.loaded(self)
@@ -521,7 +519,6 @@ class LogSegment:
             self._transaction_index.write(self._disk, self.path(TRANSACTION_INDEX_SUFFIX))
 
     def sync_indexes(self) -> None:
-        """Sync the index files."""
         sync_files(self._disk, self.index_paths())
 
     def truncate_to(self, position: int, offset: int) -> None:
@@ -557,7 +554,7 @@ class LogSegment:
         return offset
 
     def abandon(self) -> None:
-        """Close the file without writing, because it is being deleted or its disk failed."""
+        """Close the log file without writing anything, and leave the segment cache."""
         self._cache.forget(self)
         self._cache.closed(self)
         self.close_file()

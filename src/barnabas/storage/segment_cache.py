@@ -12,7 +12,7 @@ _OLDEST_CLOSED_EVERY = 8
 
 
 class SegmentCache:
-    """LRU lists of the open segment files and of the sealed segments with loaded indexes.
+    """Limits the open segment files and the memory of sealed segments' indexes.
 
     Args:
         files_max: slices and flushes in flight may keep more files open.
@@ -46,7 +46,7 @@ class SegmentCache:
         """Register an open file, and close another if that exceeds the limit.
 
         Clients visit their partitions in turn, so the least recently used file is often the next one needed:
-        always closing it would make every access miss. Mostly a file that was opened lately is closed.
+        always closing it would make every access miss. Usually a recently opened file is closed instead.
         """
         self._open[segment] = None
         if len(self._open) > max(self._files_max, 1):
@@ -68,7 +68,6 @@ class SegmentCache:
             oldest.drop_indexes()
 
     def closed(self, segment: "LogSegment") -> None:
-        """Unregister a closed file."""
         self._open.pop(segment, None)
         if segment in self._newest:
             self._newest.remove(segment)

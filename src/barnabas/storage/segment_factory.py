@@ -53,7 +53,6 @@ class SegmentFactory:
         return segment
 
     def new(self, base_offset: int, config: LogConfig) -> LogSegment:
-        """Create an empty active segment."""
         segment = self._make(base_offset, config)
         segment.create_files()
         self._preallocated = None
@@ -83,7 +82,7 @@ class SegmentFactory:
         )
 
     def take_away(self, segment: LogSegment, config: LogConfig) -> None:
-        """Rename a segment's files, and unlink them after file.delete.delay.ms."""
+        """Rename a segment's files to `.deleted`, and unlink them after file.delete.delay.ms."""
         due_ms = self.clock.monotonic_ms() + config.file_delete_delay_ms
         for path in segment.mark_deleted():
             self._deletions.add(path, due_ms)
@@ -92,7 +91,7 @@ class SegmentFactory:
 def roll_is_due(
     segment: LogSegment, config: LogConfig, clock: Clock, incoming: BatchHead | IncomingBatches
 ) -> bool:
-    """Whether the incoming batches must go to a new segment."""
+    """Whether size, age, offset range or a full index requires a new segment for the incoming batches."""
     held = segment.size
     if (
         held > config.segment_bytes - incoming.size

@@ -67,7 +67,7 @@ class SegmentReplacer:
         return log.replacement
 
     def step(self) -> bool:
-        """Swap in the synced segment and prepare the next. Return whether any are left.
+        """Swap in the compacted segment last prepared, and rename the next to `.swap`; False if none is left.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -127,7 +127,10 @@ class SegmentReplacement:
         self.is_over = not segments
 
     def step(self) -> bool:
-        """Swap in the synced segment and prepare the next. If True, call `run`, `synced` and this again."""
+        """Swap in the segment last prepared, and rename the next to `.swap`; False if none is left.
+
+        After True, call `run`, `synced` and this again.
+        """
         if self._is_waiting:
             assert self._is_synced, "a crash now could leave neither the old nor the new segments"
             self._swap_in(self._left[-1])
@@ -148,11 +151,11 @@ class SegmentReplacement:
             return  # the partition was deleted meanwhile
 
     def synced(self) -> None:
-        """Record that `run` has finished."""
+        """Record that the directory sync in `run` has finished."""
         self._is_synced = True
 
     def undo(self) -> None:
-        """Durably remove the segments that are not swapped in, so that recovery cannot restore them."""
+        """Durably delete the compacted segments not yet swapped in, so recovery cannot swap them in."""
         if self.is_over:
             return
         self.is_over = True

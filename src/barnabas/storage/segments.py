@@ -38,7 +38,6 @@ class Segments:
         self.active = self._segments[-1]
 
     def remove(self, base_offset: int) -> LogSegment:
-        """Remove a segment and return it."""
         at = bisect_left(self._bases, base_offset)
         assert self._bases[at] == base_offset, base_offset
         del self._bases[at]
@@ -78,10 +77,8 @@ class Segments:
         return self._segments[max(bisect_right(self._bases, offset) - 1, 0) :]
 
     def at_or_above(self, offset: int) -> list[LogSegment]:
-        """Return the segments whose base offset is at least `offset`."""
         return self._segments[bisect_left(self._bases, offset) :]
 
     @property
     def size(self) -> int:
-        """Bytes of all segments' batches."""
         return sum(segment.size for segment in self._segments)

@@ -82,7 +82,7 @@ class CheckedSlice:
 
 
 class _Order:
-    """What the batches so far imply for the next one's offsets."""
+    """Where the next batch's offsets must start, given the batches verified so far."""
 
     __slots__ = ("anchored", "contiguous", "damage", "limit", "next_offset", "start")
 
@@ -95,7 +95,7 @@ class _Order:
         self.damage: str | None = None
 
     def overlapped(self, position: int) -> int:
-        """Return the position of the corrupt batch, when the one at `position` overlaps its predecessor."""
+        """Return the position of the batch to blame when the one at `position` overlaps its predecessor."""
         return position if self.contiguous or self.start == _NO_POSITION else self.start
 
 
@@ -128,7 +128,7 @@ def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
 
 
 def _batches_before(file: DiskFile, question: SliceToCheck) -> tuple[_Order, bool]:
-    """Walk the headers up to the slice. Return the expected order, and whether the slice starts too late."""
+    """Walk the headers before the slice; return the expected offsets, and whether it starts too late."""
     order = _Order(question.base_offset, question.position == 0, question.offset_limit)
     walked_to = question.walk_from
     head = None
@@ -223,7 +223,7 @@ class _Walk:
                 self._end_batch()
 
     def _whole_batches(self, data: memoryview, at: int) -> int:
-        """Skip the valid batches that are complete in `data`, and return the index of the next byte.
+        """Verify the batches that are complete in `data`; return the index after the last valid one.
 
         This loop is inlined because a 1 MiB fetch can have ten thousand batches.
         """
@@ -296,7 +296,7 @@ class _Walk:
 
 
 def _check_successor(file: DiskFile, question: SliceToCheck, order: _Order, good_end: int) -> int:
-    """Compare the slice's last whole batch with its successor, and return where the valid ones end."""
+    """Check the slice's last whole batch against the next one; return where the valid batches end."""
     if order.start == _NO_POSITION or order.contiguous:
         return good_end
     if order.start >= good_end:
@@ -321,7 +321,7 @@ def _check_successor(file: DiskFile, question: SliceToCheck, order: _Order, good
 
 
 def _epoch_at(epochs: Sequence[EpochEntry], offset: int) -> tuple[int, int]:
-    """Return the epoch of an offset, and where the next one begins."""
+    """Return the leader epoch of an offset, and the offset at which the next epoch begins."""
     found = epochs[0].epoch if epochs else _NO_POSITION
     for entry in epochs:
         if entry.start_offset > offset:

@@ -37,7 +37,7 @@ class LogTruncation:
     def prepare(
         self, offset: int, is_wanted: Callable[[], bool] = lambda: True
     ) -> Steps[ProducerStates | None]:
-        """Return the producer state that the next `truncate_step` would otherwise load and replay at once.
+        """Build, in steps, the producer state that the next `truncate_step` needs; None if it cannot be used.
 
         Args:
             is_wanted: checked after each step. It must be false once the log is appended to or truncated.
@@ -167,7 +167,7 @@ class LogTruncation:
         batches: bytes,
         is_wanted: Callable[[], bool],
     ) -> Steps[None]:
-        """Move an emptied log to `offset`, and write its leader epochs and producer state durably.
+        """Restart an emptied log at `offset`, and write its leader epochs and producer state durably.
 
         This is the part of `restart_after_remote` that follows `restart_step`. The caller syncs the new
         segment's name, as after `truncate_step`. Does nothing if the log changes meanwhile or `is_wanted`

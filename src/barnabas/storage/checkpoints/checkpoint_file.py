@@ -57,7 +57,7 @@ def read_lines(disk: Disk, path: str) -> list[str] | None:
 
 
 def write_lines(disk: Disk, path: str, entries: Iterable[str]) -> None:
-    """Replace a checkpoint durably. After an OSError the old one is intact."""
+    """Replace a checkpoint atomically and durably. Raises OSError."""
     write_file_durably(disk, path, content_of(entries))
 
 
@@ -86,5 +86,4 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
 
 
 def write_offsets(disk: Disk, path: str, offsets: Mapping[TopicPartition, int]) -> None:
-    """Replace an offset checkpoint of a log directory durably."""
     write_lines(disk, path, (f"{key[0]} {key[1]} {offset}" for key, offset in offsets.items()))

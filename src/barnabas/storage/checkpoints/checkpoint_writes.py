@@ -41,7 +41,7 @@ class CheckpointWrites:
         offsets: Mapping[TopicPartition, int],
         then: Callable[[], None] | None = None,
     ) -> None:
-        """Queue a write of `offsets`, which must not change. A failure takes the directory offline.
+        """Queue a write of `offsets`, which the caller must not modify. Failure takes the directory offline.
 
         Args:
             then: called once these or newer offsets are durable, or the directory is offline.
@@ -96,7 +96,7 @@ class _File:
         self.waiting: list[tuple[int, Callable[[], None]]] = []
 
     def write(self, directory: LogDirectory) -> int:
-        """Write the newest content, and return its sequence number."""
+        """Write the checkpoint's newest content, and return that content's sequence number."""
         directory.require_in_place()
         number, offsets = self.content
         self.turns.write(number, lambda: checkpoint_file.write_offsets(directory.disk, self.path, offsets))

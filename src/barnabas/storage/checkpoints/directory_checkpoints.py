@@ -53,7 +53,7 @@ def recovery_points(directory: LogDirectory, logs: Mapping[TopicPartition, Log])
 def log_starts(
     logs: Mapping[TopicPartition, Log], unopened: Mapping[TopicPartition, int | None]
 ) -> dict[TopicPartition, int]:
-    """Return the log start offsets that are not 0.
+    """Return the log start offsets to checkpoint; those of open logs are left out if they are 0.
 
     Kafka omits those that the first segment implies. But a power failure can undo a segment's deletion, and
     its records must stay deleted.
@@ -69,7 +69,6 @@ def log_starts(
 def high_watermarks(
     logs: Mapping[TopicPartition, Log], known: Mapping[tuple[str, int], int]
 ) -> dict[TopicPartition, int]:
-    """Return the entries of `known` for the partitions in `logs`."""
     return {key: offset for key in logs if (offset := known.get(key)) is not None}
 
 
@@ -94,7 +93,7 @@ def clean_marker_epoch(directory: LogDirectory) -> int:
 
 
 def write_clean_marker(directory: LogDirectory, broker_epoch: int) -> None:
-    """Record that all logs of the directory were closed cleanly."""
+    """Durably write the marker which says that all logs of the directory were closed cleanly."""
     marker = f'{{"version":0,"brokerEpoch":{broker_epoch}}}'
     path = f"{directory.path}/{CLEAN_SHUTDOWN_FILE}"
     write_file_durably(directory.disk, path, marker.encode("ascii"))

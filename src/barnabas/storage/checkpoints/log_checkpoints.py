@@ -21,7 +21,6 @@ class LogCheckpoints:
 
     Args:
         logs: a live view of the open logs.
-        run_blocking: runs the background writes.
 
     Attributes:
         writes: must be stopped at shutdown.
@@ -97,7 +96,7 @@ class LogCheckpoints:
         return {key: self.cleaner_offsets[key] for key in here if key in self.cleaner_offsets}
 
     def write_epochs(self) -> Steps[None]:
-        """Write the leader epoch files ahead of `write_recovery_points`, one log per step.
+        """Write the changed leader epoch files ahead of `write_recovery_points`, one log per step.
 
         Each costs a sync, and one DeleteRecords request can change thousands.
         """
@@ -232,7 +231,6 @@ class LogCheckpoints:
             self.cleaned_to(key, log.directory, offset)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
-        """Return the logs of one directory."""
         if len(self._directories) == 1 and self._directories[0] is directory:
             return dict(self._logs)
         return {key: known for key, known in self._logs.items() if known.directory is directory}

@@ -29,7 +29,6 @@ def send(line: bytes) -> None:
 
 
 def main() -> None:
-    """Run the compaction process: read tasks from the broker, and report progress and results."""
     clock = SystemClock()
     reported_ms = clock.monotonic_ms()
 

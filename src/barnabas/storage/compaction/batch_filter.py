@@ -126,7 +126,7 @@ class BatchFilter:
     def _filter_by_verdicts(
         self, batch: bytes, header: BatchHeader, verdicts: bytearray
     ) -> WrittenBatch | None:
-        """As `_filter_data`, using the keep-or-remove marks from the first pass instead of key lookups."""
+        """Filter a data batch by the keep-or-remove marks from the first pass, without key lookups."""
         count = header.records_count
         keyless = verdicts.count(Verdicts.KEYLESS)
         self._statistics.invalid_records += keyless

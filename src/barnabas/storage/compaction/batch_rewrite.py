@@ -33,7 +33,7 @@ _STAYS = bytes(verdict in (Verdicts.STAYS, Verdicts.TOMBSTONE) for verdict in ra
 
 
 class Kept:
-    """The records of one batch that are kept."""
+    """The byte ranges of one batch's records that survive compaction."""
 
     __slots__ = ("_portions", "count", "has_tombstone")
 
@@ -43,14 +43,12 @@ class Kept:
         self.has_tombstone = False
 
     def add_all(self, places: RecordPlaces) -> None:
-        """Keep all of these records."""
         starts = places.starts
         self._portions.append((starts[:-1], starts[1:]))
         self.count += len(starts) - 1
         self.has_tombstone = self.has_tombstone or bool(places.valueless)
 
     def add_chosen(self, places: RecordPlaces, stays: Sequence[bool]) -> None:
-        """Keep the records whose item in `stays` is true."""
         starts = list(chosen_of(places.starts[:-1], stays))
         self._portions.append((starts, list(chosen_of(places.starts[1:], stays))))
         self.count += len(starts)

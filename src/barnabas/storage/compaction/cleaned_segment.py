@@ -25,7 +25,7 @@ from barnabas.storage.swap_files import CLEANED_SUFFIX
 from barnabas.system.disk import Buffer, Disk
 
 SYNC_INTERVAL_BYTES = 8 * 1024 * 1024
-"""Written between two syncs."""
+"""Bytes written between two syncs."""
 
 
 class CleaningDamageError(Exception):
@@ -46,9 +46,6 @@ class CleanedSegment:
     Args:
         path: the partition's directory.
         base_offset: of the first segment that it replaces.
-
-    Attributes:
-        size: bytes written to the log file.
     """
 
     __slots__ = (
@@ -108,7 +105,6 @@ class CleanedSegment:
         return written
 
     def add_aborted(self, transaction: AbortedTransaction) -> None:
-        """Add an aborted transaction whose marker is kept to the transaction index."""
         self._transaction_index.append(transaction)
 
     def finish(self, replaced: Sequence[SegmentToClean]) -> CleanedGroup:
@@ -141,7 +137,7 @@ class CleanedSegment:
         self._file.close()
 
     def remove(self) -> None:
-        """Remove the log file, before `finish`."""
+        """Unlink the `.cleaned` log file of a segment that is discarded instead of finished."""
         self._disk.unlink(self._file.path)
 
 

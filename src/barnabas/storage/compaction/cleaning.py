@@ -88,7 +88,6 @@ class InProcessCleaning:
 
     @property
     def progress(self) -> CleaningProgress:
-        """The bytes read so far and expected."""
         return CleaningProgress(self._bytes_done, self._bytes_expected)
 
     def abort(self) -> None:
@@ -223,7 +222,7 @@ class InProcessCleaning:
     def _map_segment(
         self, segment: SegmentToClean, offset_map: OffsetMap, transactions: CleanedTransactions
     ) -> bool:
-        """Add a segment's keys to the map. Return False if it filled up."""
+        """Add a segment's keys to the offset map. Return False if the map filled up first."""
         first_dirty = self._task.first_dirty_offset
         statistics = self._statistics
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
@@ -301,7 +300,7 @@ class InProcessCleaning:
 
 
 def _dirty_segments(task: CleaningTask) -> list[SegmentToClean]:
-    """Return the segments that hold the dirty range."""
+    """Return the segment that contains the first dirty offset, and the later ones."""
     segments = task.segments
     first = 0
     while first + 1 < len(segments) and segments[first + 1].base_offset <= task.first_dirty_offset:
@@ -310,7 +309,7 @@ def _dirty_segments(task: CleaningTask) -> list[SegmentToClean]:
 
 
 def _map_batch(section: bytes, header: BatchHeader, offset_map: OffsetMap, first_dirty: int) -> int:
-    """Add a batch's keys to the map, and return how many records were read before it filled up."""
+    """Add a batch's keys to the offset map; return how many records were read (fewer if it filled up)."""
     base_offset, count = header.base_offset, header.records_count
     is_dense = count == header.last_offset_delta + 1
     for places in iter_record_places(

@@ -28,7 +28,7 @@ class ProcessCleaning:
 
     Args:
         disk: used to clean up after a killed process. The process itself uses the real file system.
-        idle: the kept processes. The run takes one, and adds its own if that is kept.
+        idle: processes kept for reuse. The run takes one, and puts it back after a small, successful task.
     """
 
     def __init__(self, task: CleaningTask, disk: Disk, idle: list[ChildProcess] | None = None) -> None:
@@ -43,7 +43,6 @@ class ProcessCleaning:
 
     @property
     def progress(self) -> CleaningProgress:
-        """The bytes read so far and expected. Thread-safe."""
         return self._progress
 
     @property
@@ -58,7 +57,7 @@ class ProcessCleaning:
             self._unclaimed.pop().kill()
 
     def run(self) -> CleaningResult:
-        """Start the process and wait for its result."""
+        """Send the task to a new or reused compaction process, and wait for its result."""
         try:
             result = self._ask()
         except OSError as error:

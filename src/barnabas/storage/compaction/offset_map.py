@@ -90,28 +90,23 @@ class OffsetMap:
 
     @property
     def memory_bytes(self) -> int:
-        """The size of the table."""
         return len(self._hashes) + len(self._offsets) * 8 + len(self._used) * 2
 
     @property
     def entries(self) -> int:
-        """Keys in the map."""
         self._flush_buffer()
         return self._entries
 
     def put_all(
         self, keys: Sequence[bytes | None], offsets: Sequence[int], valueless: Sequence[int] = ()
     ) -> int:
-        """Add keys with ascending offsets above all earlier ones. Keys that are None are skipped.
+        """Add keys with ascending offsets above all earlier ones; return how many records were taken.
 
-        Records get verdicts if `offsets` is a range. Once the map is full it stops at the next key, even a
-        known one.
+        Keys that are None are skipped. Records get verdicts if `offsets` is a range. A full map stops at the
+        next key, even a known one.
 
         Args:
             valueless: the indexes of the tombstones.
-
-        Returns:
-            The number of records taken.
         """
         buffered = self._buffered
         if keys and isinstance(offsets, range):
@@ -148,7 +143,6 @@ class OffsetMap:
                 break
 
     def _flush_buffer(self) -> None:
-        """Move the buffered keys into the table."""
         if self._buffered:
             self._put(self._buffered, self._buffered.values())
             self._buffered.clear()

@@ -30,7 +30,7 @@ def read_pieces(
         size: the position where the batches end.
         offsets: the segment's offset range.
         buffer_bytes: the size of a read, unless a batch is larger.
-        count_bytes: called with the size of each piece, for throttling.
+        count_bytes: called with the bytes in each list, for throttling.
 
     Raises:
         CleaningDamageError: a batch is corrupt or out of order.

@@ -88,7 +88,6 @@ class CleaningTask:
 
     @property
     def size_bytes(self) -> int:
-        """The total size of the segments."""
         return sum(segment.size_bytes for segment in self.segments)
 
     @property
@@ -105,7 +104,7 @@ class CleanedGroup(NamedTuple):
         size_bytes: of its `.log` file; may be 0.
         replaced: the base offsets of the old segments, ascending.
         max_timestamp: -1 if there is none.
-        max_timestamp_offset: the last offset of that batch, or else the base offset.
+        max_timestamp_offset: the last offset of the batch with that timestamp, or else the base offset.
         last_modified_ms: its mtime, copied from the last old segment.
     """
 

@@ -19,12 +19,10 @@ from barnabas.storage.indexes.transaction_index import AbortedTransaction
 
 
 def encode_task(task: CleaningTask) -> bytes:
-    """Return a compaction task as one line of JSON."""
     return _line(_values(task))
 
 
 def decode_task(line: bytes) -> CleaningTask:
-    """Return the task of a line that `encode_task` made."""
     values = json.loads(line)
     values["segments"] = tuple(SegmentToClean(*item) for item in values["segments"])
     values["active_producers"] = tuple(ActiveProducer(*item) for item in values["active_producers"])
@@ -33,12 +31,10 @@ def decode_task(line: bytes) -> CleaningTask:
 
 
 def encode_progress(progress: CleaningProgress) -> bytes:
-    """Return a progress report as one line of JSON."""
     return _line({"progress": progress})
 
 
 def encode_result(result: CleaningResult) -> bytes:
-    """Return a compaction result as one line of JSON."""
     values = _values(result) | {"statistics": _values(result.statistics)}
     if result.failure is not None:
         values["failure"] = _values(result.failure) | {"kind": result.failure.kind.value}
@@ -46,7 +42,6 @@ def encode_result(result: CleaningResult) -> bytes:
 
 
 def decode_reply(line: bytes) -> CleaningProgress | CleaningResult:
-    """Decode a line from the compaction process."""
     message = json.loads(line)
     if "progress" in message:
         return CleaningProgress(*message["progress"])

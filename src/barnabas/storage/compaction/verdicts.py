@@ -1,4 +1,4 @@
-"""Caches the fate of each record in the dirty range, one byte per offset.
+"""Caches whether compaction keeps each record of the dirty range, one byte per offset.
 
 The verdicts are a by-product of building the offset map. With them, the second pass copies or drops a whole
 batch without decoding it, and needs no key lookups for the rest. Offsets that are already clean or beyond the
@@ -36,7 +36,7 @@ class Verdicts:
         self.of_offsets = bytearray(b"\4") * max(min(count, VERDICTS_BYTES_MAX), 0)
 
     def mark_seen(self, offsets: Sequence[int]) -> None:
-        """Mark consecutive records as superseded, until the map inserts them."""
+        """Mark consecutive records as superseded; the offset map later marks each key's latest as kept."""
         start = offsets[0] - self.first_offset
         count = min(len(offsets), len(self.of_offsets) - start)
         if count > 0:
@@ -50,7 +50,6 @@ class Verdicts:
                 verdicts[offset - first] = Verdicts.TOMBSTONE
 
     def mark_keyless(self, offsets: Iterable[int]) -> None:
-        """Mark records as having no key."""
         verdicts, first = self.of_offsets, self.first_offset
         for offset in offsets:
             if offset - first < len(verdicts):

@@ -103,7 +103,7 @@ class Durability:
         self._root_unsynced = False
 
     def sealed(self, segment: LogSegment, end_offset: int) -> bool:
-        """Record that a segment was sealed. Return True if it was synced now, as no flush would cover it."""
+        """Record that a segment was sealed. If recovery would not check it, sync it now and return True."""
         if self.checkpointed_point >= end_offset:
             # Recovery would start after this segment and trust its length and indexes. This is rare, so sync
             # inline.
@@ -161,7 +161,7 @@ class Durability:
         return work
 
     def _add_sealed(self, work: FlushWork, segment: LogSegment, producers: ProducerStates) -> None:
-        """Add a sealed segment's indexes, and the producer snapshot at its end."""
+        """Add a sealed segment's indexes, and the producer snapshot at its end, to the files to sync."""
         segment.write_indexes()
         work.add_file_paths(segment.index_paths())
         higher = self._segments.higher(segment.base_offset)
@@ -170,7 +170,7 @@ class Durability:
         work.sealed.append(segment.base_offset)
 
     def finish(self, work: FlushWork) -> bool:
-        """Advance the recovery point after `work` ran. Return False if the log was truncated meanwhile."""
+        """Advance the recovery point after a flush; if the log was truncated meanwhile, return False."""
         self.last_flushed_ms = self._factory.clock.monotonic_ms()
         self._names_synced = max(self._names_synced, work.names_before)
         self._root_unsynced = False

@@ -22,7 +22,7 @@ TOGETHER_FROM = 32
 
 
 def flush_logs(directory: LogDirectory, logs: Iterable[Log], volume: DiskFile | None) -> bool:
-    """Sync the logs of one directory. Return False if that took it offline.
+    """Sync the logs of one directory. Return False if that failed.
 
     Args:
         volume: a file on the directory's volume, open since before this process first wrote there. None syncs

@@ -190,7 +190,6 @@ class GroupCommit:
         self._syncing.clear()
 
     def statistics(self) -> GroupCommitStatistics:
-        """Return the current metrics."""
         return GroupCommitStatistics(
             appends=self._appends,
             rounds=self._rounds,

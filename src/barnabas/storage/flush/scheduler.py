@@ -29,7 +29,7 @@ class FlushScheduler:
         self._flushing: dict[TopicPartition, FlushWork] = {}
 
     def flush_due_in_steps(self, logs: Mapping[TopicPartition, Log], now_ms: int) -> Steps[None]:
-        """Flush the logs whose flush.ms has elapsed, and sealed segments, which bounds crash recovery.
+        """Start flushes of logs whose flush.ms has elapsed, and of sealed segments, to shorten recovery.
 
         Each flush is a step, because it may first sync the log's leader epochs on this thread.
         """

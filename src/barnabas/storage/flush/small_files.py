@@ -15,7 +15,7 @@ from barnabas.timing.steps import Steps, in_thread
 def replace_durably(
     disk: Disk, directory: str, files: FileReplacements, is_wanted: Callable[[], bool]
 ) -> Steps[bool]:
-    """Sync and rename `files`; return whether they are durable and still wanted.
+    """Sync temporary files and rename them into place; return whether they are durable and still wanted.
 
     Args:
         is_wanted: checked after each wait. False once the directory has moved or has another writer.

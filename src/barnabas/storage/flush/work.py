@@ -65,7 +65,6 @@ class FlushWork:
 
     @property
     def sync_count(self) -> int:
-        """The number of files and directories to sync."""
         return len(self._files) + len(self._paths) + len(self._directories)
 
     def add_file(self, leased: LeasedFile) -> None:
@@ -103,7 +102,7 @@ class FlushWork:
         self.took_us = self._now_us() - began_us
 
     def try_run(self) -> OSError | None:
-        """Run on this thread, and return the error instead of raising it."""
+        """Do the syncs on this thread, and return any OSError instead of raising it."""
         try:
             self.run()
         except OSError as error:

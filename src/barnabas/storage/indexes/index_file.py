@@ -4,7 +4,6 @@ from barnabas.system.disk import Disk, rewrite
 
 
 def read_entries(disk: Disk, path: str) -> bytes | memoryview:
-    """Return a file's content."""
     file = disk.open_readonly(path)
     try:
         return file.read_at(0, file.size())
@@ -13,7 +12,7 @@ def read_entries(disk: Disk, path: str) -> bytes | memoryview:
 
 
 def write_entries(disk: Disk, path: str, entries: bytes, written_bytes: int) -> None:
-    """Write `entries` at `written_bytes` without syncing. If that is negative, replace the content."""
+    """Write `entries`, unsynced, at position `written_bytes`, or as the whole file if that is negative."""
     file = disk.open(path, create=True)
     try:
         if written_bytes < 0:

@@ -12,10 +12,10 @@ from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex
 from barnabas.system.disk import Buffer
 
 PAGE_ENTRIES = 512
-"""By default at least 2 MiB of the log, so most fetches of a sequential reader need no new page."""
+"""By default a page spans at least 2 MiB of the log, so most sequential fetches need no new page."""
 
 PAGES_MAX: Final = 4
-"""Kept per segment, for readers at different offsets."""
+"""Index pages cached per segment, for readers at different offsets."""
 
 BY_OFFSET: Final = 0
 BY_POSITION: Final = 1
@@ -47,7 +47,6 @@ class IndexPages:
 
     @property
     def size(self) -> int:
-        """Bytes of the entries in memory."""
         return sum(page.entries.size for page in self._pages)
 
     def get(self, field: int, value: int) -> OffsetIndex | None:

@@ -80,7 +80,6 @@ class OffsetIndex(SparseIndex):
         return self.base_offset + self._offsets[-1], self._positions[-1]
 
     def entry(self, number: int) -> tuple[int, int]:
-        """Return (offset, position) of one entry."""
         return self.base_offset + self._offsets[number], self._positions[number]
 
 

@@ -35,7 +35,7 @@ class SparseIndex(ABC):
 
     @abstractmethod
     def _count_entries(self, nonzero_count: int, file_bytes: int, /) -> int:
-        """Return how many loaded entries are real, given that only zeros follow the first `nonzero_count`."""
+        """Return how many loaded entries are not padding; only zeros follow the first `nonzero_count`."""
 
     @classmethod
     def load(cls, disk: Disk, path: str, base_offset: int) -> Self:
@@ -84,7 +84,6 @@ class SparseIndex(ABC):
 
     @property
     def size(self) -> int:
-        """Bytes of all entries."""
         return len(self._offsets) * self.entry_bytes
 
     @property
@@ -99,7 +98,6 @@ class SparseIndex(ABC):
             self._keep(count)
 
     def clear(self) -> None:
-        """Remove all entries."""
         self._keep(0)
 
     def _keep(self, count: int) -> None:

@@ -45,7 +45,7 @@ class TimeIndex(SparseIndex):
         return last.last_entry() if last.last_entry()[0] > 0 else None  # zeros may be padding
 
     def maybe_append(self, timestamp: int, offset: int) -> None:
-        """Add an entry if the segment's max timestamp has grown. `offset` is its batch's last offset."""
+        """Add an entry if `timestamp` exceeds the last entry's. `offset` is its batch's last offset."""
         if timestamp > (self._timestamps[-1] if self._timestamps else NO_TIMESTAMP):
             self._timestamps.append(timestamp)
             self._offsets.append(offset - self.base_offset)
@@ -64,5 +64,4 @@ class TimeIndex(SparseIndex):
         return self._timestamps[-1], self.base_offset + self._offsets[-1]
 
     def entry(self, number: int) -> tuple[int, int]:
-        """Return (timestamp, offset) of one entry."""
         return self._timestamps[number], self.base_offset + self._offsets[number]

@@ -68,12 +68,11 @@ class TransactionIndex:
         return self._entries
 
     def append(self, entry: AbortedTransaction) -> None:
-        """Add an entry at the end."""
         assert not self._entries or entry.last_offset > self._entries[-1].last_offset, entry
         self._entries.append(entry)
 
     def collect(self, fetch_offset: int, upper_offset: int, found: list[AbortedTransaction]) -> bool:
-        """Add the entries that overlap the range to `found`. Return True if no later segment has any."""
+        """Add the entries that overlap the range to `found`. Return True if no later segment can have any."""
         return collect_aborted(self._entries, fetch_offset, upper_offset, found)
 
     def truncate_to(self, offset: int) -> None:
@@ -84,7 +83,6 @@ class TransactionIndex:
             self._written = -1
 
     def clear(self) -> None:
-        """Remove all entries."""
         self._entries = []
         self._written = -1
 

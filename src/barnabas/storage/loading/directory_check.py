@@ -131,7 +131,6 @@ def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
     """Whether every directory's lock file names `broker_epoch`, so this broker used them last.
 
     Args:
-        locks: the open lock files.
         broker_epoch: of the last registration in the metadata log; -1 without one.
     """
     expected = _use(broker_epoch)
@@ -142,7 +141,7 @@ def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
 
 
 def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> None:
-    """Record this broker's registration in the lock files. Losing that only costs a format check.
+    """Write the broker epoch and cluster id to the lock files. Losing them only costs a format check.
 
     Args:
         cluster_id: a second copy, which is the only way to detect a flipped bit in meta.properties.

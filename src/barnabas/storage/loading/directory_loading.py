@@ -28,7 +28,7 @@ METADATA_PARTITION = TopicPartition("__cluster_metadata", 0)
 
 
 class LogManagerError(Exception):
-    """The log directories cannot be used: another process has locked one, or all have failed."""
+    """The log directories cannot be used; for example, one is locked or all have failed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,7 +36,6 @@ class LogOpening:
     """The settings and services for opening logs.
 
     Attributes:
-        config_for: returns a topic's effective LogConfig.
         random_below: draws the segment jitter.
         recovery_threads: per directory.
         logs_move: there are other directories, from which a log may just have moved.
@@ -209,7 +208,7 @@ class DirectoryLoading:
             )  # fmt: skip
 
     def finish(self) -> None:
-        """Open every log.
+        """Apply the recovery scans and open the logs. Unreadable ones are listed in `loaded.unopened`.
 
         Raises:
             OSError, ApiError: the directory failed.

@@ -72,7 +72,7 @@ def _remove_all(disk: Disk, path: str, suffix: str) -> None:
 
 
 def _delete_as_in(trial: Log, disk: Disk) -> None:
-    """Repeat on disk the segment deletions that retention made in `trial`, a dry run of the log.
+    """Repeat on disk the segment deletions that retention made in `trial`, the log on the overlay.
 
     The producer state of the new first segment is stored in the freed space.
     """

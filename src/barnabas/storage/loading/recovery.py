@@ -154,7 +154,7 @@ class OpeningLog:
     # The steps ---------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        """List or create the directory, and set `to_scan`.
+        """List or create the partition's directory, finish interrupted swaps, and set `to_scan`.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR; the directory is then offline.
@@ -418,7 +418,6 @@ class OpeningLog:
                 self._drop(segment)
 
     def _result(self, start: int, end: int) -> OpenResult:
-        """Build the Log, and return it with the numbers of bytes truncated and checked."""
         clean, fresh, stored = self._clean, self._fresh, self._stored_topic_id
         # Shutdown syncs neither the names nor the topic id of an empty log, so its first append must.
         unsynced = fresh or not clean or not self._segments.size

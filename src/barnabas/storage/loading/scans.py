@@ -20,7 +20,7 @@ LARGE_BYTES = 1024 * 1024
 """Segments from this size on are scanned on a worker thread."""
 
 _AHEAD_PER_THREAD = 2
-"""Finished scans that may wait to be applied. Their indexes take up to 5 MiB each."""
+"""Finished scans per thread that may wait to be applied. Their indexes take up to 5 MiB each."""
 
 
 class RecoveryProgress:
@@ -47,7 +47,6 @@ class RecoveryProgress:
         return self._bytes_taken + sum(list(self._scanned.values()))
 
     def add_log(self, directory: str, requests: Sequence[ScanRequest]) -> None:
-        """Add a log's segments to the work that recovery has left."""
         if requests:
             self.logs_left[directory] = self.logs_left.get(directory, 0) + 1
             self.segments_left[directory] = self.segments_left.get(directory, 0) + len(requests)
@@ -68,7 +67,7 @@ class RecoveryProgress:
 
 
 class ScanCancelledError(Exception):
-    """Startup was aborted."""
+    """Stops a recovery scan on a worker thread once its result is no longer needed."""
 
 
 def _ignore_progress(_: RecoveryProgress) -> None:

@@ -3,7 +3,7 @@
 `scan_segment` reads the file once and touches nothing else, so segments can be scanned on several threads.
 `apply_scan` then applies the results to the log in offset order.
 
-Only the first and the last five batches of a producer's run affect its state, so the scan keeps no others.
+Of a producer's consecutive batches, the scan keeps the first, the last five and one stand-in for the rest.
 Applying every small batch would cost more than verifying it.
 """
 
@@ -102,7 +102,6 @@ class SegmentScan(NamedTuple):
 
 
 def scan_request(disk: Disk, segment: LogSegment, before: int | None) -> ScanRequest:
-    """Return the request that scans a segment as it is now."""
     return ScanRequest(
         disk, segment.path(LOG_SUFFIX), segment.base_offset, segment.size,
         segment.index_interval_bytes, before,

@@ -48,7 +48,7 @@ LOGS_PASSED_PER_PIECE: Final = 5_000
 """Other logs skipped per event loop iteration."""
 
 PRODUCER_STEPS_PER_PIECE: Final = 32
-"""Of `map_in_steps`, per event loop iteration: about 8,000 producers."""
+"""Steps of listing a log's producers per event loop iteration: about 8,000 producers."""
 
 REPORT_INTERVAL_MS: Final = 60_000
 """How often the progress of long runs is logged."""
@@ -68,7 +68,6 @@ class LogCleaner:
             logs, because a run defers the deletion of segments.
 
     Attributes:
-        running: the unfinished runs.
         trouble: the logs that are skipped after a failure.
     """
 
@@ -158,7 +157,6 @@ class LogCleaner:
                 self._abort(run)
 
     def statistics(self) -> CleanerStatistics:
-        """Return the cleaner's metrics and the progress of its runs."""
         now_ms = self._clock.monotonic_ms()
         return CleanerStatistics(
             cleaned=self._cleaned,
@@ -198,7 +196,7 @@ class LogCleaner:
         self._choose()
 
     def _clean_next(self) -> None:
-        """Start the next compactions, from the last scan's candidates if recent: a scan visits all logs."""
+        """Start compacting the last scan's other candidates if it is recent; rescan if a thread is free."""
         is_recent = self._clock.monotonic_ms() - self._last_scan_ms < self._config.backoff_ms
         for _ in range(LOGS_PER_PIECE if is_recent and not self._is_stopped else 0):
             if not self._waiting or len(self.running) >= self._config.threads:

@@ -46,7 +46,7 @@ class LogToClean(NamedTuple):
 
     @property
     def total_bytes(self) -> int:
-        """The bytes that compacting the log would read."""
+        """The clean and the dirty bytes together."""
         return self.clean_bytes + self.cleanable_bytes
 
     @property
@@ -55,7 +55,7 @@ class LogToClean(NamedTuple):
         return self.cleanable_bytes / self.total_bytes if self.total_bytes else 0.0
 
     def is_due(self, min_cleanable_dirty_ratio: float) -> bool:
-        """Whether it is dirty enough, or dirty for too long."""
+        """Whether the dirty ratio exceeds the minimum, or dirty records are past max.compaction.lag.ms."""
         return self.cleanable_ratio > min_cleanable_dirty_ratio or (
             self.compaction_delay_ms > 0 and self.cleanable_bytes > 0
         )

@@ -19,7 +19,6 @@ class RunningCleaning:
 
     @classmethod
     def of(cls, run: CleaningRun, now_ms: int) -> RunningCleaning:
-        """Capture a run's progress at monotonic `now_ms`."""
         done, expected = (0, run.found.total_bytes) if run.cleaning is None else run.cleaning.progress
         return cls(
             name=run.log.name,
@@ -30,7 +29,6 @@ class RunningCleaning:
 
     @property
     def share(self) -> float:
-        """The completed fraction."""
         return min(1.0, self.bytes_done / self.bytes_expected) if self.bytes_expected else 1.0
 
 
@@ -59,7 +57,6 @@ class CleanerStatistics:
     uncleanable: dict[str, tuple[int, int]]
 
     def figures(self) -> dict[str, object]:
-        """Return the metrics as plain values."""
         read = sum([one.bytes_read for one in self.last])
         written = sum([one.bytes_written for one in self.last])
         full = max([one.map_entries / max(1, one.map_entries_max) for one in self.last], default=0.0)

@@ -24,7 +24,7 @@ def make_task(
     high_watermark: int | None = None,
     producers: tuple[ActiveProducer, ...] | None = None,
 ) -> CleaningTask:
-    """Return the task that compacts `found`, which has at least one segment. Raises OSError.
+    """Return the task that compacts the range `found`, which has at least one segment. Raises OSError.
 
     The keyword arguments are those of CleaningTask; `producers` may come from `active_producers`.
     """

@@ -25,9 +25,6 @@ RESOURCE_SHORTAGES: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOM
 class CleanerTrouble:
     """The logs whose compaction failed: skipped until a restart, or waiting for a retry.
 
-    Args:
-        now_ms: reads the monotonic clock.
-
     Attributes:
         uncleanable: the skipped logs. A new log of the same name is not skipped.
     """
@@ -87,12 +84,11 @@ class CleanerTrouble:
         self._try_at_ms[key] = self._now_ms() + RETRY_DELAYS_MS[min(failures, len(RETRY_DELAYS_MS) - 1)]
 
     def run_succeeded(self, key: TopicPartition) -> None:
-        """Reset a log's backoff after a successful run."""
         self._failures.pop(key, None)
         self._try_at_ms.pop(key, None)
 
     def forget_unless(self, logs: Mapping[TopicPartition, Log]) -> None:
-        """Forget logs that are gone."""
+        """Drop the failure state of every log that is not in `logs`."""
         for key in [key for key, known in self.uncleanable.items() if logs.get(key) is not known]:
             del self.uncleanable[key]
         for remembered in (self._failures, self._try_at_ms):

@@ -52,7 +52,6 @@ class CopyStep:
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is nothing to do."""
         return not (self._removals or self._ranges or self._files or self._contents or self._syncs)
 
     def remove(self, paths: Iterable[str]) -> None:
@@ -70,7 +69,6 @@ class CopyStep:
         self._files.append((source, target))
 
     def write(self, target: str, content: bytes) -> None:
-        """Add a file to write with this content."""
         self._contents.append((target, content))
 
     def sync(self, paths: Iterable[str]) -> None:

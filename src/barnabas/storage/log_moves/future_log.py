@@ -111,7 +111,7 @@ class FutureLog:
             raise self.source.directory.failed(error, f"moving {self.source.name}") from error
 
     def _fill(self, step: CopyStep, bytes_max: int) -> bool:
-        """Add the next operations to `step`, and return whether there are any."""
+        """Add the next removals, copies or syncs to `step`. Return False if only the final switch is left."""
         self._remove_stale_copies(step)
         if self._unsynced_bytes >= SYNC_EVERY_BYTES:
             self._sync(step)
@@ -129,7 +129,7 @@ class FutureLog:
         return True
 
     def step_is_done(self, step: CopyStep) -> None:
-        """Complete a step. Raises KAFKA_STORAGE_ERROR if a source file was unexpectedly short."""
+        """Record a finished copy step's progress. Raises KAFKA_STORAGE_ERROR if a source file was short."""
         step.release()
         self._check_complete(step)
         self.end_offset = self._reached

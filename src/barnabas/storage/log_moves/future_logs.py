@@ -65,7 +65,6 @@ class FutureLogs:
     """Moves a broker's logs between log directories (KIP-113). Used only on the event loop.
 
     Args:
-        config_for: returns a topic's effective LogConfig.
         run_blocking: runs the copy steps.
 
     Attributes:
@@ -166,11 +165,9 @@ class FutureLogs:
         self.moves.clear()
 
     def futures_in(self, directory: LogDirectory) -> dict[TopicPartition, FutureLog]:
-        """Return the future logs in a directory."""
         return {key: move.future for key, move in self.moves.items() if move.future.directory is directory}
 
     def statistics(self) -> dict[str, int]:
-        """Return the move metrics."""
         futures = [move.future for move in self.moves.values()]
         lags = [future.source.log_end_offset - future.end_offset for future in futures]
         return {"moving": len(futures), "moved": self.moved, "moving_lag_max": max(lags, default=0)}
@@ -238,7 +235,7 @@ class FutureLogs:
         del self.moves[move.key]
 
     def _remove_copy(self, move: Move) -> None:
-        """Rename the copy to `-delete` and queue its deletion."""
+        """Rename a cancelled move's copy to `-delete` and queue its deletion."""
         future = move.future
         directory, disk = future.directory, future.directory.disk
         if not directory.online or not disk.is_dir(future.path):
@@ -289,7 +286,7 @@ class FutureLogs:
         _log.info("%s has moved from %s to %s", move.key, origin.path, target.path)
 
     def _write_log_start(self, log: Log, target: LogDirectory) -> None:
-        """Checkpoint the log start offset in the target first, unless the segments imply it."""
+        """Checkpoint a moving log's start offset in the target directory, unless its segments imply it."""
         if log.log_start_offset > log.segments.first.base_offset or log.config.remote_storage_enable:
             also = {TopicPartition(log.topic, log.partition): log.log_start_offset}
             try:
@@ -355,7 +352,10 @@ class FutureLogs:
     def _complete_switch(
         self, key: TopicPartition, directory: LogDirectory, path: str, before: Log | None
     ) -> None:
-        """Make the copy the log. It is complete, because the metadata assigns the partition here."""
+        """At startup, make a future log the partition's log, unless it has fewer records than the old one.
+
+        The metadata assigns the partition to this directory, so the copy should be complete.
+        """
         starts = directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE)
         config = self._config_for(key.topic)
         copy = self._logs.open_in(directory, key, path, config, log_start_offset=starts.get(key, 0))

@@ -19,7 +19,7 @@ _RUN_MAX = 2**30
 
 
 class BatchMetadata(NamedTuple):
-    """One of a producer's last batches."""
+    """The sequences, offsets and timestamp of one of a producer's recent batches."""
 
     last_sequence: int
     last_offset: int
@@ -120,7 +120,7 @@ class ProducerState:
         )
 
     def batch_entries(self) -> list[SnapshotEntry]:
-        """Return the entries that store the recent batches; none if the snapshot's one entry suffices."""
+        """Return this producer's entries for the `.batches` file; none if its snapshot entry suffices."""
         if len(self.batches) < 2 or self.last_sequence < 0:
             return []
         return [
@@ -130,7 +130,7 @@ class ProducerState:
         ]
 
     def restore_batches(self, entries: Sequence[SnapshotEntry]) -> None:
-        """Restore the recent batches from `batch_entries`, unless they do not match the loaded snapshot.
+        """Restore the recent batches from `entries`, unless the last differs from the loaded snapshot's.
 
         Apache Kafka may have replaced the snapshot.
         """

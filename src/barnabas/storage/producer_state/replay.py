@@ -109,7 +109,7 @@ def rebuild_producers(
 
 
 def replay_in_steps(producers: ProducerStates, segments: Segments, end_offset: int) -> Iterator[None]:
-    """Replay the batches before `end_offset` into the producer state. Each step finds its position anew."""
+    """Replay the batches before `end_offset` into the producer state. Yields between groups of batches."""
     while True:
         start = producers.map_end_offset
         for segment in segments.from_floor(start):

@@ -50,13 +50,11 @@ class SnapshotError(ValueError):
 
 
 def encode(entries: Iterable[SnapshotEntry]) -> bytes:
-    """Return a snapshot file's content."""
     packed = pack(entries)
     return header_for(packed) + packed
 
 
 def pack(entries: Iterable[SnapshotEntry]) -> bytes:
-    """Return the bytes of the entries."""
     return b"".join([_ENTRY.pack(*entry) for entry in entries])
 
 

@@ -122,10 +122,6 @@ def parse_marker(batch: Buffer) -> EndTransactionMarker | None:
 class ProducerStates:
     """The idempotent producers and open transactions of one log, and their snapshots.
 
-    Args:
-        disk, directory: where the snapshots are stored.
-        expiration_ms: producer.id.expiration.ms.
-
     Attributes:
         admit: called before a client's first batch in this log; raises ApiError to reject it.
     """
@@ -202,10 +198,10 @@ class ProducerStates:
     def start_verification(
         self, producer_id: int, sequence: int, epoch: int, *, starts_at_zero: bool = False
     ) -> VerificationState:
-        """Record that a transaction's first batch awaits its coordinator. Pass the result to `check`."""
+        """Record that a transaction's first batch awaits verification. Pass the result to `check`."""
         state = self._verifications.get(producer_id)
         if state is None or epoch > state.epoch:
-            # A later epoch is another transaction. Sharing the guard would admit the older one.
+            # A later epoch is another transaction. Sharing its state would admit the older one.
             state = VerificationState(epoch, sequence, starts_at_zero=starts_at_zero)
             self._verifications[producer_id] = state
         elif epoch == state.epoch and sequence < state.lowest_sequence:
@@ -394,7 +390,7 @@ class ProducerStates:
         return state.txn_first_offset is None and now_ms - state.last_timestamp >= self.expiration_ms
 
     def clear(self, end_offset: int) -> None:
-        """Remove all state, to replay from `end_offset`."""
+        """Forget all producers and transactions, to replay from `end_offset`."""
         self._producers.clear()
         self._open.clear()
         self._completed.clear()
@@ -403,7 +399,6 @@ class ProducerStates:
     # Snapshots ---------------------------------------------------------------------------------
 
     def path(self, offset: int) -> str:
-        """Return the path of the snapshot at an offset."""
         return file_stem(self._directory, offset) + snapshots.SUFFIX
 
     def batches_path(self, offset: int) -> str:
@@ -415,15 +410,14 @@ class ProducerStates:
         return [self.batches_path(offset), self.path(offset)]
 
     def move(self, directory: str) -> None:
-        """Follow a renamed partition directory."""
+        """Use a new path for the snapshots, after the partition directory was renamed."""
         self._directory = directory
 
     def found_snapshots(self, offsets: Iterable[int]) -> None:
-        """Register the snapshots found in the directory."""
         self._snapshots = set(offsets)
 
     def take_snapshot(self) -> None:
-        """Write a snapshot at `map_end_offset` without syncing, unless the last one is as new."""
+        """Write a snapshot at `map_end_offset` without syncing, unless the last one is at or past it."""
         if self.map_end_offset <= self._last_snapshot_offset:
             return
         # Sorted, so that equal states give equal files.
@@ -441,9 +435,9 @@ class ProducerStates:
     def earlier_in_steps(
         self, first_offset: int, offset: int, now_ms: int
     ) -> tuple["ProducerStates", Steps[None]]:
-        """Return a separate state, and the steps that load the newest snapshot in a range into it.
+        """Return a second ProducerStates, and steps that load the newest snapshot in an offset range into it.
 
-        Both states share new snapshots. The steps use no file.
+        Both share one set of snapshots. The file is read at once, so the steps do no I/O.
         """
         other = ProducerStates(self._disk, self._directory, self.expiration_ms)
         other._snapshots = {one for one in self._snapshots if first_offset <= one <= offset}
@@ -478,7 +472,7 @@ class ProducerStates:
         Snapshots outside the range are deleted. Replay continues from `map_end_offset`.
 
         Args:
-            prepared: from `earlier_in_steps`. If that snapshot is of its offset, it is used up instead.
+            prepared: from `earlier_in_steps`. Its state is taken over if it is at that snapshot's offset.
         """
         for offset in sorted(self._snapshots):
             if not first_offset <= offset <= log_end_offset:
@@ -492,7 +486,10 @@ class ProducerStates:
             pass
 
     def _read_newest(self) -> tuple[Iterable[SnapshotEntry], Iterable[SnapshotEntry]]:
-        """Move to the newest usable snapshot, if any, and return its entries and its recent batches."""
+        """Return the newest valid snapshot's entries and recent batches, and set `map_end_offset` to it.
+
+        Newer corrupt snapshots are deleted.
+        """
         self._last_snapshot_offset = self.map_end_offset
         for offset in sorted(self._snapshots, reverse=True):
             try:
