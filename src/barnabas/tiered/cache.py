@@ -38,11 +38,11 @@ class Entry:
 
 @dataclass(kw_only=True, eq=False)
 class DownloadCache:
-    """A download cache, used only from the event loop.
+    """A cache of downloads from the object store, used only from the event loop.
 
     Attributes:
-        capacity: for the sizes of all entries. One larger entry is admitted when it is alone.
-        running_max, queued_max: downloads in progress and waiting.
+        capacity: limits the total size of the entries. An entry above it is admitted if it is alone.
+        running_max, queued_max: the most downloads in progress and waiting.
         on_loaded: called with each entry that is done.
         on_evicted: called with each value that leaves.
     """
@@ -68,9 +68,9 @@ class DownloadCache:
     def get(
         self, key: Hashable, size: int, load: Callable[[], Any], wake: Callable[[], None]
     ) -> Entry | None:
-        """Return a finished download, or else None and call `wake` when it ends.
+        """Return a finished download; otherwise return None, and call `wake` when it ends.
 
-        A new download is queued only if there is room.
+        A missing download is queued. If the queue is full it is not, and `wake` is never called.
         """
         entry = self.entries.pop(key, None)
         if entry is not None:
@@ -97,7 +97,7 @@ class DownloadCache:
         return self.entries.get(key)
 
     def finish(self, entry: Entry) -> None:
-        """Allow an entry's eviction. A failed one is evicted once its current waiters have seen it."""
+        """Mark an entry as read, so that it may be evicted. A failed one is, after its waiters see it."""
         entry.protected_until_ms = 0
         if entry.error is not None:
             self.call_later(1, lambda: self._evict(entry))
@@ -167,5 +167,4 @@ class DownloadCache:
 
 
 def sleep(call_later: CallLater, delay_ms: int) -> Steps[None]:
-    """Resume after a delay."""
     yield from wait_for(lambda resume: call_later(delay_ms, lambda: resume(None)))

@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 def _releasing_gil(batches: Iterable[T]) -> Iterator[T]:
-    """Release the GIL regularly, or the event loop would wait 5 ms for it during a scan of small batches."""
+    """Yield the batches, releasing the GIL regularly so that the event loop need not wait 5 ms for it."""
     for number, batch in enumerate(batches, 1):
         yield batch
         if not number % _BATCHES_PER_GIL_RELEASE:
@@ -82,7 +82,7 @@ class CachedChunk:
             )
 
     def find(self, offset: int, may_wait: bool) -> tuple[int, int]:
-        """Return position and size of the first batch that reaches an offset; the end and 0 without one."""
+        """Return (position, size) of the first batch that reaches `offset`, or (the chunk's size, 0)."""
         start = self._positions[bisect_right(self._offsets, offset) - 1]
         read_at = None if may_wait else partial(cold_lookup.try_read_at, self.leased, self.size)
         place = batch_scan.find_offset(self.leased.file, start, self.size, offset, read_at)

@@ -35,7 +35,7 @@ class Replica(Protocol):
 
 @dataclass(slots=True)
 class Counters:
-    """Totals since startup."""
+    """Tiered storage totals since startup."""
 
     copied_segments: int = 0
     copied_bytes: int = 0

@@ -42,7 +42,7 @@ class History:
         self.size = sum(segment.size for segment in self.segments)
 
     def segment_at(self, offset: int) -> RemoteSegment | None:
-        """Return the segment that holds an offset."""
+        """Return the remote segment of this replica's history that holds an offset, or None."""
         at = bisect_right(self.segments, offset, key=end_offset_of)
         found = at < len(self.segments) and self.segments[at].base_offset <= offset
         return self.segments[at] if found else None
@@ -66,7 +66,7 @@ class History:
         return start if self.segment_at(start) else min(start, local_start)
 
     def retained_from(self, start: int, uncopied_bytes: int, config: LogConfig, rules: RetentionRules) -> int:
-        """Return the log start after `retention.ms` and `retention.bytes`, which count both tiers."""
+        """Return the log start offset that `retention.ms` and `retention.bytes` allow, over both tiers."""
         excess = self.size + uncopied_bytes - config.retention_bytes
         for segment in self.segments if config.delete else ():
             too_large = config.retention_bytes >= 0 and excess >= segment.size

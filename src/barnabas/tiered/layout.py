@@ -43,11 +43,11 @@ class Chunk(NamedTuple):
 
 
 class RemoteSegment(NamedTuple):
-    """A segment in the remote store, with the offsets from `base_offset` up to `end_offset`, exclusive.
+    """A segment in the remote store, with the offsets [`base_offset`, `end_offset`).
 
     Attributes:
         sequence: of the only manifest that may add it.
-        nonce: distinguishes attempts.
+        nonce: distinguishes upload attempts.
         leader_epoch: of its last offset; with that offset it identifies the history up to there.
         modified_ms: of the local file.
         snapshot_crc32c: -1 if there is no producer snapshot.
@@ -79,7 +79,7 @@ class SegmentIndex:
     """The chunks of a segment, and every aborted transaction that overlaps it.
 
     Attributes:
-        last_batch_crc32c: from that batch's header; -1 if unknown.
+        last_batch_crc32c: from the last batch's header; -1 if unknown.
     """
 
     chunks: tuple[Chunk, ...]

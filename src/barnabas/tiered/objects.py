@@ -26,11 +26,11 @@ from barnabas.tiered.store import (
 )
 
 _MANIFESTS_KEPT = 3
-"""So that a reader can still get the one it has just listed."""
+"""The newest manifests are kept, so that a reader can still get the one it has just listed."""
 
 
 class PartitionObjects:
-    """Reads and writes below one partition's prefix. Every call may raise StoreError."""
+    """Reads and writes one partition's objects in the remote store. Every call may raise StoreError."""
 
     def __init__(self, store: ObjectStore, prefix: str) -> None:
         self._store = store
@@ -97,7 +97,7 @@ class PartitionObjects:
                 self._store.delete(f"{self.prefix}manifests/{name}")
 
     def sweep(self, manifest: Manifest) -> int:
-        """Delete the segments that a committed manifest proves expired or unfinished; return their count."""
+        """Delete the remote segments that `manifest` omits and no later one can add; return how many."""
         listed, deleted = {f"{segment.name}/" for segment in manifest.segments}, 0
         for name in self._store.children(f"{self.prefix}segments/"):
             found = SEGMENT_NAME.fullmatch(name)

@@ -22,7 +22,7 @@ from barnabas.tiered.store import CorruptObjectError
 from barnabas.tiered.task import PartitionTask
 
 _FIRST_READ_AHEAD: Final = 1
-"""Chunks. A reader that goes on to use one is scanning, and gets two for each reader thread."""
+"""Chunks to read ahead at first. A fetch that uses one is scanning, and gets two per download thread."""
 
 _LOOKUP_POLL_MS: Final = 10
 _LOOKUP_BYTES: Final = 256
@@ -37,7 +37,7 @@ def _api_error(error: Exception) -> ApiError:
 
 
 class RemoteLog:
-    """Serves reads from the remote segments that a partition's task has loaded."""
+    """Serves one partition's fetches and offset lookups from its remote segments."""
 
     def __init__(self, task: PartitionTask) -> None:
         self.task = task

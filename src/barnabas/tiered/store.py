@@ -21,7 +21,7 @@ from barnabas.system.extras import install_hint
 
 
 class StoreError(Exception):
-    """An operation failed and may succeed later. A failed write may still have taken effect."""
+    """A store operation failed and may succeed later. A failed write may still have taken effect."""
 
 
 class ObjectExistsError(StoreError):
@@ -29,7 +29,7 @@ class ObjectExistsError(StoreError):
 
 
 class CorruptObjectError(StoreError):
-    """An object is not what was written."""
+    """An object in the store is corrupt, missing or in an unknown format."""
 
 
 class MissingObjectError(CorruptObjectError):
@@ -71,7 +71,7 @@ def open_store(url: str, endpoint: str | None = None, region: str | None = None)
 
 
 class DirectoryStore:
-    """Objects as files. The root is never created, since its absence may mean a missing mount."""
+    """An object store in a directory. Its root is never created, as its absence may mean a missing mount."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -130,7 +130,7 @@ def _remove(path: Path) -> None:
 
 
 def _summarize(error: Exception) -> tuple[int, str, str]:
-    """Return the HTTP status or 0, the store's error code, and a description for the log.
+    """Return an obstore error's HTTP status or 0, its error code, and a description that is safe to log.
 
     obstore's text quotes URLs, settings and the response body, in which S3 repeats the session token. So only
     numbers, the error code and the names of obstore's own error types are taken from it.

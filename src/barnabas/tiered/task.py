@@ -29,7 +29,7 @@ _INHERITED = -2
 
 
 class _InterruptedError(Exception):
-    """The partition changed while a worker thread ran."""
+    """The partition's leader, config or log history changed, or it went offline, during a round."""
 
 
 class PartitionTask:
@@ -79,7 +79,7 @@ class PartitionTask:
         return start if self.history is None else self.history.copied_end(start)
 
     def statistics(self) -> dict[str, object]:
-        """Return the sizes of the remote tier and of the backlog."""
+        """Return the partition's remote size, upload backlog and last error."""
         log, history = self.log, self.history
         backlog = log.segments.from_floor(self.copied_end)[:-1] if self._is_copying else []
         return {
@@ -112,7 +112,7 @@ class PartitionTask:
         return result
 
     def run(self, *, may_write: bool) -> Steps[bool]:
-        """Load the manifest, delete expired segments and, as the leader, upload at most one segment.
+        """Run one round: load the manifest, apply retention and, as the leader, upload at most one segment.
 
         Return whether to run again at once.
         """
@@ -170,7 +170,7 @@ class PartitionTask:
         )
 
     def _has_other_records(self, history: History) -> Steps[bool]:
-        """Return whether the newest remote segment ends with another batch than the log has there.
+        """Return whether the newest remote segment's last batch differs from the local one at that offset.
 
         A broker that was restored from a backup reuses leader epochs, so they no longer identify records.
         """
@@ -223,9 +223,10 @@ class PartitionTask:
         return (yield from self._adopt(manifest))
 
     def _expire(self, history: History) -> Steps[History]:
-        """Apply retention to the remote tier, delete the expired segments, and return the new history.
+        """Apply retention to the remote tier, and return the new history.
 
-        A manifest is committed if the leader epoch, the log start or the list of segments has changed.
+        A manifest is committed in the first round, after a failed upload, and when the leader epoch, the log
+        start or the list of segments has changed.
         """
         log, config, manifest = self.log, self.log.config, history.manifest
         rules = RetentionRules(
@@ -328,7 +329,7 @@ class PartitionTask:
     def _delete_local(self, history: History) -> Steps[None]:
         """Delete the local segments that are uploaded and past `local.retention.*`.
 
-        An active segment that is past it is rolled.
+        If only the active segment is left and it is past that retention, it is rolled.
         """
         log = self.log
         if not self._is_copying:
@@ -355,7 +356,10 @@ class PartitionTask:
                 log.roll()  # as in Kafka, so that an idle partition is copied to its end
 
     def restore(self, done: Callable[[bool], None]) -> Steps[None]:
-        """Restart a follower's log at the end of its leader's remote segments."""
+        """Restart a follower's log after the last remote segment with a producer snapshot.
+
+        `done` is called with whether that succeeded.
+        """
         log, state, restored = self.log, self._state(), False
 
         def is_wanted() -> bool:

@@ -62,7 +62,7 @@ class TieredTopics:
             _log.error("objects of deleted topics may stay in the store after a restart: %s", error)
 
     def update(self, added: set[bytes], deleted: set[bytes]) -> Steps[None]:
-        """Record new topics and delete the objects of one deleted topic. One call at a time."""
+        """Record `added` on disk, and delete the objects of one topic in `deleted`. One call at a time."""
         try:
             if added:
                 yield from self._record(self.recorded | added)

@@ -113,7 +113,7 @@ def _put_chunk(
 
 
 def _put_snapshot(objects: PartitionObjects, segment: RemoteSegment, name: str, disk: Disk, path: str) -> int:
-    """Upload a producer snapshot and return its CRC; -1 if it is missing or corrupt.
+    """Upload a producer snapshot and return its CRC; -1, with no upload, if it is missing or corrupt.
 
     New followers then start at another segment.
     """
