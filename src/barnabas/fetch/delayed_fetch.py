@@ -49,12 +49,11 @@ class FastFetch(Protocol):
 
 
 class DelayedFetch(DelayedOperation):
-    """One parked fetch.
+    """A fetch that waits in the purgatory for min_bytes, a partition change or its timeout.
 
     Args:
         watched: the partition of each entry of `requests`; also the watch keys.
         positions: the position of each fetch offset.
-        parked_us: monotonic time.
         answer: reads again and calls `respond`.
         is_throttled: None never throttles followers.
         fast: set if the fast path parked the fetch.
@@ -131,7 +130,7 @@ class DelayedFetch(DelayedOperation):
 
 
 class DelayedSessionFetch(DelayedFetch):
-    """A parked fetch of a session. It watches the partitions that it read, and the session for the others.
+    """A parked fetch of a session: watches the partitions it read, and the session for the skipped ones.
 
     A skipped partition that changes joins the watched ones, at the position that the session remembers.
     """
@@ -200,7 +199,7 @@ def reason_to_respond(
     positions: Sequence[LogOffsetMetadata],
     is_throttled: IsThrottled | None,
 ) -> FetchReason | None:
-    """Return why a parked fetch completes (F27), or None while it must keep waiting."""
+    """Return why a parked fetch should complete now (F27), or None while it must keep waiting."""
     available_bytes = 0
     isolation = params.isolation
     only_leader = params.fetch_only_leader

@@ -36,7 +36,7 @@ class FastFetches:
     """The fast path for Fetch: serves the requests that the C extension accepts.
 
     Attributes:
-        paths: counts finished fetches by their `Decline`; None is the fast path.
+        paths: counts fetches by why the fast path declined them; None counts those that it served.
     """
 
     def __init__(
@@ -185,7 +185,7 @@ def _prepare(
     named: list[FetchPartition],
     permitted: Permitted | None,
 ) -> bool:
-    """Apply a request to its session, except for the epoch. False if it adds a partition or one fails."""
+    """Update a session from a request, but not its epoch; False if a partition is new or unreadable."""
     if not session.move(named) or session.resolve(
         context.services.image, in_order=params.is_from_follower, permitted=permitted
     ):
@@ -195,7 +195,7 @@ def _prepare(
 
 
 class ParkedFastFetch(PendingFetch):
-    """A fetch that the fast path parked. `PendingFetch.respond` completes it if the extension declines."""
+    """A fetch that the fast path parked. Python completes it if the C extension then declines."""
 
     __slots__ = ("_fast",)
 

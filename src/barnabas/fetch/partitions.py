@@ -49,7 +49,6 @@ def asked_partitions(
 
 
 def change_partition(partition: FetchPartition, part: messages.FetchRequestFetchPartition) -> None:
-    """Update a session's partition from an incremental request."""
     partition.fetch_offset = part.fetch_offset
     partition.max_bytes = part.partition_max_bytes
     partition.current_leader_epoch = (
@@ -62,7 +61,7 @@ def change_partition(partition: FetchPartition, part: messages.FetchRequestFetch
 
 
 def shrunk(partitions: dict[K, V]) -> dict[K, V]:
-    """Return the dict, or a copy if it is mostly empty: removing keys does not free a dict's memory."""
+    """Return the dict, or a compact copy if most keys were removed, which frees no memory by itself."""
     return dict(partitions.items()) if getsizeof(partitions) > 4096 + 256 * len(partitions) else partitions
 
 
@@ -74,7 +73,7 @@ def sort_out(
     in_order: bool,
     permitted: Permitted | None = None,
 ) -> tuple[list[P], list[tuple[P, ErrorCode]]]:
-    """Split partitions into readable and failed ones (F8, F9), and resolve topic ids to names.
+    """Resolve topic ids to names; return the readable partitions, and the others with errors (F8, F9).
 
     Args:
         in_order: keep failures in request order, as for followers. Otherwise unknown ids come first.

@@ -46,7 +46,7 @@ def permitted_topics(context: FetchContext, from_follower: bool) -> Permitted:
 
 
 def log_denials(context: FetchContext, failed: Iterable[tuple[FetchPartition, ErrorCode]]) -> None:
-    """Log the topics that a consumer may not read."""
+    """Log the ACL denial of each topic in `failed` that a consumer may not read, up to a limit."""
     for topic in islice(
         dict.fromkeys(partition.topic for partition, code in failed if code is DENIED), _LOGGED_TOPICS_MAX
     ):
@@ -54,7 +54,7 @@ def log_denials(context: FetchContext, failed: Iterable[tuple[FetchPartition, Er
 
 
 def without_revoked(outcome: FetchOutcome, permitted: Permitted) -> FetchOutcome:
-    """Replace the results of topics that were denied while the fetch was parked with an error."""
+    """Return the outcome with TOPIC_AUTHORIZATION_FAILED for each topic that may no longer be read."""
     results = list(outcome.results)
     for position, partition in enumerate(outcome.partitions):
         if not permitted[partition.topic]:

@@ -35,7 +35,7 @@ _ERRORS_WITH_LEADER: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorC
 
 
 class FetchReader:
-    """Finds the file slices for a fetch.
+    """Reads a fetch's partitions under one byte limit; the records are file slices.
 
     Args:
         watermark_moved: called when a follower's fetch has moved a partition's watermark.
@@ -149,7 +149,7 @@ class FetchReader:
         return results, records_bytes, urgent
 
     def wait_for_downloads(self, params: FetchParams, results: Sequence[FetchPartitionResult]) -> None:
-        """Make an empty fetch of remote offsets wait for `remote.fetch.max.wait.ms`, as Kafka does."""
+        """If an empty fetch awaits remote data, set its wait to `remote.fetch.max.wait.ms`, as Kafka does."""
         for result in results:
             if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
                 params.max_wait_ms = self.remote_wait_ms
@@ -180,7 +180,7 @@ class FetchReader:
         used_bytes: int,
         is_first: bool,
     ) -> FetchPartitionResult:
-        """Read one partition within what earlier ones have left of the fetch's limit."""
+        """Read one partition within the bytes that earlier ones have left of the fetch's limit."""
         left = params.max_bytes - used_bytes if used_bytes < params.max_bytes else 0
         max_bytes = request.max_bytes if request.max_bytes < left else left
         min_one_message = used_bytes == 0
@@ -205,7 +205,7 @@ class FetchReader:
         *,
         is_first: bool,
     ) -> FetchPartitionResult:
-        """Read, and on the first read also record the follower's progress."""
+        """Read a partition for a follower and, on the first read, record the follower's progress."""
         if self._is_throttled is not None and self._is_throttled(partition, params.replica_id):
             max_bytes, min_one_message = 0, False
         error = partition.access_error(request.current_leader_epoch, only_leader=True)

@@ -47,7 +47,7 @@ def serve_fetch(
     fetch_max_bytes: int,
     counting: Callable[[Respond], Respond] | None = None,
 ) -> None:
-    """Serve a request; the response goes to `context`, now or after a wait.
+    """Serve a Fetch request in Python; the response goes to `context`, now or after a wait.
 
     Args:
         counting: charges responses to followers to the replication throttle.
@@ -102,7 +102,6 @@ def fetch_params(
     """Return the parameters that apply to all partitions of a request.
 
     Args:
-        fetch_max_bytes: the broker's `fetch.max.bytes`.
         client: for the choice of a read replica (KIP-392).
         quota_bytes: the most that the client's quota allows in one fetch.
     """
@@ -133,7 +132,7 @@ class PendingFetch:
     Args:
         request: from the fast path, only its partitions, which have passed the checks.
         session: the session that an incremental request continues, already updated by it.
-        permitted: the topics by which the fast path checked them.
+        permitted: the topic ACLs against which the fast path checked them.
 
     Attributes:
         readable: the partitions to read.
@@ -187,11 +186,14 @@ class PendingFetch:
 
     @property
     def requested(self) -> Iterable[FetchPartition]:
-        """The partitions that it waits for, including the idle ones of its session."""
+        """The partitions that this fetch waits for, including those that its session skips as unchanged."""
         return self.readable if self._session is None else self._session.partitions.values()
 
     def fits_session(self, has_grown: bool) -> bool:
-        """Return whether a session may keep the partitions of this fetch."""
+        """Return whether this fetch's partitions are within the limits on what a session may keep.
+
+        Idle sessions may be evicted to make room.
+        """
         failed, context = self._failed, self._context
         if not (failed or has_grown):
             return True
@@ -218,7 +220,7 @@ class PendingFetch:
         self.respond(outcome, 0 if quota is None else quota.charge_fetch(outcome.records_bytes))
 
     def respond(self, outcome: FetchOutcome, throttle_time_ms: int = 0) -> None:
-        """Send the response.
+        """Send the Fetch response, and update or open the session.
 
         A throttled client gets no topics, and its session's changes stay pending (F39). The same holds, with
         INVALID_FETCH_SESSION_EPOCH, if a later request has continued the session.

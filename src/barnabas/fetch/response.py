@@ -36,7 +36,7 @@ def write_response(  # noqa: PLR0917 - a released signature
     from_follower: bool,
     shared: object = None,  # noqa: ARG001 - accepted for compatibility
 ) -> None:
-    """Send the results, then the failed partitions (F8). The connection takes over the slices."""
+    """Send the response: the results, then the failed partitions (F8). The connection frees the slices."""
     version = context.api_version
     is_large = len(results) + len(failed) > INLINE_FETCH_PARTITIONS_MAX
     if extension and version in NATIVE_VERSIONS and not (failed or is_large or context.log_entry):
@@ -62,7 +62,7 @@ def write_response(  # noqa: PLR0917 - a released signature
 
 
 def write_internal_error(context: FetchContext, partitions: Sequence[FetchPartition]) -> None:
-    """Send UNKNOWN_SERVER_ERROR for the whole fetch. Old clients see only partition errors."""
+    """Send UNKNOWN_SERVER_ERROR for the whole fetch and, before version 13, for each partition too."""
     code = ErrorCode.UNKNOWN_SERVER_ERROR
     response = messages.FetchResponse(error_code=code)
     if context.api_version < FIRST_WITH_TOPIC_IDS:
@@ -150,7 +150,7 @@ def _partition_data(
 
 
 def failed_partition(index: int, code: ErrorCode) -> messages.FetchResponsePartitionData:
-    """Return the entry of a partition that was not read."""
+    """Return the response entry for a partition that has only an error code."""
     return messages.FetchResponsePartitionData(
         partition_index=index, error_code=code, high_watermark=-1, records=b""
     )

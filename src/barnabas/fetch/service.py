@@ -169,7 +169,7 @@ class FetchService:
         self._respond_or_park(fetch)
 
     def _respond_or_park(self, fetch: _Fetch) -> None:
-        """Park a fetch that has too little after its first read, and respond to any other."""
+        """Respond, unless this was the first read and it found too few bytes: then park the fetch."""
         params, reason = fetch.params, fetch.reason
         if reason is None:
             if self.reader.remote_wait_ms and not fetch.records_bytes:
@@ -209,7 +209,7 @@ class FetchService:
             raise
 
     def _fail(self, fetch: _Fetch) -> None:
-        """Respond after an internal error, so that the client does not wait forever."""
+        """Respond with UNKNOWN_SERVER_ERROR for every partition, so that the client does not wait forever."""
         _log.error("internal error while reading for a fetch")  # the event loop logs the traceback
         release_records(fetch.results)
         fetch.results = [FetchPartitionResult(ErrorCode.UNKNOWN_SERVER_ERROR) for _ in fetch.requests]
@@ -321,7 +321,10 @@ class FetchService:
             session.settle(outcome.partitions, outcome.results, self._partitions.by_name, self.quiet_changes)
 
     def _settle_in_steps(self, session: SessionPartitions, outcome: FetchOutcome) -> Steps[None]:
-        """As `settle`, in steps. Leaves out partitions changed since the read; stops at the next fetch."""
+        """Make the session skip fully read partitions, one per step, until its next fetch begins.
+
+        Partitions that changed since the read are left out.
+        """
         by_name, fetches = self._partitions.by_name, session.fetches
         for request, result in zip(outcome.partitions, outcome.results, strict=True):
             yield None

@@ -54,7 +54,6 @@ class CachedPartition(SessionPartition):
     sent_log_start_offset: int
 
     def mark_sent(self, high_watermark: int, log_start_offset: int) -> None:
-        """Record the offsets sent to the client."""
         self.sent_high_watermark = high_watermark
         self.sent_log_start_offset = log_start_offset
 
@@ -66,7 +65,6 @@ class FetchSession:
         partitions: in read order. The session takes over the dict.
         uses_topic_ids: whether requests give topics by id (version 13 and later).
         privileged: whether it belongs to a follower.
-        now_ms: monotonic.
 
     Attributes:
         epoch: expected in the next request.
@@ -151,7 +149,7 @@ class FetchSession:
             self.partitions = partitions = shrunk(partitions)
 
     def move(self, named: Iterable[FetchPartition]) -> bool:
-        """Update the fetch offsets and limits of a session's partitions. False at the first unknown one."""
+        """Update the fetch offsets and limits of these partitions; return False at one not in the session."""
         for one in named:
             cached = self.partitions.get(self._key(one))
             if cached is None:
@@ -167,7 +165,7 @@ class FetchSession:
     def resolve(
         self, image: MetadataImage, *, in_order: bool, permitted: Permitted | None = None
     ) -> Sequence[tuple[CachedPartition, ErrorCode]]:
-        """Bring `reading` up to date with the metadata, and return the partitions that fail (F37).
+        """Recheck the session's partitions against metadata and ACLs; return those with errors (F37).
 
         A topic id keeps the name that it first resolved to. If the topic is deleted and recreated, the read
         returns INCONSISTENT_TOPIC_ID, as in Apache Kafka.
@@ -245,7 +243,6 @@ class FetchSession:
         return changed, changed_results
 
     def move_to_end(self, moved: Collection[CachedPartition]) -> None:
-        """Move partitions to the end of the read order."""
         partitions = self.partitions
         if len(moved) >= len(partitions):
             return

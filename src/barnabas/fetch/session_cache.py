@@ -28,7 +28,7 @@ INVALID_SESSION_ID: Final = 0
 
 SESSION_SHARDS: Final = 8
 EVICTION_MS: Final = 120_000
-"""Any session can evict one that has been idle for longer. Only followers can evict a younger one."""
+"""Any new session can evict one idle for longer. Only a follower's can evict one younger than this."""
 
 _ID_RANGE: Final = (2**31 - 1) // SESSION_SHARDS
 
@@ -86,7 +86,6 @@ class FetchSessionCache:
 
     Args:
         slots: `max.incremental.fetch.session.cache.slots`, rounded down to a multiple of 8, as in Kafka.
-        entropy: the source of session ids.
     """
 
     __slots__ = ("_created", "_next_shard", "_refused", "_shards")
@@ -150,7 +149,7 @@ class FetchSessionCache:
         return session, ErrorCode.NONE
 
     def advance(self, session: FetchSession, now_ms: int) -> bool:
-        """Advance the epoch after an update (F36). Close an empty session and return False."""
+        """Advance a session's epoch (F36) and return True; if it has no partitions, close it instead."""
         shard = self._shard(session.id)
         session.epoch = next_session_epoch(session.epoch)
         if not session.partitions:
@@ -179,7 +178,6 @@ class FetchSessionCache:
         )
 
     def sessions(self, now_ms: int) -> Iterator[FetchSessionInfo]:
-        """Yield a description of each session."""
         for shard in self._shards:
             for session in shard.sessions.values():
                 yield FetchSessionInfo(
@@ -230,7 +228,6 @@ class _Shard:
         self._evictable_by_privileged: list[_Rank] = []
 
     def unused_id(self) -> int:
-        """Return a random id that no session has."""
         while True:
             found = self._first_id + self._entropy.random_below(self._id_limit - self._first_id)
             if found not in self.sessions:
@@ -241,7 +238,7 @@ class _Shard:
         self._rank(session)
 
     def touch(self, session: FetchSession, now_ms: int) -> None:
-        """Record a use of a session, whose size may have changed."""
+        """Mark a session as just used, and update its eviction rank if its size or age requires it."""
         sessions = self.sessions
         session.last_used_ms = now_ms
         sessions[session.id] = sessions.pop(session.id)
@@ -267,7 +264,7 @@ class _Shard:
         return True
 
     def evict_unused(self, now_ms: int) -> int | None:
-        """Evict the least recently used session if it has been idle long enough, and return its size."""
+        """Evict the LRU session if idle for over EVICTION_MS, and return its partition count; else None."""
         longest_unused = next(iter(self.sessions.values()), None)
         if longest_unused is not None and now_ms - longest_unused.last_used_ms > EVICTION_MS:
             self._evict(longest_unused)

@@ -1,7 +1,7 @@
 """Tracks which partitions of a fetch session need a read, so that idle ones cost nothing.
 
-A partition is *quiet* once its client has read to the bound and received the current offsets. Otherwise it is
-*marked*, and the next fetch reads it.
+A partition is *quiet* once its client has read all that it may and received the current offsets. Otherwise it
+is *marked*, and the next fetch reads it.
 
 Invariant: reading a quiet partition would return no error, no records and the offsets that were last sent.
 Every input of a read therefore marks the partition when it changes:
@@ -79,7 +79,7 @@ class QuietChanges:
         self._waiting: deque[QuietReaders] = deque()
 
     def readers_of(self, partition: Partition) -> QuietReaders:
-        """Return the list that a session joins to skip a partition until its next change."""
+        """Return the partition's list of the sessions that skip it until its next change."""
         readers = partition.quiet_readers
         if readers is None or readers.has_changed:
             before = readers if readers is not None and readers.by_session else None
@@ -195,7 +195,6 @@ class SessionPartitions:
         return True
 
     def move_to_end(self, partition: SessionPartition) -> None:
-        """Move a partition to the end of the read order."""
         partition.turn = self._next_order
         self._next_order += 1
 
@@ -219,7 +218,7 @@ class SessionPartitions:
             self.mark_all()
 
     def close(self) -> None:
-        """Stop watching the logs. A parked fetch then reads all partitions."""
+        """Stop watching the logs, as the session has ended. A parked fetch then reads all partitions."""
         self._is_closed = True
         self.mark_all()
 
@@ -274,7 +273,7 @@ class SessionPartitions:
         position: LogOffsetMetadata,
         changes: QuietChanges,
     ) -> None:
-        """Skip a partition until it changes. Its client has read up to the bound and knows its offsets."""
+        """Skip a fully read partition until it changes, unless this session's fetches must still read it."""
         if self._isolation is None or self._is_closed:
             return
         if self._replica_id >= 0 and not hosted.is_idle_for(self._replica_id):

@@ -35,7 +35,7 @@ ReadAgain = Callable[[], FetchPartitionResult]
 
 @dataclass(slots=True, kw_only=True)
 class VerifyStatistics:
-    """Counters of the checks.
+    """Counters of `fetch.verify.crc`.
 
     Attributes:
         checked_bytes: a slice counts each time it is checked.
@@ -67,7 +67,7 @@ class FetchVerifier:
         result: FetchPartitionResult,
         read_again: ReadAgain,
     ) -> FetchPartitionResult:
-        """Return a result in which every whole batch is valid, or an error.
+        """Return a read's result cut down to its valid leading batches; CORRUPT_MESSAGE if there are none.
 
         Args:
             result: has records, which are released unless they are returned.
@@ -210,5 +210,5 @@ def _first_batch_bytes(records: FileSlice) -> int:
 def _check_for(
     checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], question: SliceToCheck
 ) -> None:
-    """Verify a slice on a worker thread, and store the result in `checked`, unread until this ends."""
+    """Verify a slice on a worker thread, and store the result in `checked` for the fetch's next read."""
     checked[key] = check_slice(key[0].file, question)

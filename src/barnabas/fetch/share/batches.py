@@ -34,7 +34,10 @@ class Batches:
         self._scan(0)
 
     def round_up(self, offset: int) -> int:
-        """Return the last offset of the batch that has `offset`, or of the slice if it ends before that."""
+        """Return the last offset of the batch that holds `offset`, at most the slice's last.
+
+        An offset in a gap between batches is returned unchanged.
+        """
         if offset > self.lasts[-1]:
             self._scan(offset)
         index = bisect_left(self.lasts, offset)
@@ -43,7 +46,10 @@ class Batches:
         return self.lasts[index] if self.firsts[index] <= offset else offset
 
     def trim(self, first: int, last: int) -> None:
-        """Cut the slice down to the batches from `first` to `last`."""
+        """Cut the slice down to the batches that hold the offsets `first` to `last`.
+
+        A CRC-checked slice keeps its start.
+        """
         records = self._records
         end = bisect_right(self.firsts, last)
         if records.guard is None:  # a guard's checksums count from the slice's position

@@ -31,7 +31,7 @@ _READS_MAX: Final = 128
 """Partitions read for one response. The session rotates them, so none is starved."""
 
 _CHECKED_BYTES_MAX: Final = 1024 * 1024
-"""Limits a read whose cost grows with its length, since little of it may be acquired."""
+"""Limits a CRC-checked or read_committed read: it costs by length, and little of it may be acquired."""
 
 
 class Delivered(NamedTuple):
@@ -80,7 +80,10 @@ class Delivery:
         self._cold: ColdReadError | None = None
 
     def waiting_at(self) -> tuple[FetchParams, dict[SharePartition, int | None]]:
-        """For diagnostics: the next offset of each loaded partition, or None at its limit of record locks."""
+        """Return the fetch parameters and each loaded partition's next offset, for diagnostics.
+
+        The offset is None at the partition's limit of record locks.
+        """
         locks = self._config.partition_max_record_locks
         return self._params, {one: one.state.fetch_offset(locks) for one in self._shares if one.state}
 

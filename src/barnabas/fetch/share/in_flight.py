@@ -97,7 +97,7 @@ class InFlight:
         self._advance()
 
     def fetch_offset(self, window: int) -> int | None:
-        """Return the first offset to deliver, or None if the in-flight window is full."""
+        """Return the next offset to deliver; None if none is available and `window` offsets are in flight."""
         if self._search_from < self.end:
             self._search_from = next(self._available()).first
         return (
@@ -224,12 +224,15 @@ class InFlight:
             one.is_pending, one.deadline_ms = False, max(one.deadline_ms, not_before_ms)
 
     def skip_to(self, offset: int) -> None:
-        """Archive what is available below `offset`, because the log no longer has it."""
+        """Archive the available offsets below `offset`, because the log no longer has them."""
         self._archive(self._search_from, offset - 1)
         self._advance()
 
     def progress(self, log_start_offset: int) -> tuple[int, int]:
-        """Return the start offset and complete count to store. Deleted records count even while held."""
+        """Return the start offset and the count of acknowledged or archived records after it, for storing.
+
+        The start is at least the log start offset, even if members hold earlier records.
+        """
         if log_start_offset <= self.start:
             return self.start, self.complete_count
         complete = [one for one in self.ranges[self._index(log_start_offset) :] if one.state >= ACKNOWLEDGED]

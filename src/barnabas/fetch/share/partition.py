@@ -81,14 +81,13 @@ class SharePartition:
         return self.error
 
     def close(self, error: ErrorCode = ErrorCode.NOT_LEADER_OR_FOLLOWER) -> None:
-        """Stop expiring locks and fail the fetches that wait."""
+        """Fail this share partition with `error`: stop expiring locks, and wake the fetches that wait."""
         self.error = error
         if self._timer is not None:
             self._timer.cancel()
         self.wake()
 
     def wake(self) -> None:
-        """Wake the fetches that wait for this share partition."""
         self._context.replicas.fetch_purgatory.check_later(self)
 
     def _persist(self, api: ApiKey, done: Callable[[Any], None], **fields: Any) -> None:

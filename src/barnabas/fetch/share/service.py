@@ -85,7 +85,7 @@ class ShareService:
         return session
 
     def has_room(self, count: int) -> bool:
-        """Return whether the sessions have room for `count` more partitions."""
+        """Return whether `count` more partitions fit the broker's limit for share sessions."""
         count += sum([len(one.partitions) for group in self._sessions.values() for one in group.values()])
         return count + sum(map(len, self.partitions.values())) <= SHARE_SESSION_PARTITIONS_MAX
 
@@ -135,7 +135,7 @@ class ShareService:
                 del self.partitions[share.group_id]
 
     def loaded(self, group_id: str, key: PartitionKey) -> SharePartition | None:
-        """Return a share partition that is loaded or loading."""
+        """Return a share partition that is loaded or loading; None if there is none or it has failed."""
         share = self.partitions.get(group_id, {}).get(key)
         return None if share is None or share.check() else share
 
@@ -159,6 +159,6 @@ class ShareService:
         return partition
 
     def partitions_changed(self) -> None:
-        """Unload the share partitions that this broker no longer leads."""
+        """Unload the share partitions that have failed, or whose leader or leader epoch has changed."""
         for share in [one for group in self.partitions.values() for one in group.values() if one.check()]:
             self._unload(share)
