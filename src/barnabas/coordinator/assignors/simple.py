@@ -7,7 +7,10 @@ from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 
 
 def assign_simple(members: Mapping[str, MemberSpec], assignable: Partitions) -> dict[str, Partitions]:
-    """Spread the partitions evenly among each set of subscribers, and move few of them."""
+    """Return each share group member's partitions, spread evenly and mostly kept where they are.
+
+    Topics with the same set of subscribers are balanced together.
+    """
     by_subscribers: dict[tuple[str, ...], list[tuple[bytes, int]]] = {}
     for topic_id, numbers in assignable.items():
         subscribers = tuple(name for name, member in members.items() if topic_id in member.topic_ids)

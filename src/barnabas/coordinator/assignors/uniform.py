@@ -19,7 +19,7 @@ from barnabas.coordinator.assignors.uniform_mixed import assign_mixed
 def assign_uniform(
     members: Mapping[str, MemberSpec], homogeneous: bool, partition_counts: Mapping[bytes, int]
 ) -> dict[str, Partitions]:
-    """Spread all partitions evenly over their subscribers."""
+    """Return each member's target assignment, balanced and sticky."""
     if not members:
         return {}
     if homogeneous:
@@ -77,7 +77,7 @@ def _unowned(
 def _trim_to_quota(
     spec: MemberSpec, topic_ids: frozenset[bytes], quota: int
 ) -> tuple[Partitions, int, list[tuple[bytes, int]]]:
-    """Return the partitions a member keeps, its remaining quota, and the partitions it gives up."""
+    """Return the partitions a member keeps, how many more fit its quota, and those it gives up."""
     if spec.target.keys() <= topic_ids and sum(map(len, spec.target.values())) <= quota:
         return spec.target, quota - sum(map(len, spec.target.values())), []
     keeps = {}

@@ -28,7 +28,6 @@ _NO_OWNER: Final = -1
 def assign_mixed(
     members: Mapping[str, MemberSpec], partition_counts: Mapping[bytes, int]
 ) -> dict[str, Partitions]:
-    """Spread partitions over members with different subscriptions."""
     spread = _AssignmentBuilder(members, partition_counts)
     if spread.owners:
         spread.assign_unowned_partitions()
@@ -146,11 +145,7 @@ class _Loads:
     """
 
     def __init__(self, members: Sequence[int], sizes: Sequence[int]) -> None:
-        """Sort the members by load.
-
-        Args:
-            sizes: each member's partition count, which the caller keeps up to date.
-        """
+        """Sort the members by `sizes`, their partition counts, which the caller keeps up to date."""
         self._sizes = sizes
         self._sorted = sorted(members, key=lambda index: (sizes[index], index))
         fewest, most = sizes[self._sorted[0]], sizes[self._sorted[-1]]
@@ -179,7 +174,7 @@ class _Loads:
         return self._sorted[self._least_next - 1]
 
     def next_most(self) -> int | None:
-        """Return the member to take from; None when all have been excluded."""
+        """Return the most loaded member, to take a partition from; None when all have been excluded."""
         if self._most_next < self._most_start:
             if self._most_end <= self._most_start and self._most_start > 0:
                 # The whole range was excluded: drop to the next member's load.

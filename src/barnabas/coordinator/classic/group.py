@@ -70,15 +70,13 @@ class ClassicMember:
     """A member of a classic group.
 
     Attributes:
-        group_instance_id: of a static member (KIP-345), else None.
+        group_instance_id: None unless it is a static member (KIP-345).
         client_host: in Kafka's format, `/127.0.0.1`.
-        rebalance_timeout_ms: how long a rebalance waits for it to rejoin.
-        protocols: (name, metadata), in order of preference.
         assignment: its latest assignment from the leader; opaque.
         is_new: it has had no JoinGroup response yet, so it sends no heartbeats and a longer timeout applies.
         join_reply: completes its pending JoinGroup.
         sync_reply: completes its pending SyncGroup.
-        session_deadline_ms: monotonic; see `classic/sessions.py`.
+        session_deadline_ms: when its session expires, monotonic; see `classic/sessions.py`.
         session_timer_ms: when its timer fires, monotonic; -1 when it has none.
     """
 
@@ -110,7 +108,7 @@ class ClassicMember:
 
 
 class ClassicGroup:
-    """A classic group. Implements `Group`.
+    """A group of the classic protocol (JoinGroup and SyncGroup). Implements `Group`.
 
     Attributes:
         members: by member id, in join order.
@@ -120,7 +118,7 @@ class ClassicGroup:
         generation_id: the number of completed join phases.
         protocol_type: empty until the first member joins.
         protocol_name: the protocol selected for this generation.
-        previous_state: EMPTY identifies an initial rebalance.
+        previous_state: the state before the last transition; EMPTY during an initial rebalance.
         state_since_ms: wall time of the last transition; -1 when that is unknown.
         new_member_added: a member joined during the current initial rebalance delay.
         subscribed: the topics of this generation; None if unknown, as for non-consumer protocols.
@@ -221,31 +219,19 @@ class ClassicGroup:
             raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
 
     def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:  # noqa: ARG002
-        """Validate an offset fetch, which needs no membership.
-
-        Raises:
-            ApiError: GROUP_ID_NOT_FOUND.
-        """
+        """Raise GROUP_ID_NOT_FOUND if the group is dead. An offset fetch needs no membership."""
         if self.state is _DEAD:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
 
     def check_offset_delete(self) -> None:
-        """Validate an offset deletion. A non-empty group must use the consumer protocol type.
-
-        Raises:
-            ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
-        """
+        """Raise NON_EMPTY_GROUP if its members are not consumers, and GROUP_ID_NOT_FOUND if it is dead."""
         if self.state is _DEAD:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
         if self.state is not _EMPTY and not self.speaks_consumer_protocol:
             raise ApiError(ErrorCode.NON_EMPTY_GROUP)
 
     def check_delete(self) -> None:
-        """Check that the group is empty and can be deleted.
-
-        Raises:
-            ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.
-        """
+        """Raise NON_EMPTY_GROUP unless the group is Empty, or GROUP_ID_NOT_FOUND if it is dead."""
         if self.state is _DEAD:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
         if self.state is not _EMPTY:
@@ -268,7 +254,6 @@ class ClassicGroup:
         return None
 
     def tombstones(self) -> list[CoordinatorRecord]:
-        """Return the tombstone that deletes the group."""
         return [CoordinatorRecord(key=messages.GroupMetadataKey(group=self.group_id), value=None)]
 
     def heartbeat_noted(self, member_id: str) -> None:
@@ -384,18 +369,14 @@ class ClassicGroup:
     # State transitions
 
     def transition_to(self, state: ClassicGroupState, now_ms: int) -> None:
-        """Change the state.
-
-        Args:
-            now_ms: wall time.
-        """
+        """Move to `state` at wall time `now_ms`. TRANSITIONS must allow it."""
         assert (self.state, state) in TRANSITIONS, f"{self.group_id}: {self.state} -> {state}"
         self.previous_state = self.state
         self.state = state
         self.state_since_ms = now_ms
 
     def become_empty(self, generation_id: int, now_ms: int) -> None:
-        """Complete a rebalance with no members. Offset retention starts at wall time `now_ms`."""
+        """Move to Empty in the given generation. Offset retention starts at wall time `now_ms`."""
         self.generation_id = generation_id
         self.protocol_name = None
         self.leader_id = None
@@ -404,7 +385,7 @@ class ClassicGroup:
         self.transition_to(_EMPTY, now_ms)
 
     def elect_joined_leader(self) -> bool:
-        """Ensure that the leader is a member that has rejoined; return False if none has."""
+        """Keep the leader if it has rejoined, else elect a member that has; return False if none has."""
         if self.leader_id is None:
             return False
         if self.members[self.leader_id].join_reply is not None:

@@ -29,13 +29,11 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicGroupStatistics:
-    """Metrics for the classic groups of a shard.
+    """Counts of a shard's classic groups by state, and of their members and rebalances.
 
     Attributes:
-        groups: how many there are in each state.
-        members: in all of them.
         rebalances: begun since the shard was loaded.
-        completed_rebalances: of those, generations that became stable.
+        completed_rebalances: those that reached a stable generation.
     """
 
     groups: dict[ClassicGroupState, int]
@@ -45,10 +43,9 @@ class ClassicGroupStatistics:
 
 
 class ClassicGroups:
-    """Classic groups of one shard.
+    """Serves the requests and replays the records of one shard's classic groups.
 
-    Args:
-        groups: all groups of the shard by id, including other group types.
+    `groups` holds all groups of the shard, of every type.
     """
 
     __slots__ = ("_context", "_downgraded", "_groups", "_is_loaded", "_joins", "_rebalances")
@@ -143,7 +140,7 @@ class ClassicGroups:
         api_version: int,  # noqa: ARG002
         now_ms: int,
     ) -> Outcome[messages.LeaveGroupResponse]:
-        """Remove `request.members`, which also holds the single member of versions 0 to 2."""
+        """Handle a LeaveGroup: remove its members and rebalance. Versions 0 to 2 must fill `members` too."""
         if not request.group_id:
             return Outcome(response=messages.LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID))
         group = self._groups.get(request.group_id)
@@ -168,7 +165,7 @@ class ClassicGroups:
             self._rebalances.sessions.restart(group, member)
 
     def prepare_rebalance(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
-        """Start a rebalance, unless one is already in progress.
+        """Start a rebalance; if a join phase is running already, complete it if all members have joined.
 
         The outcome has records only when the group has no members.
         """

@@ -87,7 +87,7 @@ class JoinAttempt:
         self.session_timeout_ms = request.session_timeout_ms
 
     def why(self, what: str) -> str:
-        """Return the rebalance reason to log, with the client's own reason appended."""
+        """Return the rebalance reason to log: `what`, plus the client's own reason if it gave one."""
         return f"{what}; client's reason: {self.reason!r}" if self.reason else what
 
 
@@ -129,7 +129,7 @@ class ClassicJoins:
         return _error_outcome(ErrorCode.MEMBER_ID_REQUIRED, member_id)
 
     def _admit(self, group: ClassicGroup, attempt: JoinAttempt) -> None:
-        """Raise ApiError if the join exceeds the member memory limit. An unchanged rejoin is exempt."""
+        """Charge a join to the member memory limit, or raise ApiError. An unchanged rejoin is exempt."""
         instance_id, client_id = attempt.group_instance_id, attempt.client.client_id
         member = group.members.get(attempt.member_id)
         if member is None or member.protocols != attempt.protocols:
@@ -192,7 +192,7 @@ class ClassicJoins:
     def _replace(
         self, group: ClassicGroup, member: ClassicMember, member_id: str, attempt: JoinAttempt
     ) -> ClassicMember:
-        """Replace a static member's id and fence the pending requests of the old id."""
+        """Give a static member its new id and metadata, and fence the old id's pending requests."""
         self._rebalances.sessions.stop(group, member)  # no session timeout while its join is pending
         fence(group, member)
         member = group.replace_static(member.member_id, member_id)

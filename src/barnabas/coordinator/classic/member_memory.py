@@ -19,7 +19,7 @@ _MEASURE_INTERVAL_MS: Final = 1000
 
 
 class MemberMemory:
-    """Tracks the memory of classic members across all shards. `groups` yields groups of every type."""
+    """Limits the memory of all shards' classic members. `groups` may yield other group types too."""
 
     def __init__(self, limit: StateLimit, groups: Callable[[], Iterable[object]], clock: Clock) -> None:
         self._limit = limit

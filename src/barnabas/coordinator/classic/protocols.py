@@ -21,7 +21,7 @@ _TABLE_LOAD: Final = 0.75
 
 
 def select_protocol(candidates: Collection[str], wishes: Iterable[Sequence[tuple[str, bytes]]]) -> str:
-    """Return the candidate with the most votes; each member votes for the first candidate in its list.
+    """Return the protocol with the most votes; each member votes for the first candidate in its list.
 
     Args:
         candidates: protocols that every member supports; not empty.
@@ -38,10 +38,8 @@ def select_protocol(candidates: Collection[str], wishes: Iterable[Sequence[tuple
 def subscribed_topics(subscriptions: Iterable[bytes]) -> frozenset[str] | None:
     """Return the union of the topics in version-prefixed ConsumerProtocolSubscription messages.
 
+    Returns None if one cannot be decoded, because the topics are then unknown.
     Newer versions are read as the newest known one, as clients do.
-
-    Returns:
-        None if a subscription cannot be decoded, because the topics are then unknown.
     """
     topics: set[str] = set()
     for subscription in set(map(bytes, subscriptions)):

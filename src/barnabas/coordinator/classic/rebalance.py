@@ -39,11 +39,9 @@ _RETRY_MS: Final = 500
 
 
 class ClassicRebalances:
-    """Rebalances of the classic groups of a shard.
+    """Runs the join and sync phases of a shard's classic groups, and removes expired members.
 
-    Attributes:
-        sessions: of all members.
-        begun, completed: rebalances since the shard was loaded.
+    `begun` and `completed` count rebalances since the shard was loaded.
     """
 
     __slots__ = ("_context", "begun", "completed", "sessions")
@@ -57,7 +55,7 @@ class ClassicRebalances:
     # Join phase
 
     def prepare_or_complete(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
-        """Start a rebalance, or complete the current join phase if all members have joined."""
+        """Start a rebalance; if a join phase is running already, complete it if all members have joined."""
         if group.state in (_STABLE, _COMPLETING, _EMPTY):
             return self.prepare(group, reason, now_ms)
         return self.complete_if_all_joined(group, now_ms)
@@ -262,7 +260,7 @@ class ClassicRebalances:
             sync_reply(messages.SyncGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID))
 
     def session_expired(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> Outcome[Any]:
-        """Remove a member whose session expired. A pending request exempts it, unless it is new."""
+        """Remove an expired member and rebalance. One with a pending request stays, unless it is new."""
         is_waiting = member.join_reply is not None or member.sync_reply is not None
         if is_waiting and not member.is_new:
             return NOTHING
@@ -322,11 +320,7 @@ def joined_response(
     leader: str | None = None,
     skip_assignment: bool = False,
 ) -> messages.JoinGroupResponse:
-    """Return a successful JoinGroup response for the current generation.
-
-    Args:
-        leader: overrides the group's leader id.
-    """
+    """Return a successful JoinGroup response for the current generation; `leader` overrides its leader."""
     return messages.JoinGroupResponse(
         generation_id=group.generation_id,
         protocol_type=group.protocol_type or None,
@@ -339,7 +333,6 @@ def joined_response(
 
 
 def assignment_response(group: ClassicGroup, member: ClassicMember) -> messages.SyncGroupResponse:
-    """Return a successful SyncGroup response."""
     return messages.SyncGroupResponse(
         protocol_type=group.protocol_type or None,
         protocol_name=group.protocol_name,

@@ -35,7 +35,10 @@ def new_group_record(group: ClassicGroup) -> CoordinatorRecord:
 
 
 def empty_group_record(group: ClassicGroup, now_ms: int) -> CoordinatorRecord:
-    """Return the record of an emptied group. It bumps the generation and starts offset retention."""
+    """Return the record of a group whose last member left.
+
+    It bumps the generation, and offset retention counts from its timestamp.
+    """
     return _record(
         group.group_id,
         messages.GroupMetadataValue(

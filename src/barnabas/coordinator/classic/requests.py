@@ -56,7 +56,6 @@ def sync(
 
 
 def sync_refused(error_code: ErrorCode) -> Outcome[messages.SyncGroupResponse]:
-    """Return the outcome of a rejected SyncGroup."""
     return Outcome(response=messages.SyncGroupResponse(error_code=error_code))
 
 
@@ -158,7 +157,7 @@ def leave(
 
 
 def all_unknown(request: messages.LeaveGroupRequest) -> messages.LeaveGroupResponse:
-    """Return the LeaveGroup response for an unknown group."""
+    """Return a LeaveGroup response with UNKNOWN_MEMBER_ID for every member, as for a missing group."""
     return messages.LeaveGroupResponse(
         members=[_leave_response(identity, ErrorCode.UNKNOWN_MEMBER_ID) for identity in request.members]
     )

@@ -33,7 +33,7 @@ NOTHING: Final[Outcome[None]] = Outcome()
 
 
 class ClassicSessions:
-    """Sessions of the classic members of a shard.
+    """The session timers of a shard's classic members.
 
     Args:
         expired: called with (group, member, wall time in ms) when a member's deadline has passed.
@@ -63,7 +63,7 @@ class ClassicSessions:
             self._arm(group, member, now_ms)
 
     def stop(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Cancel the timer of a member that is removed or about to change its id."""
+        """Cancel the session timer of a member that is removed or about to change its id."""
         self._timers.cancel(_key(group.group_id, member.member_id))
         member.session_timer_ms = -1
 

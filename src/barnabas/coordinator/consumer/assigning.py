@@ -50,7 +50,7 @@ class Assigner:
         is_homogeneous: bool,
         counts: Mapping[bytes, int],
     ) -> dict[str, Partitions] | None:
-        """Return the target assignment by member id, or None while a worker thread is computing it."""
+        """Return the named assignor's result by member id, or None if it is not ready yet (see `run`)."""
         work = partial(ASSIGNORS[name], members, is_homogeneous, counts)
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
         return self.run(group_id, work, size)
@@ -58,9 +58,10 @@ class Assigner:
     def run(
         self, group_id: str, work: partial[dict[str, Partitions]], size: int
     ) -> dict[str, Partitions] | None:
-        """Return the target assignments that `work` computes, or None while a worker thread is running it.
+        """Return the target assignments that `work` computes, or None if they are not ready yet.
 
-        `size` counts partitions and subscriptions; small work runs inline.
+        `size` counts partitions and subscriptions. Small work runs inline. Large work runs on a worker
+        thread, and a later call with the same inputs gets the result.
         """
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
@@ -89,7 +90,7 @@ class Assigner:
         return run.targets
 
     def _make_room(self, size: int) -> bool:
-        """Drop old assignor results to fit work of `size`; False if it must wait for a later heartbeat."""
+        """Drop old unused results so that a run of `size` fits the limit; return whether it may start."""
         runs = self._runs
         excess = size + sum([run.size for run in runs.values()]) - PENDING_ASSIGNMENTS_SIZE_MAX
         now_ms = self._context.clock.monotonic_ms()

@@ -64,11 +64,7 @@ def _invalid(message: str) -> ApiError:
 
 
 def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instance_id: str | None) -> None:
-    """Check that the member is already in the group or that the group has room for it.
-
-    Raises:
-        ApiError: GROUP_MAX_SIZE_REACHED.
-    """
+    """Raise GROUP_MAX_SIZE_REACHED if the group is full and the member or instance id is not in it."""
     if instance_id is not None and instance_id in group.static_members:
         return
     if len(group.members) >= config.group_consumer_max_size and member_id not in group.members:
@@ -107,11 +103,7 @@ def _is_subset(owned: OwnedPartitions | None, assigned: PartitionEpochs) -> bool
 
 
 def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: str) -> None:
-    """Check that the previous holder of an instance id has left.
-
-    Raises:
-        ApiError: UNRELEASED_INSTANCE_ID.
-    """
+    """Raise UNRELEASED_INSTANCE_ID unless the previous holder of the instance id has left."""
     if existing.member_epoch != STATIC_LEAVE_EPOCH:
         raise ApiError(
             ErrorCode.UNRELEASED_INSTANCE_ID,
@@ -134,11 +126,7 @@ def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) 
 
 
 def check_not_fenced(member: ConsumerGroupMember, member_id: str, instance_id: str) -> None:
-    """Check that the instance id still belongs to this member id.
-
-    Raises:
-        ApiError: FENCED_INSTANCE_ID.
-    """
+    """Raise FENCED_INSTANCE_ID if the instance id's holder, `member`, has another member id."""
     if member.member_id != member_id:
         raise ApiError(
             ErrorCode.FENCED_INSTANCE_ID,

@@ -212,11 +212,7 @@ def _response(member: ConsumerGroupMember) -> messages.JoinGroupResponse:
 
 
 def _classic_metadata(member: ConsumerGroupMember) -> ClassicMetadata:
-    """Return a member's classic protocol metadata.
-
-    Raises:
-        ApiError: UNKNOWN_MEMBER_ID, it uses the consumer protocol.
-    """
+    """Return a member's classic metadata, or raise UNKNOWN_MEMBER_ID if it uses the consumer protocol."""
     if member.classic is None:
         raise ApiError(
             ErrorCode.UNKNOWN_MEMBER_ID,
@@ -270,7 +266,7 @@ def _known_member(
 
 
 def sync(core: ConsumerGroupCore, request: messages.SyncGroupRequest) -> Outcome[messages.SyncGroupResponse]:
-    """Return a classic member's assignment.
+    """Handle a classic member's SyncGroup: respond with its assigned partitions.
 
     Raises:
         ApiError: as `_known_member`, INCONSISTENT_GROUP_PROTOCOL, REBALANCE_IN_PROGRESS.

@@ -37,7 +37,7 @@ _MEMBER_TIMERS: Final = (SESSION, REBALANCE, JOIN, SYNC)
 
 
 class ConsumerGroupCore:
-    """The groups of one shard and the services that their operations share.
+    """The groups of one shard, with the lookup, timers and member removal that consumer groups share.
 
     Attributes:
         topics_created: counts topic creations during the shard's life, to detect stale regex resolutions.
@@ -54,13 +54,7 @@ class ConsumerGroupCore:
         self.topics_created = 0
 
     def group(self, group_id: str, kind: str = "Group") -> ConsumerGroup:
-        """Return a consumer group.
-
-        Args:
-            kind: the noun for the group in the error message.
-        Raises:
-            ApiError: GROUP_ID_NOT_FOUND.
-        """
+        """Return a consumer group, or raise GROUP_ID_NOT_FOUND; `kind` is the noun in its message."""
         found = self.groups.get(group_id)
         if found is None:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"{kind} {group_id} not found.")
@@ -74,11 +68,7 @@ class ConsumerGroupCore:
     # Timeouts
 
     def start_session(self, group_id: str, member_id: str, timeout_ms: int | None = None) -> None:
-        """Restart a member's session timeout.
-
-        Args:
-            timeout_ms: a classic member's own session timeout; None for the group's.
-        """
+        """Restart a member's session timeout. Only classic members give their own `timeout_ms`."""
         if timeout_ms is None:
             timeout_ms = self.config(group_id).consumer_session_timeout_ms
         self.fence_after(SESSION, group_id, member_id, timeout_ms, "its session expired")
@@ -110,7 +100,6 @@ class ConsumerGroupCore:
         )
 
     def cancel_timers(self, group_id: str, member_id: str) -> None:
-        """Cancel all timers of a member."""
         for timer in _MEMBER_TIMERS:
             self.context.timers.cancel((timer, group_id, member_id))
 

@@ -47,7 +47,7 @@ def describe(
 def describe_in_steps(
     core: ConsumerGroupCore, group_id: str
 ) -> Steps[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-    """Return the steps that describe a group as it is now, one immutable member and target per step."""
+    """Return a generator that describes a snapshot of the group, yielding after each member."""
     group = core.group(group_id)
     described = _described(group, core.config(group_id).group_consumer_assignors)
     members = [(member, group.target(member.member_id)) for member in group.members.values()]

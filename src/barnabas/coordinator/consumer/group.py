@@ -1,6 +1,6 @@
 """The state of one KIP-848 group: members, target assignments and derived indexes.
 
-State changes only through replay. `update_member`, `set_target` and similar methods apply records and
+Only replay changes persistent state. `update_member`, `set_target` and similar methods apply records and
 maintain the subscription counts and partition owners. Operations compute the next state from these without
 changing anything; see `consumer/update.py`.
 
@@ -48,7 +48,7 @@ class ConsumerGroupState(Enum):
 
 
 class ConsumerGroup:
-    """A consumer group. Implements `Group`.
+    """A group of the consumer protocol (KIP-848). Implements `Group`.
 
     Attributes:
         group_epoch: bumped when members or topics change.
@@ -57,9 +57,8 @@ class ConsumerGroup:
         assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
         static_members: member id by instance id.
         targets: target assignment by member id; an empty one may be missing.
-        subscriptions: counts over all members.
-        resolved_regexes: topics by expression.
-        has_partition_metadata_record: a broker before 4.1 wrote one; it is deleted at the next change.
+        resolved_regexes: the topics that each subscription regex matched.
+        has_partition_metadata_record: Kafka before 4.1 wrote one; it is deleted at the next change.
         checked_at_epoch: the epoch of the last topic metadata check; None forces one. Not stored.
         resolved_topics_created: `ConsumerGroupCore.topics_created` at the last regex resolution; None forces
             one. Not stored.
@@ -149,23 +148,17 @@ class ConsumerGroup:
         return self.subscriptions.are_homogeneous(len(self.members))
 
     def member(self, member_id: str) -> ConsumerGroupMember:
-        """Return a member.
-
-        Raises:
-            ApiError: UNKNOWN_MEMBER_ID.
-        """
+        """Return a member, or raise UNKNOWN_MEMBER_ID."""
         found = self.members.get(member_id)
         if found is None:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {self.group_id} has no member {member_id}.")
         return found
 
     def static_member(self, instance_id: str | None) -> ConsumerGroupMember | None:
-        """Return the member with this instance id, or None."""
         member_id = None if instance_id is None else self.static_members.get(instance_id)
         return None if member_id is None else self.members[member_id]
 
     def target(self, member_id: str) -> Partitions:
-        """Return a member's target assignment."""
         return self.targets.get(member_id, _NO_TARGET)
 
     def target_for(self, member_id: str, instance_id: str | None) -> Partitions:
@@ -235,7 +228,7 @@ class ConsumerGroup:
         return topic in self.subscriptions.topics
 
     def offsets_expire_since_ms(self, commit_ms: int) -> int | None:
-        """Return `commit_ms`, from which offset retention counts. Only for topics without subscribers."""
+        """Return `commit_ms`: the retention of an unsubscribed topic's offset counts from its commit."""
         return commit_ms
 
     def tombstones(self) -> list[CoordinatorRecord]:

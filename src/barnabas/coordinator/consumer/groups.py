@@ -1,6 +1,6 @@
 """The consumer groups of one shard (KIP-848): entry points for requests and replay.
 
-An operation reads the state and returns records, changing only timers. Only `replay` changes groups, so a
+An operation reads the state and returns records. Only `replay` changes a group's persistent state, so a
 live coordinator and a loading one share one code path. The main modules, in reading order:
 
     member.py      the immutable member
@@ -41,13 +41,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsumerGroupStatistics:
-    """Metrics for the consumer groups of a shard.
-
-    Attributes:
-        groups: how many there are in each state.
-        members: in all of them.
-        rebalances: group epoch bumps since the shard was loaded.
-    """
+    """Counts of a shard's consumer groups by state, their members, and epoch bumps since it was loaded."""
 
     groups: dict[ConsumerGroupState, int]
     members: int
@@ -94,7 +88,7 @@ class ConsumerGroups:
         return describe(self._core, group_ids)
 
     def describe_in_steps(self, group_id: str) -> Steps[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-        """Return the steps that describe one group, a member at a time, or raise GROUP_ID_NOT_FOUND."""
+        """Return a generator that describes one group a member at a time, or raise GROUP_ID_NOT_FOUND."""
         return describe_in_steps(self._core, group_id)
 
     def join(
@@ -166,7 +160,7 @@ class ConsumerGroups:
             self._rebalances += 1
 
     def loaded(self, now_ms: int) -> None:  # noqa: ARG002 - as all parts of a shard
-        """Start a full session for every member, since none could heartbeat during loading."""
+        """Restart every member's session and revocation timeout; none could heartbeat during loading."""
         self._is_loaded = True
         for group in self._consumers():
             for member in group.members.values():

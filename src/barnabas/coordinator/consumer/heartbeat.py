@@ -50,8 +50,7 @@ def heartbeat(
 ) -> Outcome[Response]:
     """Handle a ConsumerGroupHeartbeat: a member joins, leaves or moves towards its target assignment.
 
-    Raises:
-        ApiError: the error for the response.
+    Raises ApiError with the error for the response.
     """
     config = core.config(request.group_id)
     check_heartbeat(request, api_version, config.group_consumer_assignors)
@@ -96,7 +95,7 @@ def group_to_join(core: ConsumerGroupCore, group_id: str, made: list[Coordinator
     The latter two are not among the shard's groups until their records are replayed.
 
     Args:
-        made: receives the records that create it.
+        made: receives the records of an upgrade, or the tombstone of an empty classic group.
     Raises:
         ApiError: GROUP_ID_NOT_FOUND, there is a classic group that cannot become a consumer group.
     """
@@ -145,7 +144,7 @@ def _find_member(
 def replace_static_member(
     group: ConsumerGroup, existing: ConsumerGroupMember, member_id: str, made: list[CoordinatorRecord]
 ) -> ConsumerGroupMember:
-    """Transfer a static member's state and assignment to a new member id; return the new member."""
+    """Return a static member under a new member id, adding the records that transfer its state to `made`."""
     member = replace(existing, member_id=member_id, member_epoch=JOIN_EPOCH, previous_member_epoch=JOIN_EPOCH)
     group_id = group.group_id
     made.extend(records.member_tombstones(group_id, existing.member_id))

@@ -55,13 +55,12 @@ class ClassicMetadata:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsumerGroupMember:
-    """A member of a consumer group.
+    """An immutable member of a consumer group.
 
     Attributes:
         member_epoch: 0 when joining, -2 after a temporary static leave, else the epoch of its target.
         previous_member_epoch: the epoch that its client may still send if a response was lost.
         subscribed_topic_regex: empty for none.
-        server_assignor: its preferred assignor, if any.
         assigned: partitions that it owns and may keep.
         pending_revocation: partitions that it owns and must revoke.
         classic: set when it uses JoinGroup instead of ConsumerGroupHeartbeat.
@@ -92,7 +91,7 @@ class ConsumerGroupMember:
         return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def assignment_epoch_of(self, topic_id: bytes, partition: int) -> int | None:
-        """Return the epoch at which an owned or revoking partition was assigned; None for any other."""
+        """Return the epoch at which a partition was assigned; None unless the member still owns it."""
         for partitions in (self.assigned, self.pending_revocation):
             epoch = partitions.get(topic_id, {}).get(partition)
             if epoch is not None:

@@ -46,12 +46,10 @@ _log = logging.getLogger(__name__)
 
 
 def allows_upgrade(config: GroupConfig) -> bool:
-    """Whether classic groups may become consumer groups."""
     return config.group_consumer_migration_policy.lower() in ("upgrade", "bidirectional")
 
 
 def allows_downgrade(config: GroupConfig) -> bool:
-    """Whether consumer groups may become classic groups."""
     return config.group_consumer_migration_policy.lower() in ("downgrade", "bidirectional")
 
 
@@ -167,7 +165,7 @@ def _all_records(group: ConsumerGroup) -> list[CoordinatorRecord]:
 def may_downgrade(
     group: ConsumerGroup, leaving: Collection[ConsumerGroupMember], config: GroupConfig
 ) -> bool:
-    """Whether only classic members remain without `leaving`, and a downgrade is allowed."""
+    """Whether the members that remain after `leaving` are all classic, and the config allows a downgrade."""
     left = len(group.members) - len(leaving)
     classic_left = group.classic_member_count - sum(member.uses_classic_protocol for member in leaving)
     return 0 < left == classic_left and _fits_classic(group, left, config)
@@ -198,7 +196,7 @@ def _fits_classic(group: ConsumerGroup, member_count: int, config: GroupConfig) 
 def remaining_members(
     group: ConsumerGroup, leaving: Collection[ConsumerGroupMember]
 ) -> list[tuple[ConsumerGroupMember, Partitions]]:
-    """Return the remaining members, each with the partitions that it owns."""
+    """Return the members other than `leaving`, each with the partitions that it owns."""
     gone = {member.member_id for member in leaving}
     return [
         (member, owned_partitions(member))
@@ -294,7 +292,7 @@ def _member_metadata(
 def _resume_classic(
     core: ConsumerGroupCore, group_id: str, member_ids: list[str], reason: str | None, now_ms: int
 ) -> None:
-    """Activate the downgraded group after replay, and rebalance if there is a reason.
+    """Start a downgraded group's sessions after replay, and a rebalance if `reason` is given.
 
     This does not wait for the commit: the records describe a stable group, whose unassigned partitions would
     not be consumed until another member joined.

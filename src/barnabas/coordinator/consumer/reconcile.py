@@ -117,7 +117,10 @@ def _without_unsubscribed(
 def _next_assignment(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
-    """Return the member set to revoke partitions outside its target, or else given its target's free ones."""
+    """Return the member's next state: revoking what is outside its target, or else at the target epoch.
+
+    In the second case it gets those partitions of its target that no other member owns.
+    """
     kept: dict[bytes, Mapping[int, int]] = {}
     revoked: dict[bytes, Mapping[int, int]] = {}
     free: dict[bytes, list[int]] = {}

@@ -68,8 +68,7 @@ def member_tombstone(group_id: str, member_id: str) -> CoordinatorRecord:
 def target_epoch_record(group_id: str, epoch: int, assigned_at_ms: int) -> CoordinatorRecord:
     """Return the record (type 6) of the group epoch that the target assignments were computed for.
 
-    Args:
-        assigned_at_ms: wall time; 0 lets the next target be computed at once.
+    `assigned_at_ms` is wall time; 0 lets the next target be computed at once.
     """
     return CoordinatorRecord(
         messages.ConsumerGroupTargetAssignmentMetadataKey(group_id=group_id),

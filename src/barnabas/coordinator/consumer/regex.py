@@ -34,11 +34,7 @@ class ResolvedRegex:
 
 
 def check_regex(regex: str) -> None:
-    """Check that a regex is valid RE2 syntax.
-
-    Raises:
-        ApiError: INVALID_REGULAR_EXPRESSION.
-    """
+    """Raise INVALID_REGULAR_EXPRESSION unless the regex is valid RE2 syntax."""
     try:
         full_matcher(regex)
     except ValueError as error:
@@ -56,11 +52,7 @@ class RegexResolution:
     def __init__(
         self, regexes: Iterable[str], names: Sequence[str], may_describe: Callable[[str], bool] | None = None
     ) -> None:
-        """Prepare to match `regexes` against the topic names that the client may describe.
-
-        Args:
-            regexes: invalid ones match nothing.
-        """
+        """Prepare to match `regexes` against topics the client may describe. Invalid ones match nothing."""
         self.found: dict[str, set[str]] = {regex: set() for regex in regexes}
         self._steps = self._match(names, may_describe)
 

@@ -123,7 +123,10 @@ def _start_resolution(
 def _resolution_outcome(
     core: ConsumerGroupCore, group_id: str, resolved: dict[str, ResolvedRegex], topics_created: int
 ) -> Outcome[None]:
-    """Return the outcome that stores the topics that regexes matched. The group may have changed or gone."""
+    """Return the outcome that stores the regexes' topics and bumps the group epoch if they changed.
+
+    The group may have changed or been deleted since matching began.
+    """
     group = core.groups.get(group_id)
     if not isinstance(group, ConsumerGroup):
         return Outcome()

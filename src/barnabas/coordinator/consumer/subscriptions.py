@@ -81,7 +81,6 @@ class Subscriptions:
         return _Names(self.by_name, self.by_regex)
 
     def copy(self) -> Subscriptions:
-        """Return a copy for previewing a change."""
         made = Subscriptions()
         made.by_name = self.by_name.copy()
         made.by_regex = self.by_regex.copy()
@@ -116,7 +115,7 @@ class Subscriptions:
         _step(self.by_regex, after, 1)
 
     def are_homogeneous(self, member_count: int) -> bool:
-        """Whether all members subscribe to the same topics, or to the same single regex."""
+        """Whether all members name the same topics, or all use the same regex and name none."""
         if not len(self.regexes):
             alike = all(count == member_count for count in self.by_name.values())
             return alike and all(topic in self.by_name for topic in self.by_regex)

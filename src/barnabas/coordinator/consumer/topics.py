@@ -33,7 +33,7 @@ class GroupTopics:
         self._hashes: dict[str, tuple[TopicImage, int]] = {}
 
     def topic_ids(self, names: Iterable[str]) -> frozenset[bytes]:
-        """Return the ids of those topics that exist."""
+        """Return the ids of the named topics, skipping those that do not exist."""
         topics = self.image.topics
         return frozenset(topics[name].topic_id for name in names if name in topics)
 
@@ -87,7 +87,7 @@ def _utf16(text: str) -> bytes:
 
 
 def _java_order(text: str) -> bytes:
-    """Key to sort strings as Java does."""
+    """Return a key that sorts strings as Java does, by UTF-16 code units."""
     return text.encode("utf-16-be", "surrogatepass")
 
 

@@ -28,7 +28,6 @@ class ConsumerGroupUpdate:
     Attributes:
         before: the member's current state; it has epoch 0 if it is new.
         member: its next state, updated by each step.
-        records: collected so far.
         group_epoch: the group epoch after this update.
     """
 
@@ -59,7 +58,7 @@ class ConsumerGroupUpdate:
         self._now_ms = now_ms
 
     def note_member(self) -> bool:
-        """Add a member record if the member changed; return whether its topic names changed."""
+        """Add a member metadata record if that changed; return whether its subscribed topic names changed."""
         if self.member is self.before or self.member == self.before:
             return False
         self.records.append(records.member_record(self.group.group_id, self.member))
@@ -83,7 +82,7 @@ class ConsumerGroupUpdate:
         return counts.most_frequent(candidates) or candidates[0]
 
     def raise_epoch(self, *, bump: bool) -> None:
-        """Bump the group epoch if `bump` is set or the metadata hash of its topics has changed."""
+        """Add a record that bumps the group epoch, if `bump` is set or its topics' metadata hash changed."""
         group = self.group
         if not bump and group.checked_at_epoch is not None and group.checked_at_epoch <= group.group_epoch:
             return
@@ -222,7 +221,7 @@ class ConsumerGroupUpdate:
 def subscribed_topic_ids(
     core: ConsumerGroupCore, member: ConsumerGroupMember, resolved: Mapping[str, ResolvedRegex]
 ) -> frozenset[bytes]:
-    """Return the existing topics that a member names or its expression is known to match."""
+    """Return the ids of the existing topics that a member names or that its resolved regex matched."""
     names = member.subscribed_topic_names
     found = resolved.get(member.subscribed_topic_regex)
     return core.topics.topic_ids(names if found is None else names | found.topics)

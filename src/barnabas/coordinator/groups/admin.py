@@ -29,7 +29,7 @@ _TOMBSTONE_BYTES_MAX = 300
 def list_groups(
     shard: GroupShard, states: Collection[str], types: Collection[str]
 ) -> list[messages.ListGroupsResponseListedGroup]:
-    """Return the groups in one of these states and of one of these types.
+    """Return ListGroups entries for the shard's groups in one of `states` and of one of `types`.
 
     Args:
         states, types: in lower case; empty for all.
@@ -84,7 +84,7 @@ def describe_classic_group(shard: GroupShard, group_id: str) -> messages.Describ
 
 
 def dead_group(group_id: str, error: ApiError | None) -> messages.DescribeGroupsResponseDescribedGroup:
-    """Describe a missing group as Dead, with or without an error."""
+    """Return a missing group's DescribeGroups entry: state Dead, with `error` if given."""
     described = messages.DescribeGroupsResponseDescribedGroup(group_id=group_id, group_state=_DEAD)
     if error is not None:
         described.error_code = error.code
@@ -95,7 +95,7 @@ def dead_group(group_id: str, error: ApiError | None) -> messages.DescribeGroups
 def delete_group(
     shard: GroupShard, group_id: str
 ) -> Outcome[messages.DeleteGroupsResponseDeletableGroupResult]:
-    """Delete a group and its offsets.
+    """Return the outcome that deletes an empty group and its offsets.
 
     Raises:
         ApiError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND.

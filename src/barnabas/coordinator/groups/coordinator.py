@@ -1,6 +1,6 @@
 """The group coordinator's interface to the rest of the broker.
 
-Handlers pass a group id and an operation on a shard (`shard.classic.join`, `shard.offsets.commit`). The
+Handlers pass a group id and an operation on a shard (`shard.classic.join`, `commit_offsets`). The
 runtime finds the shard or returns an error. There is no method per operation, because twenty of them would
 only repeat their arguments.
 """
@@ -39,7 +39,7 @@ Response = TypeVar("Response")
 
 
 class GroupCoordinator:
-    """All groups of this broker.
+    """Runs operations on the groups that this broker coordinates, with a shard per partition.
 
     Args:
         config: of the runtime; `partition_count` applies only until the topic exists.
@@ -111,11 +111,7 @@ class GroupCoordinator:
         return self._runtime.partition_of(group_id)
 
     def leader_of(self, group_id: str) -> int:
-        """Return the broker that coordinates a group.
-
-        Raises:
-            ApiError: COORDINATOR_NOT_AVAILABLE: its partition has no leader.
-        """
+        """Return the id of a group's coordinator, or raise COORDINATOR_NOT_AVAILABLE if there is none."""
         return self._topic.leader_of(self.partition_of(group_id))
 
     # Requests
@@ -141,7 +137,7 @@ class GroupCoordinator:
         reply: Reply[Response],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run a read-only operation and respond with its result."""
+        """Run a read-only operation on a group's shard; respond once the state that it read is committed."""
         self._runtime.read(group_id, operation, reply, failed)
 
     def end_transaction(
@@ -155,7 +151,6 @@ class GroupCoordinator:
         self._runtime.end_transaction(partition, end, ended)
 
     def active_shards(self) -> Iterator[GroupShard]:
-        """Yield the shards that are loaded, for lists and metrics."""
         return self._runtime.active_shards()
 
     @property
@@ -170,7 +165,10 @@ class GroupCoordinator:
         self._runtime.load_all()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Apply a metadata change. The image and the local partitions already reflect it."""
+        """Unload shards no longer led here, and pass a metadata change to the others.
+
+        The image and the local partitions already reflect it.
+        """
         self._follow_topic()
         self._runtime.partitions_changed()
         now_ms = self._clock.wall_ms()

@@ -25,7 +25,7 @@ def join(  # noqa: PLR0917 - as the parts take them
     now_ms: int,
     reply: Reply[messages.JoinGroupResponse],
 ) -> Outcome[messages.JoinGroupResponse]:
-    """Handle a JoinGroup, possibly deferring `reply`."""
+    """Route a JoinGroup to the consumer or classic group code, which may defer `reply`."""
     reaches_consumers = (
         _is_consumer_group(shard, request.group_id) and not shard.groups[request.group_id].is_empty
     )
@@ -42,7 +42,7 @@ def sync(  # noqa: PLR0917 - as the parts take them
     now_ms: int,
     reply: Reply[messages.SyncGroupResponse],
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Handle a SyncGroup, possibly deferring `reply`."""
+    """Route a SyncGroup to the consumer or classic group code, which may defer `reply`."""
     if _is_consumer_group(shard, request.group_id) and not shard.groups[request.group_id].is_empty:
         return shard.consumers.sync(client, request, api_version, now_ms, reply)
     return shard.classic.sync(client, request, api_version, now_ms, reply)
@@ -55,11 +55,7 @@ def heartbeat(
     api_version: int,
     now_ms: int,
 ) -> Outcome[messages.HeartbeatResponse]:
-    """Handle a Heartbeat.
-
-    Raises:
-        ApiError: the member or its generation is invalid.
-    """
+    """Route a Heartbeat by group type. Raises ApiError if the member or its generation is invalid."""
     if _is_consumer_group(shard, request.group_id):
         return shard.consumers.classic_heartbeat(client, request, api_version, now_ms)
     return shard.classic.heartbeat(client, request, api_version, now_ms)
@@ -72,7 +68,7 @@ def leave(
     api_version: int,
     now_ms: int,
 ) -> Outcome[messages.LeaveGroupResponse]:
-    """Handle a LeaveGroup. `request.members` must be filled in for every version."""
+    """Route a LeaveGroup by group type. `request.members` must be filled in for every version."""
     if _is_consumer_group(shard, request.group_id):
         return shard.consumers.leave(client, request, api_version, now_ms)
     return shard.classic.leave(client, request, api_version, now_ms)

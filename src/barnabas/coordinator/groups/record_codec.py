@@ -102,7 +102,7 @@ _encode_offset_commit = accelerated("encode_offset_commit", encode_offset_commit
 
 
 def _decode_offset_commit(key: bytes, value: bytes) -> CoordinatorRecord | None:
-    """Decode a version 4 commit; None if it is unusual or corrupt, to use the generated decoders."""
+    """Decode a version 4 offset commit; None leaves an unusual or corrupt one to the generated decoders."""
     try:
         (group_length,) = _LENGTH.unpack_from(key, 2)
         topic_at = 4 + group_length

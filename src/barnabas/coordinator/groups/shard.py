@@ -31,11 +31,9 @@ _SHARE_GROUP_RECORDS = range(10, 16)
 
 
 class GroupShard:
-    """The state machine of one partition (`shard.Shard`).
+    """The groups and offsets of one `__consumer_offsets` partition. Implements `shard.Shard`.
 
-    Attributes:
-        groups: by id; all types.
-        classic, consumers, offsets: the components. Their operations return an Outcome.
+    The operations of its components, `classic`, `consumers` and `offsets`, return an Outcome.
     """
 
     __slots__ = (
@@ -74,11 +72,7 @@ class GroupShard:
         return self._shares
 
     def group(self, group_id: str) -> Group:
-        """Return a group.
-
-        Raises:
-            ApiError: GROUP_ID_NOT_FOUND.
-        """
+        """Return a group of any type, or raise GROUP_ID_NOT_FOUND."""
         found = self.groups.get(group_id)
         if found is None:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
@@ -87,7 +81,7 @@ class GroupShard:
     # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:
-        """Apply one record (`Shard.replay`).
+        """Apply an offset record, or that of a classic, consumer or share group.
 
         Raises:
             UnknownRecordError: the record belongs to a streams group.
@@ -125,13 +119,13 @@ class GroupShard:
         schedule_expiry(self.offsets, self.partition)
 
     def unloaded(self) -> None:
-        """Fail pending requests."""
+        """Fail pending JoinGroup and SyncGroup requests with NOT_COORDINATOR."""
         self.classic.unloaded()
 
     # Called by the coordinator
 
     def metadata_changed(self, delta: MetadataDelta, now_ms: int) -> None:
-        """React to created, expanded or deleted topics. Any records are written later, not here."""
+        """Make groups recheck changed topics, and schedule the deletion of deleted topics' offsets."""
         self.consumers.metadata_changed(delta, now_ms)
         if self._shares is not None:
             self._shares.metadata_changed(delta)

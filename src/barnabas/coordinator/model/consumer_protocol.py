@@ -34,22 +34,14 @@ def protocol_version(message: bytes) -> int:
 
 
 def read_subscription(message: bytes) -> messages.ConsumerProtocolSubscription:
-    """Decode a consumer's subscription.
-
-    Raises:
-        DecodeError
-    """
+    """Decode a consumer's subscription, or raise DecodeError."""
     return messages.ConsumerProtocolSubscription.decode_from(
         message, protocol_version(message), _VERSION_BYTES, objects_max=_ENTRIES_MAX
     )[0]
 
 
 def read_assignment(message: bytes) -> messages.ConsumerProtocolAssignment:
-    """Decode a consumer's assignment.
-
-    Raises:
-        DecodeError
-    """
+    """Decode a consumer's assignment, or raise DecodeError."""
     return messages.ConsumerProtocolAssignment.decode_from(
         message, protocol_version(message), _VERSION_BYTES, objects_max=_ENTRIES_MAX
     )[0]

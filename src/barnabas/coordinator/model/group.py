@@ -35,7 +35,7 @@ class GroupClient:
     """The client that sent a request.
 
     Attributes:
-        client_id: of the request's header; empty when there was none.
+        client_id: empty if the request's header had none.
         host: the peer's address in Kafka's format, with a leading slash: `/127.0.0.1`.
         may_describe: which topics a regular expression may resolve to; None for all.
     """
@@ -50,12 +50,10 @@ class GroupContext:
     """The dependencies of a shard's groups.
 
     Attributes:
-        image: the live image; topics, partitions and their ids.
         config_of: returns a group's current configuration (KIP-848 group configs over the broker's).
-        timers: of this shard.
         admit_member: `MemberMemory.admit`.
         state_refusal: `StateLimit.refusal`.
-        assignor_runs: of all shards, by group id.
+        assignor_runs: the assignors running on worker threads and their results, for all shards.
         metadata_offset: of the last record in the image; stored with regex resolutions.
     """
 
@@ -71,7 +69,7 @@ class GroupContext:
     assignor_runs: dict[str, Any] = field(default_factory=dict)
 
     def check_memory(self, *, is_new_group: bool) -> None:
-        """Raise POLICY_VIOLATION if a new member exceeds the memory limit; call before any side effects."""
+        """Raise POLICY_VIOLATION if there is no memory for a new member. Call it before any side effects."""
         if error := self.state_refusal(is_new=is_new_group):
             raise error
 

@@ -58,10 +58,8 @@ def _schedule(offsets: GroupOffsets, delay_ms: int) -> None:
 def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | None = None) -> Outcome[None]:
     """Return the tombstones of expired offsets, and of empty groups without offsets.
 
-    Stops at TOMBSTONES_MAX and schedules the remaining groups for later.
-
-    Args:
-        group_ids: the groups still to scan; None for all groups.
+    Scans `group_ids`, or all groups for None. At TOMBSTONES_MAX or SCANNED_OFFSETS_MAX it stops and
+    schedules the remaining groups for later.
     """
     left = deque(offsets.groups) if group_ids is None else group_ids
     records: list[CoordinatorRecord] = []
@@ -150,7 +148,7 @@ def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
 def _offsets_of_deleted_topics(
     offsets: GroupOffsets, deleted: Mapping[str, bytes]
 ) -> Iterator[tuple[str, str, int]]:
-    """Yield (group, topic, partition) for each offset of a deleted topic; pending ones may repeat it."""
+    """Yield (group, topic, partition) of deleted topics' committed and pending offsets, with repeats."""
     for table in (offsets.committed, *offsets.pending.tables()):
         for group_id, topics in table.by_group.items():
             for topic in deleted.keys() & topics.keys():

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 def commit_offsets(
     offsets: GroupOffsets, request: messages.OffsetCommitRequest, api_version: int, now_ms: int
 ) -> Outcome[messages.OffsetCommitResponse]:
-    """Commit offsets for a member or a standalone consumer.
+    """Validate an OffsetCommit of a member or standalone consumer; return its records and response.
 
     Raises:
         ApiError: as `Group.check_offset_commit`; GROUP_ID_NOT_FOUND or, before version 9, ILLEGAL_GENERATION

@@ -84,7 +84,6 @@ class OffsetTable:
         partitions[partition] = offset
 
     def remove(self, group_id: str, topic: str, partition: int) -> None:
-        """Remove an offset if it exists."""
         topics = self.by_group.get(group_id, {})
         partitions = topics.get(topic, {})
         if partitions.pop(partition, None) is None:
@@ -118,7 +117,6 @@ class PendingOffsets:
     def add(
         self, producer_id: int, group_id: str, topic: str, partition: int, offset: CommittedOffset
     ) -> None:
-        """Add a pending offset to a producer's transaction."""
         self._by_producer[producer_id].put(group_id, topic, partition, offset)
         group = self._producers.setdefault(group_id, {})
         group.setdefault((topic, partition), set()).add(producer_id)
@@ -128,7 +126,7 @@ class PendingOffsets:
         return group_id in self._producers
 
     def partitions(self, group_id: str) -> dict[tuple[str, int], set[int]]:
-        """Return (topic, partition) -> producer ids for a group. Callers must not modify it."""
+        """Return a group's partitions with pending offsets, each with its producer ids. Do not modify it."""
         return self._producers.get(group_id, {})
 
     def drop(self, group_id: str, topic: str, partition: int) -> None:

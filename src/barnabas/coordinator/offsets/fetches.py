@@ -22,7 +22,7 @@ _PARTITION_BYTES = 100
 
 
 class ResponseBudget:
-    """The remaining size budget of one response."""
+    """The bytes that one OffsetFetch response may still use."""
 
     __slots__ = ("_bytes_left",)
 
@@ -30,11 +30,7 @@ class ResponseBudget:
         self._bytes_left = bytes_max
 
     def take(self, partitions: int, metadata_bytes: int) -> None:
-        """Charge partitions and their metadata to the budget.
-
-        Raises:
-            ApiError: INVALID_REQUEST: the budget is exceeded.
-        """
+        """Charge partitions and their metadata to the budget; raise INVALID_REQUEST if it is exceeded."""
         self._bytes_left -= partitions * _PARTITION_BYTES + metadata_bytes
         if self._bytes_left < 0:
             raise ApiError(
@@ -52,7 +48,7 @@ def fetch_offsets(
     """Return the offsets of one group in an OffsetFetch.
 
     Args:
-        request: its topics have names; None means all topics. An offset with another topic id is hidden,
+        request: topics need names, and null means all. An offset with another topic id is hidden,
             because the topic was recreated.
         require_stable: partitions with pending offsets get UNSTABLE_OFFSET_COMMIT.
         room: the budget of the whole response.

@@ -21,12 +21,9 @@ class GroupOffsets:
     """The offsets of one shard's groups.
 
     Args:
-        groups: all groups of the shard.
         get_or_create: creates a simple group for offsets of an unknown group.
 
     Attributes:
-        committed: offsets in effect.
-        pending: offsets of open transactions.
         deleted_topics: name -> topic id of deleted topics whose offsets are still to be dropped.
         commits, expirations, deletions: offsets, counted since the shard was loaded.
     """
@@ -91,10 +88,7 @@ class GroupOffsets:
             self.committed.put(key.group, key.topic, key.partition, CommittedOffset(value, offset))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """Commit or discard a transaction's offsets.
-
-        An offset committed later in the log takes precedence.
-        """
+        """Commit or discard a transaction's offsets. A commit later in the log takes precedence."""
         ended = self.pending.take(producer_id)
         if not committed:
             return

@@ -35,11 +35,7 @@ _RECORD_OVERHEAD_BYTES = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionEnd:
-    """How a producer's transaction ended.
-
-    Attributes:
-        coordinator_epoch: of the transaction coordinator that decided.
-    """
+    """The contents of a commit or abort marker. `coordinator_epoch` is the transaction coordinator's."""
 
     producer_id: int
     producer_epoch: int
@@ -48,10 +44,9 @@ class TransactionEnd:
 
 
 class Appender:
-    """Appends and replays records, and calls back when they are committed.
+    """Appends and replays coordinator records, and calls back when they are committed.
 
-    Attributes:
-        appends, records, failures: counted since startup.
+    Its counters run from startup.
     """
 
     __slots__ = ("_clock", "_codec", "_config", "_replicas", "appends", "failures", "records")
@@ -231,7 +226,10 @@ class Appender:
 
 
 def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:
-    """Return the append request for a coordinator's batch, marked as validated if no topic config applies."""
+    """Return the append request for a batch that a coordinator built.
+
+    It skips validation unless compression, LogAppendTime or the topic's size limit comes into play.
+    """
     request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
     rules = partition.validation_rules()
     if (
@@ -251,7 +249,7 @@ def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None
 
 
 def _batch_ranges(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:
-    """Split records into index ranges that each fit a batch; an oversized one is alone and fails later."""
+    """Split records into index ranges that each fit a batch. An oversized record gets its own range."""
     runs: list[range] = []
     start = 0
     size = 0

@@ -16,9 +16,9 @@ class RuntimeConfig:
         topic: the internal topic, such as `__consumer_offsets`.
         partition_count: used until the topic exists.
         commit_timeout_ms: how long an append may wait for in-sync replicas (`offsets.commit.timeout.ms`).
-        codec: of the batches that are appended.
+        codec: the compression of appended batches.
         load_slice_ms: how long a load may block one event loop iteration.
-        state_bytes_max: its part of `coordinator.max.state.bytes`.
+        state_bytes_max: this coordinator's part of `coordinator.max.state.bytes`.
         uncounted_types: record types that do not count towards it, because no tombstone deletes them.
         keeps_largest: whether a key keeps counting with its largest value after it has shrunk.
     """

@@ -28,8 +28,6 @@ Committed = Callable[[ApiError | None], None]
 
 
 class ShardState(Enum):
-    """The lifecycle state of a shard."""
-
     INITIAL = "Initial"
     LOADING = "Loading"
     ACTIVE = "Active"
@@ -47,10 +45,7 @@ TRANSITIONS: Final[Mapping[ShardState, tuple[ShardState, ...]]] = {
 
 
 class HostedShard(Generic[ShardT]):
-    """A shard and its runtime state.
-
-    Args:
-        partition: the leader's view of its log.
+    """One partition's coordinator state machine, with its load state, timers and pending appends.
 
     Attributes:
         uncommitted: for each append that waits for in-sync replicas, in log order: its callbacks.
@@ -90,14 +85,14 @@ class HostedShard(Generic[ShardT]):
         return partition.is_leader and partition.state is PartitionState.ONLINE
 
     def when_committed(self, follows: Committed) -> None:
-        """Call `follows` when all pending appends are committed, which is usually immediately."""
+        """Call `follows` when the latest pending append is committed or fails; at once if there is none."""
         if self.uncommitted:
             self.uncommitted[-1].append(follows)
         else:
             follows(None)
 
     def close(self) -> None:
-        """Cancel timers and fail pending requests with NOT_COORDINATOR."""
+        """Cancel the shard's timers, release its memory, and fail pending requests with NOT_COORDINATOR."""
         if self.state is ShardState.CLOSED:
             return
         was_active = self.state is ShardState.ACTIVE

@@ -16,11 +16,7 @@ _log = logging.getLogger(__name__)
 
 
 class InternalTopic:
-    """One topic of one coordinator.
-
-    Args:
-        creation: how to create it.
-    """
+    """A coordinator's internal topic: creates it on demand and finds its partitions' leaders."""
 
     __slots__ = ("_controller", "_creation", "_logged_failure")
 
@@ -57,11 +53,7 @@ class InternalTopic:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, result.message)
 
     def leader_of(self, number: int) -> int:
-        """Return the partition's leader, which is the coordinator for its keys.
-
-        Raises:
-            ApiError: COORDINATOR_NOT_AVAILABLE: it has no leader.
-        """
+        """Return a partition's leader, the coordinator for its keys, or raise COORDINATOR_NOT_AVAILABLE."""
         partition = self._controller.image.partition(self._creation.name, number)
         if partition is None or partition.leader < 0:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)

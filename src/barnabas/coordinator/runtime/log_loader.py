@@ -46,15 +46,11 @@ class LogLoader:
     """Replays one partition's log into its shard, in time slices.
 
     Args:
-        now_us: reads the monotonic clock.
         cold_reads: prefetches data that is not in the page cache; with None, loading blocks on the disk.
 
     Attributes:
-        end_offset: where the load ends.
-        record_count: replayed so far.
         unknown_count: records skipped because their type or version is unknown.
-        bytes_read: so far.
-        started_us: when it began; -1 before that.
+        started_us: when loading began, monotonic; -1 before that.
     """
 
     __slots__ = (

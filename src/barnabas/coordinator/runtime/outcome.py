@@ -74,7 +74,7 @@ class Timers(Protocol):
         """Run `operation(now_ms)` after `delay_ms`, replacing any timer with this key."""
 
     def cancel(self, key: Hashable) -> None:
-        """Cancel a timer if it exists."""
+        """Cancel the timer with this key, if any."""
 
     def is_scheduled(self, key: Hashable) -> bool:
         """Whether a timer with this key is pending."""

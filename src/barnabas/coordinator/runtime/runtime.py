@@ -60,11 +60,9 @@ class RuntimeStatistics:
     """Metrics of a coordinator runtime.
 
     Attributes:
-        shards: by state.
+        shards: counts by state.
         loads, load_us: the number and total elapsed time of completed loads.
-        appends, records: batches and records that were appended.
-        append_failures: operations whose append failed.
-        timers: pending timers.
+        appends: the number of batches appended.
     """
 
     shards: dict[str, int]
@@ -80,7 +78,6 @@ class CoordinatorRuntime(Generic[ShardT]):
     """Runs one state machine (shard) per led partition of an internal topic, on the event loop's thread.
 
     Args:
-        codec: of the topic's records.
         make_shard: (partition number, timers of the shard) -> an empty shard.
         call_soon: runs a call in a later event loop iteration.
         cold_reads: prefetches the data that a load reads (F44); with None, loading blocks on the disk.
@@ -131,7 +128,7 @@ class CoordinatorRuntime(Generic[ShardT]):
     # Key to partition mapping
 
     def partition_of(self, key: str) -> int:
-        """Return the partition that coordinates a key."""
+        """Return the internal topic's partition for a group id, transactional id or share partition key."""
         known = self._partitions.get(key)
         if known is None:
             if len(self._partitions) >= KEYS_REMEMBERED_MAX or self._key_chars > KEY_CHARS_REMEMBERED_MAX:
@@ -160,10 +157,10 @@ class CoordinatorRuntime(Generic[ShardT]):
         reply: Reply[Response],
         failed: Callable[[ApiError], None],
     ) -> None:
-        """Run an operation that may change the state: `operation(shard, now_ms)`, in wall time.
+        """Run `operation(shard, wall time in ms)` on a key's shard; reply once its records are committed.
 
-        Exactly one of `reply` and `failed` is called, perhaps before this returns; neither when the outcome
-        has no response. `failed` gets any ApiError from the operation or its append, or NOT_COORDINATOR,
+        One of `reply` and `failed` is called, perhaps before this returns; neither after a success without a
+        response. `failed` gets any ApiError from the operation or its append, or NOT_COORDINATOR,
         COORDINATOR_LOAD_IN_PROGRESS or COORDINATOR_NOT_AVAILABLE.
         """
         try:
@@ -205,11 +202,7 @@ class CoordinatorRuntime(Generic[ShardT]):
     def end_transaction(
         self, number: int, end: TransactionEnd, ended: Callable[[ApiError | None], None]
     ) -> None:
-        """Append a transaction marker to a partition and replay it.
-
-        Args:
-            ended: called with None when the marker is committed, or with the error.
-        """
+        """Append and replay a transaction marker; `ended` gets None once it is committed, or the error."""
         try:
             hosted = self._active(number)
         except ApiError as error:
@@ -218,7 +211,6 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._run_in_order(lambda: self._appender.append_marker(hosted, end, ended))
 
     def active_shards(self) -> Iterator[ShardT]:
-        """Yield the shards that are loaded."""
         for hosted in self._hosted.values():
             if hosted.state is ShardState.ACTIVE:
                 yield hosted.shard

@@ -16,7 +16,6 @@ class Shard(Protocol):
         """Apply one record, identically after an append and during loading.
 
         Args:
-            offset: of the record in the partition.
             producer_id: of the open transaction that it belongs to, or -1.
         """
 

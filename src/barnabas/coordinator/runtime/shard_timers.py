@@ -33,11 +33,7 @@ class _ShardTimer(Timer):
 
 
 class ShardTimers:
-    """Timers by key. Implements `outcome.Timers`.
-
-    Args:
-        run: runs the operation of an expired timer.
-    """
+    """One shard's timers by key; `run` runs an expired one's operation. Implements `outcome.Timers`."""
 
     __slots__ = ("_clock", "_is_closed", "_run", "_timers", "_wheel")
 
@@ -65,13 +61,11 @@ class ShardTimers:
         self._wheel.add_timer(timer)
 
     def cancel(self, key: Hashable) -> None:
-        """Cancel a timer if it exists."""
         timer = self._timers.pop(key, None)
         if timer is not None:
             timer.cancel()
 
     def is_scheduled(self, key: Hashable) -> bool:
-        """Whether a timer with this key is pending."""
         return key in self._timers
 
     def close(self) -> None:

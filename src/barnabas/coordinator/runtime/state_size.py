@@ -27,7 +27,7 @@ Encoded = tuple[Buffer, Buffer | None]
 
 
 class StateLimit:
-    """One coordinator's memory limit. Past `bytes_max`, existing state may still grow by a quarter."""
+    """One coordinator's memory limit. Existing groups or ids may exceed `bytes_max` by a quarter."""
 
     def __init__(self, name: str, bytes_max: int, throttle: LogThrottle) -> None:
         self.name = name
@@ -36,7 +36,10 @@ class StateLimit:
         self._throttle = throttle
 
     def refusal(self, *, is_new: bool) -> ApiError | None:
-        """Return the error for a request that adds state, if there is no room for it."""
+        """Return POLICY_VIOLATION if the memory limit is reached, else None.
+
+        The limit is a quarter higher unless the request creates a group or id (`is_new`).
+        """
         if self.used_bytes < (self.bytes_max if is_new else self.bytes_max * 5 // 4):
             return None
         why = f"The memory for {self.name} is used up; raise coordinator.max.state.bytes."
@@ -59,7 +62,7 @@ class StateSize:
     def refusal(
         self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
     ) -> ApiError | None:
-        """Return POLICY_VIOLATION if these records would grow the state beyond its limit, else None."""
+        """Return POLICY_VIOLATION if the memory limit is reached and these records add state, else None."""
         if self._limit.used_bytes < self._limit.bytes_max:
             return None
         growth, is_new = 0, True

@@ -36,8 +36,8 @@ class ShareGroup:
     """A share group (KIP-932). Implements `Group`, but has no committed offsets and does not expire.
 
     Attributes:
-        initializing, initialized, deleting: the status of its state in the share coordinator. Only
-            initialized partitions are assigned.
+        initializing, initialized, deleting: partitions (for `deleting`, topic ids) by the status of their
+            state in the share coordinator. Only initialized partitions are assigned.
         is_settled: heartbeats need not recheck topic metadata. Not stored.
         lacks_state: subscribed partitions were uninitialized at the last check. Not stored.
     """
@@ -71,7 +71,7 @@ class ShareGroup:
         return len(self.members)
 
     def topics(self, without: str = "") -> frozenset[str]:
-        """Return the subscribed topics of all members except `without`."""
+        """Return the topics that members subscribe to, ignoring the member whose id is `without`."""
         distinct = {member.subscription.topics for name, member in self.members.items() if name != without}
         return frozenset().union(*distinct)
 

@@ -27,7 +27,10 @@ _log = logging.getLogger(__name__)
 
 
 class StateLifecycle:
-    """Creates, resets and deletes a group's share state, in steps that raise ApiError if the group fails."""
+    """Creates, resets and deletes a share group's state in the share coordinator.
+
+    The generators that it returns raise ApiError if the group coordinator refuses the change.
+    """
 
     def __init__(
         self, groups: GroupCoordinator, persister: Persister, image: MetadataImage, steps: StepRunner
@@ -39,7 +42,10 @@ class StateLifecycle:
         self._busy: set[str] = set()
 
     def initialize(self, group_id: str) -> None:
-        """Create state for subscribed partitions in the background. The next heartbeat retries failures."""
+        """Create share state for subscribed partitions that lack it, in the background.
+
+        The next heartbeat retries failures.
+        """
         offsets: dict[PartitionKey, int] = {}
 
         def choose(shard: GroupShard) -> ShareGroup:
@@ -102,7 +108,7 @@ class StateLifecycle:
         return results
 
     def delete(self, group_id: str, topic_ids: Collection[bytes] | None = None) -> Steps[set[bytes]]:
-        """Delete an empty group's state for some or all topics. Returns the topics that had any."""
+        """Delete an empty group's share state for `topic_ids`, or all; return the ids that had state."""
         found: set[bytes] = set()
 
         def begin(shard: GroupShard) -> ShareGroup:

@@ -133,7 +133,7 @@ class ShareMembership:
     def _next_epoch(
         self, group: ShareGroup, topics: frozenset[str], is_changed: bool, made: list[CoordinatorRecord]
     ) -> int:
-        """Return the group epoch, advanced if the targets no longer fit the subscriptions or the topics."""
+        """Return the group epoch; if subscriptions or topics changed, bump it, adding a record to `made`."""
         metadata_hash = self._topics.metadata_hash(topics)
         if not is_changed and group.epoch == group.assignment_epoch:
             assigned: dict[bytes, set[int]] = {}

@@ -49,7 +49,7 @@ class StateApi:
         self.entry, self.result = named("RequestPartitionData"), named("ResponsePartitionResult")
 
     def failed(self, partition: int, error: ApiError) -> Any:
-        """Return the result of a partition that failed."""
+        """Return the response entry of a partition that failed with `error`."""
         return self.result(partition=partition, error_code=error.code, error_message=error.message)
 
 
@@ -78,7 +78,7 @@ def _key_text(key: ShareKey) -> str:
 
 
 class Persister:
-    """Routes and retries requests for share state."""
+    """Sends share state requests to the local or remote share coordinator, with retries."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class Persister:
         return self._topic.leader_of(self._runtime.partition_of(_key_text(key)))
 
     def serve(self, api: StateApi, key: ShareKey, entry: Any, done: Done) -> None:
-        """Run one partition entry of a request on this broker's coordinator."""
+        """Run one partition's state operation on the local share coordinator; `done` gets its result."""
         self._runtime.write(
             _key_text(key),
             lambda shard, now_ms: api.operation(shard, key, entry, now_ms),

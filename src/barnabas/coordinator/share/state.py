@@ -178,7 +178,7 @@ class StateShard:
     # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:  # noqa: ARG002
-        """Apply a snapshot, an update or a tombstone."""
+        """Apply a share partition's snapshot, update or tombstone record."""
         fields: Any = record.key
         value: Any = record.value
         key = fields.group_id, bytes(fields.topic_id), fields.partition
@@ -216,7 +216,7 @@ class StateShard:
     # Periodic tasks
 
     def topics_deleted(self) -> None:
-        """Drop the state of topics that no longer exist."""
+        """Schedule tombstones for the share state of topics that no longer exist."""
 
         def drop(_now_ms: int) -> Outcome[None]:
             gone = (key for key in self.states if key[1] not in self._image.topics_by_id)

@@ -15,7 +15,7 @@ _LAST: Final = itemgetter(1)
 
 
 def merge(batches: list[StateBatch], entries: Iterable[Any], start_offset: int) -> list[StateBatch]:
-    """Merge a message's state batches into sorted `batches` in place, and drop what is below the start."""
+    """Merge a message's state batches into sorted `batches` in place, dropping offsets below the start."""
     del batches[: bisect_left(batches, start_offset, key=_LAST)]
     if batches and batches[0][0] < start_offset:
         batches[0] = (start_offset, *batches[0][1:])
@@ -54,7 +54,7 @@ def _sweep(ahead: list[StateBatch]) -> list[StateBatch]:
 
 
 def as_entries(batches: Iterable[StateBatch], make: Callable[..., Any]) -> list[Any]:
-    """Convert to the state batch class of a message."""
+    """Convert state batches to a message's entries, built with `make`."""
     return [
         make(first_offset=first, last_offset=last, delivery_count=count, delivery_state=state)
         for first, last, (count, state) in batches

@@ -48,7 +48,9 @@ def next_producer(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata with the producer id and epoch for InitProducerId. No transaction may be open.
+    """Return the metadata after InitProducerId: the next epoch, or a new producer id if it is exhausted.
+
+    A retry keeps the epoch. No transaction may be open.
 
     Args:
         expected: the producer's current id and epoch, when it recovers from an error (KIP-360).
@@ -208,7 +210,7 @@ def prepared(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata in state PrepareCommit or PrepareAbort.
+    """Return the metadata in state PrepareCommit or PrepareAbort, with a bumped epoch under KIP-890.
 
     Raises:
         ApiError: the epoch is exhausted and no new producer id can be allocated.
@@ -238,10 +240,9 @@ def fenced(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata that aborts an ongoing transaction and fences its producer.
+    """Return the metadata that aborts an ongoing transaction and bumps the epoch to fence its producer.
 
-    Args:
-        server_version: the finalized transaction.version.
+    `server_version` is the finalized transaction.version.
     """
     assert metadata.state is TransactionState.ONGOING
     if server_version >= FIRST_WITH_EPOCH_BUMPS:
@@ -261,7 +262,7 @@ def fenced(
 
 
 def completed(metadata: TransactionMetadata, *, now_ms: int) -> TransactionMetadata:
-    """Return the metadata of a prepared transaction after all its markers are written."""
+    """Return a prepared transaction's metadata moved to CompleteCommit or CompleteAbort."""
     changes: dict[str, Any] = {}
     if metadata.client_version >= FIRST_WITH_EPOCH_BUMPS and metadata.next_producer_id != NO_PRODUCER_ID:
         changes = {"producer_id": metadata.next_producer_id, "producer_epoch": 0}

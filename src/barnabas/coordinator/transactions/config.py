@@ -21,7 +21,7 @@ class TransactionConfig:
         transactional_id_expiration_ms: `transactional.id.expiration.ms`, after which an unused id expires.
         remove_expired_interval_ms: `transaction.remove.expired.transaction.cleanup.interval.ms`, how often to
             scan for expired ids.
-        marker_delay_ms: how long markers wait after the decision.
+        marker_delay_ms: the delay between the prepare record and the markers.
         timeout_check_ms: deadlines of transactions are rounded up to a multiple of this.
     """
 
@@ -39,7 +39,6 @@ class TransactionContext:
     """The dependencies of a transaction shard.
 
     Attributes:
-        timers: of the shard.
         new_producer_id: returns an unused producer id; raises ApiError when there is none.
         server_version: returns the finalized transaction.version.
         write_markers: writes a prepared transaction's markers, then calls back, possibly synchronously, with

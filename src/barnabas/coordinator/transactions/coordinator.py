@@ -1,6 +1,6 @@
 """The transaction coordinator's interface to the rest of the broker.
 
-Each method runs one operation on the shard of a transactional id. `reply` is called once, when the result is
+A request runs as one operation on its transactional id's shard. `reply` is called once, when the result is
 committed, or `failed` is called instead. Either may happen before the method returns. Any operation can also
 fail with NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or COORDINATOR_NOT_AVAILABLE.
 """
@@ -56,13 +56,11 @@ Failed = Callable[[ApiError], None]
 
 
 class TransactionCoordinator:
-    """All transactional ids of this broker.
+    """Serves the transactional ids that this broker coordinates.
 
     Args:
-        config: of transactions.
         runtime_config: `partition_count` applies only until the topic exists.
         topic: how to create `__transaction_state` on first use.
-        new_producer_id: returns an unused producer id.
         groups: returns the group coordinator, which appends markers for offsets.
         was_clean: the last shutdown was clean, so the partition logs agree with the coordinator.
         send: reaches other brokers; None on a standalone broker.
@@ -141,11 +139,7 @@ class TransactionCoordinator:
         return self._runtime.partition_of(transactional_id)
 
     def leader_of(self, transactional_id: str) -> int:
-        """Return the broker that coordinates a transactional id.
-
-        Raises:
-            ApiError: COORDINATOR_NOT_AVAILABLE: its partition has no leader.
-        """
+        """Return the id of a transactional id's coordinator, or raise COORDINATOR_NOT_AVAILABLE."""
         return self._topic.leader_of(self.partition_of(transactional_id))
 
     # Requests
@@ -301,7 +295,7 @@ class TransactionCoordinator:
         reply: Reply[ProducerIdAndEpoch],
         failed: Failed,
     ) -> None:
-        """Commit or abort. Responds with the producer id and epoch to use next.
+        """Commit or abort the transaction. Responds with the producer id and epoch to use next.
 
         Fails with INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS,
         INVALID_TXN_STATE.

@@ -29,11 +29,7 @@ if TYPE_CHECKING:
 
 
 class ProducerInLog(NamedTuple):
-    """A producer's state in one partition.
-
-    Attributes:
-        is_open: it has an open transaction in the partition.
-    """
+    """A producer's epoch in one partition's log, and whether it has an open transaction there."""
 
     partition: TopicPartition
     producer_id: int

@@ -52,7 +52,6 @@ class MarkerWriter:
     """Writes commit and abort markers to a transaction's partitions, locally or through their leaders.
 
     Args:
-        groups: returns the group coordinator.
         exists: whether a partition is known to the cluster.
         send: reaches other brokers; None on a standalone broker.
     """
@@ -80,7 +79,7 @@ class MarkerWriter:
         partitions: Iterable[TopicPartition],
         done: Callable[[MarkerResults], None],
     ) -> None:
-        """Append a marker to each partition; `done` is called when all are committed or have failed.
+        """Append a marker to each local partition; `done` gets the error codes once all have a result.
 
         It is called once, perhaps before this returns.
         """

@@ -8,25 +8,17 @@ from collections.abc import Callable
 
 
 class ProducerIds:
-    """Issues ids from the current block, and allocates the next block when it is exhausted."""
+    """Issues producer ids from durably reserved blocks."""
 
     __slots__ = ("_allocate_block", "_left")
 
     def __init__(self, allocate_block: Callable[[], range]) -> None:
-        """Start without a block; the first id allocates one.
-
-        Args:
-            allocate_block: reserves the next block; it is durable when this returns.
-        """
+        """Start without a block. `allocate_block` reserves the next one, durably, when ids run out."""
         self._allocate_block = allocate_block
         self._left = range(0)
 
     def next_id(self) -> int:
-        """Return an unused producer id.
-
-        Raises:
-            ApiError: the next block cannot be reserved.
-        """
+        """Return an unused producer id, or raise ApiError if the next block cannot be reserved."""
         if not self._left:
             self._left = self._allocate_block()
         producer_id = self._left[0]

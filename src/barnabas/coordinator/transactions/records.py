@@ -53,14 +53,7 @@ def transactional_id_of(key: Any) -> str:
 
 
 def metadata_of(key: Any, value: Any) -> TransactionMetadata:
-    """Convert a record to TransactionMetadata.
-
-    Args:
-        key, value: TransactionLogKey and TransactionLogValue.
-
-    Raises:
-        DecodeError: the transaction state is unknown.
-    """
+    """Convert a TransactionLogKey and TransactionLogValue; raise DecodeError for an unknown state."""
     try:
         state = TransactionState(value.transaction_status)
     except ValueError:

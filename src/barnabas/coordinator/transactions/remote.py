@@ -61,7 +61,10 @@ def admission_request(
 
 
 def admission_codes(partitions: Sequence[TopicPartition], response: Any) -> Codes:
-    """Return each partition's AddPartitionsToTxn error code; a retriable one if it was not decided."""
+    """Return each partition's code from an AddPartitionsToTxn response.
+
+    One that is missing or was not attempted gets the retriable COORDINATOR_NOT_AVAILABLE.
+    """
     return dict.fromkeys(partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE) | {
         (topic.name, one.partition_index): _error_code(one.partition_error_code)
         for transaction in (response.results_by_transaction if response else ())

@@ -48,10 +48,9 @@ _MARKERS: Final = "markers"
 
 
 class TransactionShard:
-    """The state machine of one partition (`shard.Shard`).
+    """The transactional ids of one `__transaction_state` partition. Implements `shard.Shard`.
 
-    Attributes:
-        transactions: by transactional id; read-only for callers.
+    `transactions` is read-only for callers.
     """
 
     __slots__ = ("_context", "_is_active", "_proposed", "partition", "transactions")
@@ -260,7 +259,7 @@ class TransactionShard:
             self._fence_lost(by_producer[producer_id], newest[producer_id])
 
     def _fence_lost(self, metadata: TransactionMetadata, newest_epoch: int) -> None:
-        """Fence the producer of a transactional id whose latest changes were lost."""
+        """Bump a producer's epoch past `newest_epoch` and store it, because its latest records were lost."""
         transactional_id = metadata.transactional_id
         _log.warning(
             "the outcome of transaction %r of producer %d is unknown; its latest epoch in the logs is %d",
@@ -276,7 +275,7 @@ class TransactionShard:
         )
 
     def _write_lost(self, transactional_id: str, now_ms: int) -> Outcome[None]:
-        """Return the outcome that aborts an open transaction or stores the epoch bumped after lost records.
+        """Return the outcome that stores an epoch bumped after a crash, and aborts any open transaction.
 
         A later clean restart would not recover that epoch from the logs.
         """
@@ -290,7 +289,7 @@ class TransactionShard:
     # Timeouts and expiration
 
     def _update_timeout(self, metadata: TransactionMetadata, now_ms: int) -> None:
-        """Start or cancel the transaction's timeout. Adding partitions does not extend it."""
+        """Start an ongoing transaction's timeout timer unless it is running; cancel it in any other state."""
         key = (_TIMEOUT, metadata.transactional_id)
         timers = self._context.timers
         if metadata.state is not TransactionState.ONGOING:

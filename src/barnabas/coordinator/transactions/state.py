@@ -99,7 +99,7 @@ class TransactionMetadata:
             it is not persisted.
         timeout_ms: how long a transaction may take before it is aborted.
         partitions: the transaction's partitions, including those of `__consumer_offsets`.
-        start_ms: when the first of them was added, in wall time; -1 when there is no transaction.
+        start_ms: when the first of them was added, in wall time; -1 in state Empty.
         updated_ms: wall time of the last change.
         client_version: the transaction.version that the producer follows; 0 before KIP-890.
     """

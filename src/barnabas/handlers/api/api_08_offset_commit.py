@@ -3,8 +3,8 @@
 Stores a group's committed offsets.
 
 Behaviour
-- Unknown topics and partitions fail individually; the rest are committed atomically in one batch. If all are
-  unknown, the request does not reach the coordinator.
+- Unknown topics and partitions fail individually; the rest are committed atomically, up to 5,000 at a time.
+  If all are unknown, the request does not reach the coordinator.
 - A commit from a non-member (generation -1) creates a missing group.
 - Metadata longer than `offset.metadata.max.bytes`, in UTF-16 code units, gets OFFSET_METADATA_TOO_LARGE.
 Versions
