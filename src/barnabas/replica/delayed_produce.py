@@ -27,7 +27,6 @@ class DelayedProduce(DelayedOperation):
     Args:
         waiting: the undecided partitions, with the offsets that their high watermarks must reach.
         results: of all partitions, in request order.
-        now_us: reads the monotonic clock.
         parked_us: when an earlier wait for a sync began, or -1.
     """
 

@@ -253,7 +253,6 @@ class FetchOutcome:
 
     Attributes:
         partitions: those that were read, in order. A session's unchanged ones are left out (F37).
-        results: one for each of them.
         records_bytes: the size of all their records.
         parked_us, answered_us: monotonic start and end of the wait (Kafka's remote time); -1 if not parked.
     """

@@ -47,8 +47,6 @@ class ListOffsetsParams:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderEpochPartition:
-    """One partition of an OffsetForLeaderEpoch request."""
-
     topic: str
     partition: int
     leader_epoch: int

@@ -198,7 +198,6 @@ class Partition:
 
     @property
     def high_watermark(self) -> int:
-        """The offset below which consumers may read."""
         return self._high_watermark.message_offset
 
     def high_watermark_metadata(self) -> LogOffsetMetadata:
@@ -375,7 +374,6 @@ class Partition:
     # Writing
 
     def validation_rules(self) -> ValidationRules:
-        """Return what the topic's current configuration requires of produced records."""
         config = self.log.config
         if config is not self._rules_config:
             self._rules_config, self._rules = config, validation_rules(config)

@@ -57,8 +57,6 @@ class ReplicaManager:
     Attributes:
         fetch_purgatory: parked fetches, keyed by partition.
         grants: the fast path's cached permissions for each partition.
-        append: see `Appends.append`.
-        list_offsets: see `OffsetsByTime.list_offsets`.
     """
 
     def __init__(
@@ -214,7 +212,6 @@ class ReplicaManager:
     # Offsets
 
     def offset_for_leader_epoch(self, partitions: Sequence[LeaderEpochPartition]) -> list[EpochEndOffset]:
-        """Return the end offsets of leader epochs, in request order."""
         results = []
         for request in partitions:
             try:

@@ -18,8 +18,6 @@ class WaitingStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaManagerStatistics:
-    """Counts of this broker's partitions."""
-
     partition_count: int
     leader_count: int
     offline_partition_count: int

@@ -7,7 +7,7 @@ from barnabas.storage.log_config import LogConfig, TimestampType
 
 
 def validation_rules(config: LogConfig) -> ValidationRules:
-    """Return the rules for validating produced records under a log configuration.
+    """Return the rules for a log configuration.
 
     Raises:
         ValueError: `compression.type` is not a codec, which config validation prevents.

@@ -71,7 +71,6 @@ class BatchHead(NamedTuple):
 
 
 def corrupt(file: DiskFile, position: int, what: str) -> ApiError:
-    """Return a CORRUPT_MESSAGE error that names the file and position."""
     return ApiError(ErrorCode.CORRUPT_MESSAGE, f"{file.path} at byte {position}: {what}")
 
 

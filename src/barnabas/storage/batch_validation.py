@@ -350,7 +350,6 @@ def _reject_invalid_records(
 def _rewritten(
     fields: HeaderFields, section: Buffer, max_timestamp: int, codec: Codec, rules: ValidationRules
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Return the batch with `section` as its records, compressed with `codec`."""
     level = rules.compression_level if codec is rules.codec else None
     stored: Buffer = section if codec is Codec.NONE else compress(codec, section, level)
     size_bytes = HEADER_BYTES + len(stored)

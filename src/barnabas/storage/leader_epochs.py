@@ -21,8 +21,6 @@ _FROM_START = -1
 
 
 class EpochEntry(NamedTuple):
-    """A leader epoch and its first offset."""
-
     epoch: int
     start_offset: int
 

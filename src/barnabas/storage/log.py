@@ -185,7 +185,6 @@ class Log:
 
     @property
     def log_end_offset(self) -> int:
-        """The offset of the next record."""
         return self.log_end_offset_metadata.message_offset
 
     @property
@@ -209,12 +208,10 @@ class Log:
 
     @property
     def truncation(self) -> LogTruncation:
-        """A LogTruncation, whose methods drop this log's newest records or all of them."""
         return LogTruncation(self)
 
     @property
     def replacer(self) -> SegmentReplacer:
-        """A SegmentReplacer, which swaps compacted segments into this log."""
         return SegmentReplacer(self)
 
     def statistics(self) -> dict[str, int]:
@@ -384,7 +381,6 @@ class Log:
             self.update_first_unstable_offset()
 
     def update_first_unstable_offset(self) -> None:
-        """Recompute `first_unstable_offset` from the producer state."""
         first = self.producers.first_unstable()
         if first is not None and (first.message_offset_only or first.message_offset < self.log_start_offset):
             first = self.offset_metadata(max(first.message_offset, self.log_start_offset))

@@ -69,12 +69,10 @@ class LogConfig:
 
     @property
     def compact(self) -> bool:
-        """Whether the log cleaner may remove superseded records."""
         return "compact" in self.cleanup_policy
 
     @property
     def delete(self) -> bool:
-        """Whether retention may remove segments."""
         return "delete" in self.cleanup_policy
 
     @property

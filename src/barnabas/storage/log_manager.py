@@ -395,7 +395,6 @@ class LogManager:
 
 
 def _describe_failure(failure: OSError | None) -> str:
-    """Describe why a directory is unusable, with a hint."""
     if failure is None or failure.filename is None:
         return str(failure)
     text = f"{failure.filename}: {failure.strerror}"

@@ -15,7 +15,6 @@ _PARTITION_MAX = 2**31 - 1
 
 
 def parse_name(name: str) -> TopicPartition | None:
-    """Return the partition that a directory name denotes, or None."""
     topic, dash, number = name.rpartition("-")
     if not dash or not topic or not number.isascii() or not number.isdigit():
         return None
@@ -43,7 +42,6 @@ def fits_future_name(key: TopicPartition) -> bool:
 
 
 def parse_future_name(name: str) -> TopicPartition | None:
-    """Return the partition of a future log's directory name, or None."""
     if not name.endswith(FUTURE_SUFFIX):
         return None
     partition, dot, unique = name.removesuffix(FUTURE_SUFFIX).rpartition(".")

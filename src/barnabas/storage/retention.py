@@ -151,7 +151,6 @@ def of_unknown_age(
 
 
 def _with_end_offsets(retained: Log) -> Iterator[tuple[LogSegment, int]]:
-    """Yield each segment with its exclusive end offset."""
     before: LogSegment | None = None
     for segment in retained.segments:
         if before is not None:

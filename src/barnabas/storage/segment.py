@@ -184,7 +184,6 @@ class LogSegment:
 
     @property
     def held_index_bytes(self) -> int:
-        """Bytes of index entries in memory."""
         return sum(one.size for one in (self._offset_index, self._time_index, self._pages) if one is not None)
 
     def index_at_offset(self, offset: int, may_wait: bool = True) -> OffsetIndex:
@@ -366,7 +365,6 @@ class LogSegment:
         return largest if largest >= 0 else self.mtime_ms
 
     def read_first_timestamp(self) -> int:
-        """Return `first_timestamp`, reading it from the file if needed."""
         if self.first_timestamp is None:
             header = self.leased.file.read_at(0, HEADER_BYTES) if self.size else b""
             head = batch_scan.parse_head(header, 0, 0) if len(header) == HEADER_BYTES else None
@@ -479,7 +477,6 @@ class LogSegment:
             cold_lookup.require_files(self._disk, (self.path(TRANSACTION_INDEX_SUFFIX),))
 
     def base_offset_at(self, position: int) -> int:
-        """Return the base offset of the batch at `position`."""
         return int.from_bytes(self.leased.file.read_at(position, 8), "big")
 
     def slice(self, position: int, length: int) -> FileSlice:

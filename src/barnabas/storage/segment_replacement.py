@@ -144,7 +144,7 @@ class SegmentReplacement:
         return True
 
     def run(self) -> None:
-        """Sync the directory, on any thread."""
+        """Sync the partition's directory, so that the `.swap` names are durable. Runs on any thread."""
         try:
             self._disk.sync_dir(self._path)
         except FileNotFoundError:

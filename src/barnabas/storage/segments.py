@@ -54,7 +54,6 @@ class Segments:
 
     @property
     def before_active(self) -> LogSegment:
-        """The last sealed segment."""
         return self._segments[-2]
 
     @property

@@ -37,8 +37,6 @@ def _api_error(error: Exception) -> ApiError:
 
 
 class RemoteLog:
-    """Serves one partition's fetches and offset lookups from its remote segments."""
-
     def __init__(self, task: PartitionTask) -> None:
         self.task = task
         self._log = task.log

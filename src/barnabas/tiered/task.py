@@ -79,7 +79,6 @@ class PartitionTask:
         return start if self.history is None else self.history.copied_end(start)
 
     def statistics(self) -> dict[str, object]:
-        """Return the partition's remote size, upload backlog and last error."""
         log, history = self.log, self.history
         backlog = log.segments.from_floor(self.copied_end)[:-1] if self._is_copying else []
         return {

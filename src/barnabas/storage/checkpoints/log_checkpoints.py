@@ -115,7 +115,6 @@ class LogCheckpoints:
         self._each_directory(self._recovery_points, checkpoint_file.RECOVERY_POINT_FILE)
 
     def write_log_starts(self) -> None:
-        """Schedule a write of all log start offsets."""
         self._each_directory(self._log_starts, checkpoint_file.LOG_START_OFFSET_FILE)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:

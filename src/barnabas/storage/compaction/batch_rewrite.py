@@ -63,7 +63,6 @@ class Kept:
         self.count += len(chosen)
 
     def spans(self) -> Iterator[tuple[int, int]]:
-        """Yield the start and end position of each record."""
         for starts, ends in self._portions:
             yield from zip(starts, ends, strict=True)
 

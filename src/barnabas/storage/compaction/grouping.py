@@ -12,8 +12,6 @@ from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 
 
 class SizedSegment(NamedTuple):
-    """A segment with the bytes of its indexes."""
-
     segment: SegmentToClean
     offset_index_bytes: int
     time_index_bytes: int

@@ -170,7 +170,6 @@ class CleaningFailure:
     """A failed run. Its files are removed if the disk allows.
 
     Attributes:
-        message: one line for the broker's log.
         errno: 0 unless the kind is IO.
     """
 

@@ -16,8 +16,6 @@ ENTRY_BYTES = 8
 
 
 class OffsetIndex(SparseIndex):
-    """Maps offsets to file positions."""
-
     __slots__ = ("_positions",)
 
     entry_bytes = ENTRY_BYTES

@@ -107,7 +107,6 @@ class SparseIndex(ABC):
 
 
 def _swap_big_endian(values: "array[int]") -> "array[int]":
-    """Convert between big-endian and native byte order, in place."""
     if sys.byteorder == "little":
         values.byteswap()
     return values

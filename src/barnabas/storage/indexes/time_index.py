@@ -17,8 +17,6 @@ NO_TIMESTAMP = -1
 
 
 class TimeIndex(SparseIndex):
-    """Maps timestamps to offsets."""
-
     __slots__ = ("_timestamps",)
 
     entry_bytes = ENTRY_BYTES

@@ -92,7 +92,7 @@ class TransactionIndex:
         return self._written != len(self._entries)
 
     def write(self, disk: Disk, path: str) -> None:
-        """Update the file. An empty index creates none."""
+        """Write the unwritten entries, without syncing. An empty index creates no file."""
         first = max(self._written, 0)
         if self._entries or disk.exists(path):
             content = b"".join([ENTRY.pack(_VERSION, *entry) for entry in self._entries[first:]])

@@ -238,7 +238,6 @@ class DirectoryLoading:
             log.warning("%s: corrupt logs: %d; bytes truncated: %d", root, cut_logs, cut_bytes)
 
     def close(self) -> None:
-        """Stop the scanning threads."""
         if self._scans is not None:
             self._scans.close()
 

@@ -104,7 +104,6 @@ class LogScans:
             )
 
     def scan(self, request: ScanRequest) -> SegmentScan:
-        """Return the result of a segment's scan. Raises as `scan_segment`."""
         progress = self._progress
         number = self._numbers.get(request.path)
         if number is not None and self._work is not None:

@@ -112,7 +112,6 @@ class LogCleaner:
     # Control -------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start searching periodically for logs to compact."""
         self._call_soon(self._begin_scan)
 
     def stop(self) -> None:
@@ -151,7 +150,6 @@ class LogCleaner:
                 run.flush = None
 
     def directory_failed(self, directory: LogDirectory) -> None:
-        """Abort the compactions in a directory that went offline."""
         for run in list(self.running.values()):
             if run.log.directory is directory:
                 self._abort(run)
@@ -458,7 +456,6 @@ class LogCleaner:
         return counts
 
     def _report(self) -> None:
-        """Log the progress of long runs."""
         self._is_reporting = False
         now_ms = self._clock.monotonic_ms()
         for run in self.running.values():

@@ -46,7 +46,7 @@ class CleaningRun:
         self.result = self.cleaning.run()
 
     def end(self) -> None:
-        """Abort the run, from the event loop."""
+        """Abort the compaction, from the event loop."""
         self.is_ended = True
         if self.cleaning is not None:
             self.cleaning.abort()

@@ -46,7 +46,6 @@ class LogToClean(NamedTuple):
 
     @property
     def total_bytes(self) -> int:
-        """The clean and the dirty bytes together."""
         return self.clean_bytes + self.cleanable_bytes
 
     @property

@@ -43,7 +43,6 @@ class CleanerTrouble:
         return len(self._failures)
 
     def is_uncleanable(self, key: TopicPartition, known: Log) -> bool:
-        """Whether a log is excluded from compaction until a restart."""
         return self.uncleanable.get(key) is known
 
     def may_try(self, key: TopicPartition) -> bool:

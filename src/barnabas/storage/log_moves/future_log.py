@@ -72,7 +72,6 @@ class FutureLog:
 
     @property
     def size(self) -> int:
-        """The bytes copied so far."""
         return sum(self._copied.values())
 
     def make(self) -> None:

@@ -189,7 +189,6 @@ class ProducerStates:
         return state is not None and state.txn_first_offset is not None and state.epoch == epoch
 
     def open_transaction_start(self, producer_id: int) -> int | None:
-        """Return the first offset of the producer's open transaction, or None."""
         state = self._producers.get(producer_id)
         return state.txn_first_offset if state is not None else None
 
@@ -311,7 +310,6 @@ class ProducerStates:
     # Applying ----------------------------------------------------------------------------------
 
     def apply_batch(self, head: BatchHead, place: LogOffsetMetadata) -> None:
-        """Apply an appended data batch that starts at `place`."""
         state = self._producers.get(head.producer_id)
         if state is None:
             state = self._producers[head.producer_id] = ProducerState(head.producer_id)
@@ -348,7 +346,7 @@ class ProducerStates:
         return min(others) if others else completed.last_offset + 1
 
     def complete(self, completed: CompletedTransaction) -> None:
-        """Move a transaction from open to waiting for the high watermark."""
+        """Mark a transaction as ended; it holds back the LSO until its marker is below the high watermark."""
         transaction = self._open.pop(completed.first_offset, None)
         if transaction is not None:
             transaction.last_offset = completed.last_offset
