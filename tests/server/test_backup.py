@@ -31,7 +31,7 @@ def run(block, data_dir):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_a_standalone_broker_with_a_tiered_topic(tmp_path):
+def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_path):
     def append(wire, batches, local_start):
         assert {wire.produce("t", batch).error_code for batch in batches} == {0}
         wait_until(lambda: wire.lookup("t", EARLIEST_LOCAL).offset == local_start, "uploads")
@@ -56,7 +56,7 @@ def test_a_standalone_broker_with_a_tiered_topic(tmp_path):
 @pytest.mark.parametrize(
     "controller", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.java])]
 )
-def test_a_cluster(tmp_path, controller):
+def test_a_restored_cluster_has_the_records_of_its_backup_and_accepts_new_ones(tmp_path, controller):
     def append(batch):
         request = requests.produce(topic_id, 0, batch, timeout_ms=30_000)
         cluster.wait_in_sync()

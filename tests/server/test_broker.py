@@ -1,4 +1,4 @@
-"""One broker: start, serve, stop, start again. Real sockets and files, no sleeping."""
+"""Startup, topic metadata and restarts of one broker, with real sockets and files."""
 
 import shutil
 import socket
@@ -13,7 +13,7 @@ from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 
 
-def test_a_clean_shutdown_keeps_everything(tmp_path):
+def test_a_clean_shutdown_writes_its_marker_file_and_topic_ids_survive_the_restart(tmp_path):
     with ThreadedBroker(tmp_path) as first:
         first.create("kept")
         before = first.topic_ids()
@@ -59,7 +59,7 @@ def test_producer_ids_are_never_reused_across_restarts():
     assert len(set(seen)) == len(seen)
 
 
-def test_two_brokers_in_one_process_are_independent(tmp_path):
+def test_two_brokers_in_one_process_do_not_share_topics(tmp_path):
     with ThreadedBroker(tmp_path / "a") as one, ThreadedBroker(tmp_path / "b") as other:
         one.create("only-here")
         assert set(one.topic_ids()) == {"only-here"}
@@ -80,7 +80,7 @@ def test_a_port_in_use_fails_startup_and_leaves_the_directory_unlocked(tmp_path)
         pass
 
 
-def test_a_directory_of_another_node_is_refused_unchanged(tmp_path):
+def test_a_directory_of_another_node_id_fails_startup_and_keeps_its_meta_properties(tmp_path):
     with ThreadedBroker(tmp_path):
         pass
     before = (tmp_path / "meta.properties").read_bytes()
@@ -91,14 +91,14 @@ def test_a_directory_of_another_node_is_refused_unchanged(tmp_path):
         pass
 
 
-def test_several_directories_share_the_partitions(tmp_path):
+def test_partitions_are_spread_over_the_log_directories(tmp_path):
     with ThreadedBroker(tmp_path, f"log.dirs={tmp_path / 'a'},{tmp_path / 'b'}") as running:
         running.create("spread")
     homes = {path.parent.name for path in tmp_path.glob("*/spread-*")}
     assert homes == {"a", "b"}
 
 
-def test_auto_creation_can_be_turned_off():
+def test_metadata_creates_a_missing_topic_unless_auto_creation_is_disabled():
     asked = messages.MetadataRequest(topics=[messages.MetadataRequestMetadataRequestTopic(name="auto")])
     with KafkaBroker(config={"auto.create.topics.enable": False}) as broker:
         assert ask(broker, asked, 9).topics[0].error_code == 3
@@ -132,7 +132,7 @@ def test_a_clean_restart_keeps_leader_epochs_and_a_crash_bumps_them(tmp_path):
         with ThreadedBroker(tmp_path) as running:
             epoch = running.broker.image.topics["counted"].partitions[0].leader_epoch
             if stop == "crash":
-                # What a crash leaves: the directory as it is now.
+                # A copy of the running broker's directory is what a crash would leave.
                 # Sockets cannot be copied; a broker finds none that it needs.
                 without = shutil.ignore_patterns(SOCKET_FILE)
                 shutil.copytree(tmp_path, tmp_path.with_name("crashed"), ignore=without)

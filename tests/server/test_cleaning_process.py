@@ -1,4 +1,4 @@
-"""A cleaning in a child process: its result, its termination, and what remains when it is killed."""
+"""Log compaction in a child process: its result, its termination, and what remains when it is killed."""
 
 import os
 import threading
@@ -22,7 +22,7 @@ DEADLINE_S = 30
 
 
 def on_disk(log: CompactedLog, folder: Path) -> CleaningTask:
-    """Copy a log to a real folder; return its task there."""
+    """Copy an in-memory log to a real folder and return a cleaning task for the copy."""
     for name in log.disk.list_dir(PATH):
         file = log.disk.open_readonly(f"{PATH}/{name}")
         (folder / name).write_bytes(file.read_at(0, file.size()))
@@ -63,7 +63,7 @@ def test_a_child_process_writes_the_same_files_as_an_in_process_cleaning(tmp_pat
     assert stated.st_mtime_ns // 1_000_000 == result.groups[0].last_modified_ms
 
 
-def test_a_task_and_a_result_pass_the_pipe_unchanged() -> None:
+def test_tasks_and_results_round_trip_through_json() -> None:
     log = CompactedLog(LogMaker(7).make())
     task = log.task(aborted_beyond=(AbortedTransaction(1, 2, 3, 4),), hash_seed=2**64 - 1, high_watermark=99)
     assert decode_task(encode_task(task)) == task
@@ -75,7 +75,7 @@ def test_a_task_and_a_result_pass_the_pipe_unchanged() -> None:
     assert decode_reply(encode_result(failed)) == failed
 
 
-def test_an_abort_kills_the_process_and_removes_its_files(tmp_path: Path) -> None:
+def test_an_abort_kills_the_process_and_removes_its_cleaned_files(tmp_path: Path) -> None:
     log = CompactedLog(LogMaker(7).make())
     # So slow that it would take days.
     task = replace(on_disk(log, tmp_path), io_bytes_per_second_max=0.5, io_buffer_bytes=100)
@@ -107,7 +107,7 @@ def test_the_cleaner_has_its_own_process_group_so_ctrl_c_reaches_only_the_broker
     assert group != os.getpgid(0)
 
 
-def test_an_abort_before_the_start_starts_nothing(tmp_path: Path) -> None:
+def test_a_cleaning_that_is_aborted_before_it_runs_starts_no_process(tmp_path: Path) -> None:
     task = on_disk(CompactedLog(LogMaker(7).make()), tmp_path)
     cleaning = ProcessCleaning(task, OsDisk())
     cleaning.abort()
@@ -151,7 +151,7 @@ def test_corruption_is_reported_by_the_child_process(tmp_path: Path) -> None:
     assert names(tmp_path) == before
 
 
-def test_an_orphaned_cleaner_process_exits(tmp_path: Path) -> None:
+def test_an_orphaned_cleaner_process_exits_and_leaves_other_cleaned_files_alone(tmp_path: Path) -> None:
     """The cleaner of a killed broker must not write or delete files while the next broker runs."""
     log = CompactedLog(LogMaker(7).make())
     # So slow that it would take an hour, so it is sleeping when the broker dies.
@@ -181,7 +181,7 @@ def _runs(pid: int) -> bool:
         return False
 
 
-def test_small_runs_share_a_process_at_normal_priority(tmp_path: Path) -> None:
+def test_small_cleanings_reuse_one_child_process_that_has_normal_priority(tmp_path: Path) -> None:
     task, idle = on_disk(CompactedLog(LogMaker(7).make()), tmp_path), []
     first = ProcessCleaning(task, OsDisk(), idle)
     groups = first.run().groups
@@ -196,7 +196,7 @@ def test_small_runs_share_a_process_at_normal_priority(tmp_path: Path) -> None:
     assert not _runs(pid)
 
 
-def test_no_process_is_kept_after_a_large_or_failed_run(
+def test_no_child_process_is_kept_for_reuse_after_a_large_or_failed_cleaning(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     task, idle = on_disk(CompactedLog(LogMaker(7).make()), tmp_path), []

@@ -65,7 +65,7 @@ def alter(broker: BarnabasBroker, kind: ConfigResource.Type, name: str, **values
 def produce(
     broker: BarnabasBroker, topic: str, values: range, *, keys: int = 100, bytes_each: int = 50
 ) -> None:
-    """Records 'k<n % keys>' -> '<n>...', in order."""
+    """For each number n, produce the key `k<n % keys>` with n, padded with dots, as its value."""
     producer = Producer({"bootstrap.servers": broker.bootstrap, "batch.num.messages": 50, "linger.ms": 1})
     for number in values:
         value = b"%d" % number
@@ -77,7 +77,7 @@ def produce(
 
 
 class Reader:
-    """Reads a partition from its beginning as any consumer does."""
+    """Consumes partition 0 from offset 0, recording the offsets and each key's last value."""
 
     def __init__(self, broker: BarnabasBroker, topic: str, **config: Any) -> None:
         self._consumer = Consumer(
@@ -131,7 +131,7 @@ def files(broker: BarnabasBroker, partition: str, suffix: str = ".log") -> list[
 
 
 def log_bytes(broker: BarnabasBroker, partition: str) -> int:
-    """Return the size of a partition's segments, from a listing of which the cleaner has replaced none."""
+    """Return the total size of a partition's segments, retrying if the cleaner replaces one meanwhile."""
     directory = broker.data_dir / partition
     while True:
         names = files(broker, partition)
@@ -140,7 +140,7 @@ def log_bytes(broker: BarnabasBroker, partition: str) -> int:
 
 
 def cleaned_to(directory: Path, topic: str) -> int:
-    """Return the checkpointed offset up to which a topic's partition is clean; 0 without one."""
+    """Return the cleaner's checkpointed offset for partition 0 of a topic, or 0 if there is none."""
     path = directory / "cleaner-offset-checkpoint"
     for line in path.read_text().splitlines() if path.exists() else ():
         if line.startswith(f"{topic} 0 "):
@@ -183,7 +183,7 @@ def test_a_topic_is_compacted_while_it_is_produced_to_and_read(tmp_path: Path) -
         assert "ERROR" not in broker.log_tail()
 
 
-def test_a_consumer_far_behind_reads_all_that_is_left_while_retention_and_compaction_run(
+def test_a_lagging_consumer_gets_the_last_value_of_every_key_while_retention_and_compaction_run(
     tmp_path: Path,
 ) -> None:
     """Of fifty segments, half are deleted and the rest compacted while the consumer reads."""
@@ -216,7 +216,9 @@ def test_a_consumer_far_behind_reads_all_that_is_left_while_retention_and_compac
 
 
 @pytest.mark.parametrize("stop", ["clean", "kill"])
-def test_committed_offsets_are_the_same_after_their_topic_was_compacted(tmp_path: Path, stop: str) -> None:
+def test_committed_offsets_survive_compaction_of_the_offsets_topic_and_a_restart(
+    tmp_path: Path, stop: str
+) -> None:
     with quick_broker(tmp_path) as broker:
         create(broker, "read", {})
         asking = Wire(broker.port)
@@ -275,7 +277,7 @@ def committed(asking: Wire, group: str) -> int | None:
     return None if told.error_code else int(told.topics[0].partitions[0].committed_offset)
 
 
-def test_transactions_continue_after_their_topic_was_compacted(tmp_path: Path) -> None:
+def test_transactional_ids_work_after_compaction_of_the_transaction_log_and_a_crash(tmp_path: Path) -> None:
     topic, rounds, ids = "__transaction_state", 40, 3
     with quick_broker(tmp_path, transaction_state_log_num_partitions="1") as broker:
         create(broker, "money", {})
@@ -310,7 +312,7 @@ def test_transactions_continue_after_their_topic_was_compacted(tmp_path: Path) -
 
 
 def transact(broker: BarnabasBroker, transactional_id: str, values: list[bytes]) -> None:
-    """Write each value within a transaction of its own."""
+    """Write each value to the topic `money` in a transaction of its own."""
     producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": transactional_id})
     producer.init_transactions(DEADLINE_S)
     for value in values:
@@ -333,7 +335,7 @@ def cleaning_slowly(directory: Path, **overrides: str) -> Iterator[BarnabasBroke
         yield broker
 
 
-def test_a_topic_is_deleted_in_the_middle_of_its_cleaning(tmp_path: Path) -> None:
+def test_deleting_a_topic_stops_its_cleaning_and_removes_its_files(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})
         admin.delete_topics(["slow"])["slow"].result()

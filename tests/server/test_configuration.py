@@ -79,7 +79,7 @@ def applied(table, flag=""):
     }
 
 
-def test_exactly_the_applied_broker_keys_are_read(tmp_path, monkeypatch):
+def test_a_broker_reads_exactly_the_config_keys_that_are_marked_as_applied(tmp_path, monkeypatch):
     tls = map("=".join, Certificates(tmp_path).broker_overrides().items())
     tiered = "remote.log.storage.system.enable=true", f"remote.log.storage.url=file://{tmp_path}"
     secured = AUTHORIZER | IdentityProvider(tmp_path).settings | {"sasl.enabled.mechanisms": "OAUTHBEARER"}
@@ -125,7 +125,7 @@ def test_exactly_the_applied_broker_keys_are_read(tmp_path, monkeypatch):
     assert per_listener == applied(BROKER, "listener")
 
 
-def test_exactly_the_applied_topic_and_group_keys_reach_a_field_that_is_used():
+def test_topic_and_group_configs_are_marked_as_applied_exactly_if_the_source_reads_their_field():
     used = {
         node.attr
         for package in ("storage", "replica", "coordinator", "fetch", "tiered")
@@ -158,7 +158,7 @@ def test_dynamic_configs_without_effect_are_logged_when_set_and_at_startup(caplo
     )
 
 
-def test_transaction_verification_is_dynamic():
+def test_transaction_verification_can_be_disabled_dynamically_and_stays_so_after_a_restart():
     with started(settings_of(data_dir="d")) as (_, services):
         alter(services, ConfigResourceType.BROKER, "", {"transaction.partition.verification.enable": "false"})
         assert not services.settings.transaction_partition_verification_enable
@@ -167,7 +167,9 @@ def test_transaction_verification_is_dynamic():
 
 
 @pytest.mark.parametrize("variable", ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"])
-def test_a_new_directory_takes_the_given_identity_and_an_old_one_keeps_its_own(monkeypatch, caplog, variable):
+def test_a_new_directory_takes_the_configured_node_and_cluster_ids_and_an_old_one_keeps_its_own(
+    monkeypatch, caplog, variable
+):
     stored = identity(data_dir="old")
     monkeypatch.setenv(variable, CLUSTER_ID)
     assert identity("broker.id=7", data_dir="new") == (7, CLUSTER_ID)
@@ -180,7 +182,7 @@ def test_a_new_directory_takes_the_given_identity_and_an_old_one_keeps_its_own(m
 
 
 @pytest.mark.parametrize("name", ["a,b", " a b ", "${env:HOME}", "a\\tb", "~", "a=b#ü"])
-def test_the_data_directory_is_literal(tmp_path, name):
+def test_special_characters_in_the_data_dir_option_are_taken_literally(tmp_path, name):
     assert identity(*ENV_PROVIDER, data_dir=name) == identity(data_dir=name)
     assert [path.parent.name for path in tmp_path.rglob("meta.properties")] == [name]
     with started(settings_of(data_dir=name)) as (_, services):
@@ -189,12 +191,12 @@ def test_the_data_directory_is_literal(tmp_path, name):
     assert explained.exit_code == 0, explained.output
 
 
-def test_directories_formatted_under_the_released_reading_still_open():
+def test_a_path_with_a_comma_or_placeholder_resolves_to_the_directories_that_already_hold_data():
     assert identity("log.dirs=a,b") == identity(data_dir="a,b")
     assert identity("log.dirs=${env:D}") == identity("log.dirs=${env:D}", *ENV_PROVIDER)
 
 
-def test_stored_acls_without_an_authorizer_are_reported(caplog):
+def test_stored_acls_without_an_authorizer_are_logged_as_not_enforced(caplog):
     settings = settings_of(data_dir="d")
     with started(settings) as (_, services):
         services.controller.commit([VersionedRecord(messages.AccessControlEntryRecord(id=bytes(range(16))))])

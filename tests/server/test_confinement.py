@@ -31,7 +31,7 @@ def test_a_broker_writes_its_data_as_an_unprivileged_user(tmp_path):
         assert (broker.data_dir / "meta.properties").stat().st_uid == UID
 
 
-def test_a_refused_write_fails_the_test(tmp_path):
+def test_the_harness_fails_a_test_whose_broker_tries_to_write_outside_its_directory(tmp_path):
     with (
         pytest.raises(AssertionError, match=r"outside .*stray"),
         writing_broker(tmp_path, tmp_path / "stray"),
@@ -39,7 +39,7 @@ def test_a_refused_write_fails_the_test(tmp_path):
         assert not (tmp_path / "stray").exists()
 
 
-def test_a_file_left_in_a_world_writable_directory_fails_the_test(tmp_path):
+def test_the_harness_fails_a_test_whose_broker_leaves_a_file_in_tmp(tmp_path):
     stray = Path(f"/tmp/barnabas-stray-{os.getpid()}")
     try:
         with pytest.raises(AssertionError, match=r"outside .*stray"), writing_broker(tmp_path, stray):

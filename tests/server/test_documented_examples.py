@@ -36,7 +36,7 @@ def examples(text):
         ("docs/reference/python-api.md", 2),
     ],
 )
-def test_examples(page, count, tmp_path):
+def test_the_examples_of_a_page_succeed_and_print_the_documented_output(page, count, tmp_path):
     with BarnabasBroker(tmp_path) as broker:
         text = (ROOT / page).read_text(encoding="utf-8").replace("localhost:9092", broker.bootstrap)
         found = list(examples(text.replace("/var/lib/barnabas", str(broker.data_dir))))

@@ -53,12 +53,14 @@ def broker(
 
 
 def waited(step: Step, wait_ms: int) -> bool:
-    """Whether the request log attributes all the time to waiting (remote time)."""
+    """Whether the request log shows about `wait_ms` or more of remote time, and local time below LATE_MS."""
     assert step.times is not None, f"{step.experiment} is not in the request log"
     return step.times.remote_ms >= wait_ms - 5 and step.times.local_ms < LATE_MS
 
 
-def test_e1_long_poll(broker: BarnabasBroker, pace: Pace) -> None:
+def test_e1_a_fetch_returns_at_once_with_enough_bytes_and_otherwise_waits_for_records_or_its_timeout(
+    broker: BarnabasBroker, pace: Pace
+) -> None:
     steps = experiments.long_poll(broker.port, "e1", pace, side_of(broker).times_of)
     at_once, out_of_reach, next_fetch, closed, woken = steps
     assert at_once.times is not None
@@ -73,20 +75,24 @@ def test_e1_long_poll(broker: BarnabasBroker, pace: Pace) -> None:
     assert woken.observed.startswith("1 records, HW 11")
 
 
-def test_e1_and_f33_a_request_behind_a_parked_fetch(broker: BarnabasBroker, pace: Pace) -> None:
+def test_e1_and_f33_a_request_completes_the_parked_fetch_before_it_unless_the_mode_is_mute(
+    broker: BarnabasBroker, pace: Pace
+) -> None:
     mute = "mute" in str(broker.directory)
     if mute:
         pace = replace(pace, behind_wait_ms=pace.wait_ms)
     experiments.request_behind(broker.port, "e1-behind", pace, mute=mute)
 
 
-def test_e2_a_parked_fetch_costs_nothing(broker: BarnabasBroker, pace: Pace) -> None:
+def test_e2_a_parked_fetch_is_one_delayed_operation_and_needs_no_thread(
+    broker: BarnabasBroker, pace: Pace
+) -> None:
     step = experiments.parked(broker.port, "e2", pace, side_of(broker))
     assert waited(step, pace.parked_ms)
     assert step.observed.startswith("1 delayed operation, 0 more threads")
 
 
-def test_e3_no_record_byte_passes_through_the_process(tmp_path: Path) -> None:
+def test_e3_a_zero_copy_fetch_sends_all_record_bytes_with_sendfile(tmp_path: Path) -> None:
     with make_broker(tmp_path, {"fetch.mode": "zero_copy"}) as broker:
         topic_id = experiments.fill(broker.port, "e3")
         broker.restart()  # drops the cached positions of recent batches, so the index and headers are read
@@ -105,7 +111,7 @@ def test_e3_no_record_byte_passes_through_the_process(tmp_path: Path) -> None:
         assert 0 < own_reads < 4096, "the header of the batch that the offset lies in"
 
 
-def test_e3_over_tls_all_is_read_and_encrypted(tmp_path: Path) -> None:
+def test_e3_over_tls_all_record_bytes_are_read_into_the_process_and_none_use_sendfile(tmp_path: Path) -> None:
     with make_broker(tmp_path, {}) as broker:
         topic_id = experiments.fill(broker.port, "e3")
     certificates = Certificates(tmp_path / "certificates")
@@ -126,8 +132,8 @@ def test_e3_over_tls_all_is_read_and_encrypted(tmp_path: Path) -> None:
     assert read.counted.read_bytes >= read.slice_bytes
 
 
-def test_e3_fails_when_records_are_copied_through_the_process(tmp_path: Path) -> None:
-    """A control for the counters: the same read with fetch.mode=heap fails the experiment."""
+def test_e3_the_zero_copy_experiment_fails_with_fetch_mode_heap(tmp_path: Path) -> None:
+    """A control: it shows that the experiment's counters can detect copying."""
     with make_broker(tmp_path, {"fetch.mode": "heap"}) as broker:
         topic_id = experiments.fill(broker.port, "e3")
         side = side_of(broker)

@@ -100,7 +100,7 @@ def test_an_explanation_from_a_running_brokers_files_matches_its_response(
         assert fingerprint(broker.data_dir) == before
 
 
-def test_f37_an_incremental_fetch_is_explained_as_changed_or_unchanged(
+def test_f37_explain_predicts_whether_an_incremental_fetch_returns_the_partition_or_a_session_error(
     broker: BarnabasBroker, client: Wire
 ) -> None:
     topic_id = topic_id_of(client)
@@ -165,7 +165,9 @@ def run(*line: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_after_a_crash_the_files_explain_what_the_next_startup_serves(tmp_path: Path) -> None:
+def test_explain_on_the_files_of_a_crashed_broker_matches_the_responses_after_its_restart(
+    tmp_path: Path,
+) -> None:
     crashed = BarnabasBroker(tmp_path)
     crashed.start()
     with Wire(crashed.port, client_id="setup") as client:
@@ -193,7 +195,9 @@ def test_after_a_crash_the_files_explain_what_the_next_startup_serves(tmp_path: 
             check(told, fetch(client, topic_id, question), question)
 
 
-def test_f5_the_files_show_which_transaction_blocks_read_committed(tmp_path: Path) -> None:
+def test_f5_explain_on_a_stopped_brokers_files_names_the_transaction_that_blocks_read_committed(
+    tmp_path: Path,
+) -> None:
     with BarnabasBroker(tmp_path) as stopped:
         with Wire(stopped.port, client_id="setup") as client:
             produce_orders(client, 3)
@@ -287,7 +291,7 @@ def documented() -> list[tuple[list[str], str]]:
     return [(line.split(), printed) for line, printed in blocks]
 
 
-def test_the_documented_transcripts_are_true(tmp_path: Path) -> None:
+def test_the_documented_explain_commands_print_the_documented_output(tmp_path: Path) -> None:
     with BarnabasBroker(tmp_path) as broker:
         with Wire(broker.port, client_id="setup") as client:
             client.make_topic(TOPIC, **{"internal.segment.bytes": "65536"})

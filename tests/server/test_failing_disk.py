@@ -26,12 +26,10 @@ LONG_MS = 60_000
 DEADLINE_S = 30
 
 BIG_BYTES = 300_000
-"""A record that goes out by sendfile, others are copied."""
+"""A record this large is sent with sendfile; small ones are copied."""
 
 
 class FailingFile(OsFile):
-    """A file of a FailingDisk."""
-
     __slots__ = ("_disk",)
 
     def __init__(self, of: OsFile, disk: "FailingDisk") -> None:

@@ -49,7 +49,7 @@ class Served:
             for number in range(BATCHES):
                 builder = BatchBuilder()
                 for record in range(RECORDS):
-                    # Some larger than what is checked on the loop.
+                    # Some are large enough to be verified on a worker thread.
                     value = source.randbytes(source.choice((10, 500, 80_000)))
                     builder.append(timestamp=number, key=b"%d" % (number * RECORDS + record), value=value)
                 batch = bytes(builder.build())
@@ -153,7 +153,9 @@ def test_a_corrupt_batch_is_refused_and_the_batches_before_it_are_served(served:
     assert read_by_tls(served, DAMAGED) == (served.records, False)
 
 
-def test_corruption_outside_the_checksum_is_refused_too(served: Served) -> None:
+def test_a_corrupt_base_offset_length_leader_epoch_or_magic_byte_returns_corrupt_message(
+    served: Served,
+) -> None:
     position, _ = served.batches[30]
     for at, content in (
         (0, struct.pack(">q", 30 * RECORDS + 1)),
@@ -171,7 +173,9 @@ def test_corruption_outside_the_checksum_is_refused_too(served: Served) -> None:
         assert got == {offset: served.records[offset] for offset in range(30 * RECORDS)}, (at, content)
 
 
-def test_bits_that_flip_while_it_is_read_are_never_served(served: Served, slow: bool) -> None:
+def test_a_consumer_receives_no_corrupt_record_while_bits_flip_in_the_segment(
+    served: Served, slow: bool
+) -> None:
     source = random.Random(SEED)
     is_over = threading.Event()
 

@@ -31,8 +31,6 @@ CONNECTIONS = 20
 
 
 class GatedFile(OsFile):
-    """A file of a GatedDisk."""
-
     __slots__ = ("_disk",)
 
     def __init__(self, of: OsFile, disk: "GatedDisk") -> None:
@@ -49,7 +47,7 @@ class GatedDisk(OsDisk):
     """The real disk; syncs of SYNCED's segments wait for `gate`.
 
     Attributes:
-        syncs: that have come to the gate.
+        syncs: how many have reached the gate.
         fails: whether they end with EIO.
     """
 
@@ -131,7 +129,7 @@ def produced(client: Wire) -> tuple[int, int]:
 
 
 def fetched(client: Wire, topic: str) -> tuple[int, int]:
-    """High watermark and bytes of records."""
+    """Fetch from offset 0; return the high watermark and the size of the records."""
     part = messages.FetchRequestFetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)
     asked = messages.FetchRequestFetchTopic(topic=topic, partitions=[part])
     request = messages.FetchRequest(max_wait_ms=0, max_bytes=1 << 20, session_epoch=-1, topics=[asked])
@@ -139,7 +137,9 @@ def fetched(client: Wire, topic: str) -> tuple[int, int]:
     return found.high_watermark, len(found.records)
 
 
-def test_a_slow_sync_delays_only_requests_that_need_it(scene: GatedBroker) -> None:
+def test_a_slow_sync_delays_its_produce_and_its_high_watermark_but_not_other_topics(
+    scene: GatedBroker,
+) -> None:
     waiting, other = scene.client(), scene.client()
     send_produce(waiting)
     scene.wait_for_sync()
@@ -172,7 +172,9 @@ def test_connections_share_syncs_and_each_gets_its_responses_in_order(scene: Gat
 
 
 @pytest.mark.parametrize(("value_bytes", "sent", "started"), [(1, 20, 16), (300_000, 5, 4)])
-def test_f33_a_bounded_number_of_produce_requests_wait_together(scene, value_bytes, sent, started):
+def test_f33_a_connection_appends_a_bounded_number_of_pipelined_produces_while_a_sync_is_pending(
+    scene, value_bytes, sent, started
+):
     client = scene.client()
     for _ in range(sent):
         client.send(produce_request(SYNCED, build_batch([bytes(value_bytes)])), PRODUCE_VERSION)
@@ -197,7 +199,7 @@ def test_f33_neither_a_response_nor_another_api_overtakes_a_waiting_produce(scen
     assert produced(client) == (0, 2)
 
 
-def test_all_chunks_of_a_produce_are_appended_before_it_waits(scene):
+def test_a_produce_to_many_partitions_appends_to_all_of_them_before_it_waits_for_a_sync(scene):
     client, other = scene.client(), scene.client()
     client.make_topic("wide", 70)
     request = produce_request(SYNCED, build_batch([b"v"]))
@@ -223,7 +225,7 @@ def test_a_disconnect_cancels_every_waiting_produce(scene):
 
 
 @pytest.mark.parametrize("is_throttled", [False, True])
-def test_f33_any_mix_of_pipelined_requests_takes_effect_in_order(scene, is_throttled):
+def test_f33_pipelined_produces_with_random_topics_acks_and_codecs_are_appended_in_order(scene, is_throttled):
     scene.disk.gate.set()
     chance, client, ends = random.Random(33), scene.client(), {SYNCED: 0, PLAIN: 0}
     if is_throttled:

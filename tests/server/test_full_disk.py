@@ -49,7 +49,7 @@ def produce_until_full(wire):
     ("segment_bytes", "retention"),
     [(1 << 30, "log.retention.ms=1"), (1 << 20, "log.retention.ms=1"), (1 << 20, "log.retention.bytes=1")],
 )
-def test_a_shorter_retention_brings_the_broker_back(disk, segment_bytes, retention):
+def test_startup_fails_on_a_full_disk_and_succeeds_with_a_shorter_retention(disk, segment_bytes, retention):
     with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", segment_bytes=str(segment_bytes))
         wire.make_topic("kept", retention_ms="-1", retention_bytes="-1")
@@ -70,7 +70,7 @@ def test_a_shorter_retention_brings_the_broker_back(disk, segment_bytes, retenti
         assert wire.produce("t", batch(acknowledged)).base_offset == acknowledged
 
 
-def test_deletions_that_were_still_delayed_make_room(disk):
+def test_startup_on_a_full_disk_frees_the_space_of_a_deleted_topic(disk):
     with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
         wire.make_topic("gone")
         wire.produce_values("gone", [bytes(500_000)])
@@ -81,7 +81,7 @@ def test_deletions_that_were_still_delayed_make_room(disk):
         assert wire.produce_values("t", [b"v"]) == 0
 
 
-def test_only_logs_that_the_metadata_knows_are_expired(disk):
+def test_startup_on_a_full_disk_expires_known_logs_and_keeps_stray_ones(disk):
     with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
         for topic in "t", "other":
             wire.make_topic(topic)
@@ -94,7 +94,7 @@ def test_only_logs_that_the_metadata_knows_are_expired(disk):
     assert [path.stat().st_size > 500_000 for path in disk.glob("data/*-stray/*.log")] == [True, True]
 
 
-def test_a_tiered_log_is_not_expired(disk, tmp_path_factory):
+def test_startup_on_a_full_disk_fails_instead_of_expiring_a_tiered_log(disk, tmp_path_factory):
     """Its local segments may have no remote copy yet, and the manifest must learn of its log start."""
     store = f"remote.log.storage.url=file://{tmp_path_factory.mktemp('store')}"
     tiering = "remote.log.storage.system.enable=true", store, "log.initial.task.delay.ms=600000"

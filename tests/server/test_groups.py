@@ -110,7 +110,7 @@ def test_groups_are_loaded_after_startup_without_a_request(tmp_path: Path) -> No
         )
 
 
-def test_a_broker_without_groups_does_not_load_their_code(tmp_path: Path) -> None:
+def test_a_broker_without_groups_creates_no_group_coordinator(tmp_path: Path) -> None:
     with ThreadedBroker(tmp_path) as running:
         running.create(TOPIC)
         assert running.broker.coordinators.groups is None

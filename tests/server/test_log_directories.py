@@ -54,7 +54,7 @@ def start(tmp_path: Path) -> Iterator[Callable[..., ThreadedBroker]]:
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """`b` as a file system of its own, of 8 MiB."""
+    """Mount 8 MiB of tmpfs on the log directory `b`."""
     mount = tmp_path / "b"
     mount.mkdir()
     with small_file_system(mount):
@@ -102,7 +102,7 @@ def move(peer: Wire, number: int, path: Path) -> int:
 
 
 def values(peer: Wire, number: int, offset: int = 0) -> list[bytes]:
-    """The raw batches of a partition, from the beginning to the end."""
+    """Fetch a partition to its end, check that no offset is missing, and return each batch's body."""
     found: list[bytes] = []
     while True:
         wanted = messages.FetchRequestFetchPartition(
@@ -253,7 +253,7 @@ def test_f43_a_removed_directory_goes_offline_and_is_not_recreated(
     peer.close()
 
 
-def test_f43_groups_whose_partition_is_lost_have_no_coordinator(
+def test_f43_groups_whose_offsets_partition_is_offline_have_no_coordinator(
     start: Callable[..., ThreadedBroker], tmp_path: Path
 ) -> None:
     running = start("offsets.topic.num.partitions=4")
@@ -326,7 +326,7 @@ def test_f43_a_directory_that_fails_at_startup_affects_only_its_partitions(
     peer.close()
 
 
-def test_of_two_copies_of_a_partition_the_one_in_the_metadata_is_used(
+def test_of_two_copies_of_a_partition_the_one_in_the_metadata_is_used_and_the_other_becomes_stray(
     start: Callable[..., ThreadedBroker], tmp_path: Path
 ) -> None:
     """This state results from a move whose last step failed, followed by a power loss."""
@@ -350,7 +350,7 @@ def test_of_two_copies_of_a_partition_the_one_in_the_metadata_is_used(
 # Moves -------------------------------------------------------------------------------------------
 
 
-def test_a_partition_moves_while_it_is_produced_to_and_consumed(
+def test_a_partition_that_moves_between_directories_under_produce_load_loses_no_record(
     start: Callable[..., ThreadedBroker], tmp_path: Path
 ) -> None:
     running = start("log.segment.bytes=1048576")
@@ -390,7 +390,9 @@ def test_a_partition_moves_while_it_is_produced_to_and_consumed(
     peer.close()
 
 
-def test_the_log_dirs_command(start: Callable[..., ThreadedBroker], tmp_path: Path) -> None:
+def test_the_log_dirs_command_moves_a_partition_describes_directories_and_reports_errors(
+    start: Callable[..., ThreadedBroker], tmp_path: Path
+) -> None:
     from barnabas.cli.root import root
 
     running = start()

@@ -1,4 +1,4 @@
-"""Metrics and health as Prometheus sees them: a broker's process, its child, HTTP."""
+"""The metrics and health endpoints of a broker process, and its local socket."""
 
 import contextlib
 import json
@@ -135,7 +135,7 @@ def test_f32_the_parked_fetch_gauge_is_exact(served, asking):
 
 
 @pytest.mark.skipif(native.extension is None, reason="there is no fast path")
-def test_requests_are_counted_by_path(served, asking):
+def test_requests_are_counted_as_fast_path_or_python_with_the_reason(served, asking):
     def counted(*labels):
         return sum(
             count
@@ -193,7 +193,7 @@ def test_request_times_are_exported_by_api(served, asking):
     assert told[f"{prefix}_totaltimems", "0.999", "Fetch"] >= told[f"{prefix}_localtimems", "0.50", "Fetch"]
 
 
-def test_other_gauges_match_the_brokers_state(served, asking):
+def test_broker_state_controller_leader_connection_and_memory_gauges_are_exported(served, asking):
     told = served.samples()
     assert told["kafka_server_kafkaserver_brokerstate",] == 3
     assert told["kafka_controller_kafkacontroller_activecontrollercount",] == 1
@@ -212,7 +212,7 @@ def test_open_metrics_format_is_served_on_request(served):
     assert any(family.name == "kafka_log_log_size" for family in open_metrics(text))
 
 
-def test_health(served):
+def test_the_health_endpoints_report_a_running_broker_as_live_and_ready(served):
     assert served.get("/health") == (200, '{"status":"up"}')
     assert served.get("/health/live")[0] == 200
     status, text = served.get("/health/ready")

@@ -57,13 +57,13 @@ def test_only_usable_partitions_have_a_leader(wire, describe):
         assert describe(wire, "large")[len(led)].leader_id != -1
 
 
-def test_an_error_names_no_leader_for_a_partition_that_is_not_open(wire):
+def test_a_produce_to_a_partition_that_is_not_open_yet_gets_not_leader_or_follower_and_no_leader(wire):
     response = wire.ask(produce_request("large", build_batch([b"v"]), LARGE - 1), 10)
     result = response.responses[0].partition_responses[0]
     assert (result.error_code, result.current_leader.leader_id) == (ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)
 
 
-def test_created_topics_and_partitions_overtake_the_large_topic(wire):
+def test_new_topics_and_partitions_are_usable_while_a_large_topic_is_still_being_opened(wire):
     wire.make_topic("small", 5)
     assert wire.produce_values("small", [b"v"], 4) == 0
     growth = m.CreatePartitionsRequestCreatePartitionsTopic(name="small", count=10, assignments=None)

@@ -53,7 +53,7 @@ def offset_at(wire, topic, timestamp, partition=0):
     return response.topics[0].partitions[0]
 
 
-def test_other_clients_are_served_while_a_huge_batch_is_validated_and_searched(broker, wire):
+def test_other_produces_overtake_a_huge_batch_in_validation_and_its_max_timestamp_is_found(broker, wire):
     wire.make_topic("huge", compression_type="gzip", max_message_bytes="2000000")
     count = 200_000
     batch = batch_of(EMPTY * (count - 1) + encode_record(60_000, 0, None, None), count)
@@ -64,7 +64,7 @@ def test_other_clients_are_served_while_a_huge_batch_is_validated_and_searched(b
     assert offset_at(wire, "huge", -3).offset == count + 2
 
 
-def test_a_search_by_time_continues_over_many_batches(wire):
+def test_a_timestamp_lookup_finds_its_record_after_thousands_of_batches(wire):
     wire.make_topic("flat")
     ask(wire, ApiKey.PRODUCE, 9, 1, 5000, name="flat", index=0, records=ONE, acks=1)
     wire.produce("flat", batch_of(encode_record(600_000, 0, None, None), 1))
@@ -72,7 +72,9 @@ def test_a_search_by_time_continues_over_many_batches(wire):
 
 
 @pytest.mark.parametrize("reset", [0, 1])
-def test_a_producer_without_acks_may_leave_during_validation(broker, wire, reset):
+def test_batches_with_acks_0_are_appended_although_their_producer_disconnects_during_validation(
+    broker, wire, reset
+):
     topic, count = f"left{reset}", limits.ONE_BY_ONE_RECORDS_MAX
     wire.make_topic(topic)
     request = frame_of(produce_request(topic, batch_of(EMPTY * count, count, Codec.GZIP), acks=0), 9)
@@ -121,7 +123,7 @@ def test_a_wide_fetch_session_shares_one_byte_limit_and_misses_no_append(broker,
     ]
 
 
-def test_a_transaction_over_several_chunks_ends_in_every_partition(wire):
+def test_a_transaction_over_150_partitions_writes_a_marker_to_each(wire):
     wire.make_topic("txn", 150)
     wait_until(lambda: offset_at(wire, "txn", -1, 149).error_code == 0, "a leader")
     producer_id = ask(wire, ApiKey.INIT_PRODUCER_ID, 4, transaction_timeout_ms=60_000).producer_id
@@ -132,7 +134,7 @@ def test_a_transaction_over_several_chunks_ends_in_every_partition(wire):
     )
 
 
-def test_topics_are_created_in_chunks_with_the_rules_of_one_request(wire):
+def test_create_topics_checks_the_partition_limit_and_duplicate_names_across_all_chunks(wire):
     def create(partitions):
         response = ask(
             wire,
@@ -166,7 +168,7 @@ def test_a_request_past_a_limit_is_refused_and_the_connection_stays_usable(wire)
     assert ask(wire, ApiKey.LIST_GROUPS, 4, limits.REFUSED_ENTRIES_MAX + 1).error_code == 42
 
 
-def test_a_request_that_cannot_carry_its_error_closes_the_connection(broker, wire):
+def test_an_oversized_request_whose_response_has_no_top_level_error_closes_the_connection(broker, wire):
     wire.sock.sendall(frame_of(m.DescribeGroupsRequest(groups=[""] * (limits.REFUSED_ENTRIES_MAX + 1)), 5))
     assert wire.hung_up()
     assert "The request has more than 100000 entries." in broker.log_tail()

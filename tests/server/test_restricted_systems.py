@@ -50,7 +50,10 @@ class RestrictedBroker(BarnabasBroker):
         return [sys.executable, "-P", restricted.__file__, *self.restriction, *line[line.index("serve") :]]
 
     def limit_descriptors(self, *limits):
-        """Set the soft and hard limit, if given, and return the earlier ones. Only its own user may."""
+        """Set the broker's soft and hard descriptor limits, if given, and return the previous ones.
+
+        This runs as the broker's user, because no other may change them.
+        """
         code = f"from resource import *; print(*prlimit({self.pid}, RLIMIT_NOFILE, {limits or ''}))"
         command = [*self._confinement.prepare({}), sys.executable, "-S", "-c", code]
         return tuple(map(int, subprocess.check_output(command).split()))
@@ -90,7 +93,7 @@ def assert_holds(broker, topic, partitions):
 @pytest.mark.parametrize(
     ("limit", "partitions"), [(256, 300), slow(256, 1200), slow(1024, 1200), slow(64, 300)]
 )
-def test_more_partitions_and_connections_than_descriptors(tmp_path, limit, partitions):
+def test_a_broker_works_with_more_partitions_and_connections_than_descriptors(tmp_path, limit, partitions):
     raise_limit()
     backlog = {"socket.listen.backlog.size": "2048"}
     with RestrictedBroker(tmp_path, "limit", f"{limit // 2}:{limit}", overrides=backlog) as broker:
@@ -116,7 +119,7 @@ def test_more_partitions_and_connections_than_descriptors(tmp_path, limit, parti
 
 
 @pytest.mark.skipif(not features.HAS_EPOLL, reason="poll(2) refuses more descriptors than the limit")
-def test_a_limit_lowered_below_what_connections_hold(tmp_path):
+def test_a_broker_survives_a_descriptor_limit_lowered_below_its_open_connections(tmp_path):
     with RestrictedBroker(tmp_path, "limit", "256:256") as broker, ExitStack() as stack:
         clients = [stack.enter_context(Wire(broker.port)) for _ in range(40)]
         clients[-1].ask(messages.ApiVersionsRequest(), 0)
@@ -131,7 +134,7 @@ def test_a_limit_lowered_below_what_connections_hold(tmp_path):
 
 
 @pytest.mark.parametrize("error", [slow("EMFILE"), slow("ENFILE"), "ENOMEM"])
-def test_every_opening_call_fails_once(tmp_path, error):
+def test_a_broker_loses_nothing_when_calls_that_open_or_allocate_fail_at_their_first_attempt(tmp_path, error):
     expected = {b"%d" % number: os.urandom(100_000) for number in range(5)}
     with RestrictedBroker(tmp_path, "shortage", error, overrides=BUSY) as broker:
         with Wire(broker.port) as admin:
@@ -177,7 +180,7 @@ def test_every_opening_call_fails_once(tmp_path, error):
     ],
     ids=" ".join,
 )
-def test_optional_system_calls_are_optional(tmp_path, restriction):
+def test_a_broker_works_when_optional_system_calls_are_missing_or_refused(tmp_path, restriction):
     with RestrictedBroker(tmp_path, *restriction) as broker:
         with Wire(broker.port) as client:
             fill(client, "small", 2)
@@ -189,7 +192,7 @@ def test_optional_system_calls_are_optional(tmp_path, restriction):
     broker.assert_no_errors()
 
 
-def test_windows_is_pointed_to_wsl(monkeypatch):
+def test_on_windows_the_command_exits_with_a_message_that_suggests_wsl(monkeypatch):
     monkeypatch.setattr(sys, "platform", "win32")
     with pytest.raises(SystemExit, match=r"^.*WSL.*$"):
         main(["--version"])

@@ -1,4 +1,4 @@
-"""Every served API has a bound, and serving a request in chunks changes no byte of its response."""
+"""Every API has a request size limit, and serving a request in chunks does not change its response."""
 
 import re
 from pathlib import Path
@@ -27,7 +27,7 @@ def port(tmp_path_factory):
 
 
 @pytest.mark.parametrize("route", EVERY_ROUTE)
-def test_a_route_has_the_bound_that_is_documented_for_it(route):
+def test_each_api_has_the_documented_limits_on_request_entries_and_bytes(route):
     bound = route.bound
     assert 0 < bound.entries_max <= limits.REQUEST_ENTRIES_MAX
     size = "`socket.request.max.bytes`" if route.spec.name == "Produce" else f"{bound.bytes_max >> 20} MiB"
@@ -35,7 +35,7 @@ def test_a_route_has_the_bound_that_is_documented_for_it(route):
 
 
 @pytest.mark.parametrize("route", [one for one in EVERY_ROUTE if one.id != "SaslHandshake"])  # no entries
-def test_a_request_past_its_bound_never_reaches_the_handler(port, route, monkeypatch, caplog):
+def test_a_request_with_too_many_entries_never_reaches_the_handler(port, route, monkeypatch, caplog):
     key, version, handled = route.spec.key, route.versions[-1], []
     monkeypatch.setattr(route, "handle", lambda *arguments: handled.append(arguments))
     if route.spec.request.flexible_from is None:

@@ -98,7 +98,7 @@ def cli(broker, line, code=0):
     return result.stderr if code else result.stdout
 
 
-def test_state_and_members_survive_pruning_and_a_kill(tmp_path):
+def test_share_state_and_members_survive_pruning_of_the_state_topic_and_a_kill(tmp_path):
     quick = dict.fromkeys(
         (
             "share.coordinator.state.topic.prune.interval.ms",
@@ -136,7 +136,7 @@ def test_state_and_members_survive_pruning_and_a_kill(tmp_path):
 
 
 @pytest.mark.parametrize("chosen", range(3))
-def test_a_start_offset_for_one_partition_skips_nothing_in_the_others(either, chosen):
+def test_resetting_one_partition_to_offset_0_makes_the_others_start_at_0_too(either, chosen):
     name = f"partial-{chosen}"
     with connect(either) as wire:
         member = ShareRequests(name, "worker", wire.make_topic(name, 3))
@@ -159,7 +159,7 @@ def test_a_start_offset_for_one_partition_skips_nothing_in_the_others(either, ch
 
 
 def assert_error_waits(wire, member, code, **fields):
-    """Only the first response with an error may come before the fetch's wait is over."""
+    """Assert that, after its first occurrence, the error is returned only when the fetch's wait is over."""
 
     def errors():
         response = wire.ask(member.fetch(max_wait_ms=100, **fields), 2)
@@ -171,7 +171,7 @@ def assert_error_waits(wire, member, code, **fields):
     assert time.monotonic() - began >= 0.19
 
 
-def test_an_idle_by_duration_group_waits(either):
+def test_a_by_duration_group_on_an_empty_topic_gets_a_delayed_error_until_records_arrive(either):
     with connect(either) as wire:
         member = ShareRequests("recent", "worker", wire.make_topic("recent"))
         wire.ask(configure_request("recent", auto_offset_reset="by_duration:PT1H"), 1)
@@ -215,7 +215,7 @@ def test_an_acknowledgement_that_cannot_be_stored_changes_nothing(broker):
 
 
 @pytest.mark.parametrize("overrides", [{}, {"fetch.verify.crc": "true", "log.flush.interval.messages": "1"}])
-def test_segments_outside_the_page_cache(tmp_path, overrides):
+def test_a_share_consumer_receives_all_records_of_segments_outside_the_page_cache(tmp_path, overrides):
     with BarnabasBroker(tmp_path, overrides=SMALL | overrides) as broker, connect(broker) as wire:
         member = queue(wire, "cold", 30)
         for path in broker.data_dir.glob("cold-0/*.log") if hasattr(os, "posix_fadvise") else ():
@@ -225,7 +225,7 @@ def test_segments_outside_the_page_cache(tmp_path, overrides):
         drain(wire, member, 300)
 
 
-def test_nonexistent_partitions_cost_a_bounded_amount(broker):
+def test_a_share_session_keeps_1000_unknown_partitions_and_an_oversized_offset_query_is_refused(broker):
     with connect(broker) as wire:
         member = queue(wire, "bounded")
         requests = member.fetch(partitions=range(1, 5001)), member.fetch(partitions=[])
@@ -234,7 +234,7 @@ def test_nonexistent_partitions_cost_a_bounded_amount(broker):
         assert refused.groups[0].error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_tiered_offsets(tmp_path):
+def test_a_share_consumer_receives_records_from_remote_storage(tmp_path):
     with tiered_broker(tmp_path, overrides=SMALL) as broker, connect(broker) as wire:
         member = queue(wire, "tiered", 10, **TIERED)
         wait_until(lambda: wire.lookup("tiered", EARLIEST_LOCAL).offset >= 60, "local deletion")
@@ -275,7 +275,7 @@ def test_acls_and_quotas_apply_to_an_open_session(tmp_path):
 
 
 @pytest.mark.parametrize("make", [BarnabasBroker, pytest.param(ApacheKafka, marks=pytest.mark.slow)])
-def test_the_session_limit_and_the_feature_level(tmp_path, make):
+def test_share_fetch_is_refused_above_the_session_limit_and_at_share_version_0(tmp_path, make):
     limits = {"group.share.max.share.sessions": "1", "group.share.max.size": "1"}
     with make(tmp_path, overrides=limits) as broker, connect(broker) as wire:
         first, second = ShareRequests("g", "a"), ShareRequests("g", "b")

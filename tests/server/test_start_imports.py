@@ -48,7 +48,7 @@ START = """
 
 def modules_of(code: str, *arguments: object) -> set[str]:
     """Run code in a fresh interpreter and return the words that it prints."""
-    # -I keeps what the environment wants imported out of it, -S what is installed beside us.
+    # -I and -S keep the environment and other installed packages from adding imports.
     paths = [path for path in sys.path if path]
     whole = f"import sys; sys.path = {paths!r}\n{textwrap.dedent(code)}"
     line = [sys.executable, "-I", "-S", "-c", whole, *map(str, arguments)]
@@ -68,7 +68,7 @@ def test_the_subprocess_imports_the_package_under_test(imported: set[str]) -> No
 
 
 @pytest.mark.parametrize("name", KEPT_OUT)
-def test_startup_does_not_import(imported: set[str], name: str) -> None:
+def test_startup_does_not_import_a_module_that_it_does_not_need(imported: set[str], name: str) -> None:
     assert name not in imported
 
 

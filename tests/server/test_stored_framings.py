@@ -22,7 +22,7 @@ EMPTIED = batch_around(Codec.LZ4, b"", count=0)
 
 
 def store(directory, batches, **configs):
-    """Give each batch a partition of topic t."""
+    """Create topic t with one partition per batch, and write each batch directly into its segment."""
     with ThreadedBroker(directory) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", len(batches), retention_ms="-1", **configs)
     for number, batch in enumerate(batches):
@@ -52,7 +52,7 @@ def assert_not_called_corrupt(directory):
         assert done.exit_code == 0, done.output
 
 
-def test_every_framing_is_searched_checked_and_consumed(tmp_path):
+def test_every_readable_compression_framing_passes_doctor_and_can_be_searched_and_consumed(tmp_path):
     store(tmp_path, [*(one.batch() for one in READABLE), EMPTIED])
     assert_not_called_corrupt(tmp_path)
     with ThreadedBroker(tmp_path) as broker, Wire(broker.port) as wire:
@@ -62,7 +62,7 @@ def test_every_framing_is_searched_checked_and_consumed(tmp_path):
         assert sorted(consume(broker).stdout_bytes.splitlines()) == sorted(VALUES * len(READABLE))
 
 
-def test_every_framing_is_compacted(tmp_path):
+def test_every_readable_compression_framing_is_compacted(tmp_path):
     end = len(VALUES) * len(READABLE)
     log = b"".join(one.batch(len(VALUES) * number) for number, one in enumerate(READABLE))
     store(tmp_path, [log], cleanup_policy="compact", segment_ms="1000", min_cleanable_dirty_ratio="0")
@@ -77,7 +77,7 @@ def test_every_framing_is_compacted(tmp_path):
         wait_until(lambda: offsets()[:3] == [end - 2, end - 1, end], "the log is compacted")
 
 
-def test_a_batch_above_the_decompression_limit_is_not_called_corrupt(tmp_path):
+def test_a_batch_above_the_decompression_limit_passes_doctor_but_fails_a_timestamp_lookup(tmp_path):
     value = bytes(DECOMPRESSED_BATCH_BYTES_MAX // len(VALUES) + 1)
     deflater = zlib.compressobj(1, wbits=31)
     pieces = [deflater.compress(encode_record(i, i, None, value)) for i in range(len(VALUES))]

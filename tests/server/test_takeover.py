@@ -41,7 +41,7 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def data(original: Path, tmp_path: Path) -> Path:
-    """A copy of it, as if another broker had been the last to use it."""
+    """A copy of `original` with an empty lock file, as if another broker had used it last."""
     path = tmp_path / "data"
     shutil.copytree(original, path)
     (path / ".lock").write_bytes(b"")
@@ -190,7 +190,7 @@ def rewrite_properties(data: Path, before: str, after: str) -> None:
 
 
 def put_bootstrap(data: Path, *records: VersionedRecord) -> None:
-    """What formatting for configured voters leaves, and nothing else of the metadata."""
+    """Replace the metadata log with a bootstrap checkpoint, as formatting with static voters leaves it."""
     shutil.rmtree(data / METADATA)
     batches = encode_snapshot(
         records, quorum=Quorum(kraft_version=0), epoch=0, last_timestamp=LATER, timestamp=LATER
@@ -342,7 +342,7 @@ def test_a_refused_startup_does_not_format_a_second_directory(data: Path, tmp_pa
 
 
 @pytest.mark.parametrize("what", ["twin", "copy", "other-cluster", "swapped"])
-def test_directories_that_do_not_belong_together_are_left_alone(
+def test_inconsistent_log_directories_prevent_startup_and_are_not_changed(
     data: Path, tmp_path: Path, what: str
 ) -> None:
     other, words, order = tmp_path / "other", "", "{0},{1}"
@@ -370,7 +370,6 @@ def test_directories_that_do_not_belong_together_are_left_alone(
 
 
 def test_inactive_features_fenced_brokers_and_finished_migrations_do_not_prevent_startup(data: Path) -> None:
-    """A feature at level 0, a broker that was shut down, a migration that is over, half a batch."""
     append(
         data,
         feature("queues.version", 0),
@@ -386,7 +385,7 @@ def test_inactive_features_fenced_brokers_and_finished_migrations_do_not_prevent
 
 
 def test_message_formats_are_checked_only_after_another_broker_used_the_directory(data: Path) -> None:
-    """If this broker was the last to use a directory, startup does not inspect every partition."""
+    """If Barnabas was the last to use a directory, startup does not inspect every partition."""
     with ThreadedBroker(data):
         pass
     put_old_segment(data, 1)
@@ -413,7 +412,7 @@ def test_partitions_of_an_omitted_directory_are_offline_until_it_is_configured_a
 
 
 def ends(broker: ThreadedBroker, partitions: Sequence[str]) -> dict[str, int]:
-    """Return the ListOffsets result of each partition, by name."""
+    """Return the ListOffsets error code of each partition, by name."""
     answers = {}
     for name in partitions:
         topic, _, number = name.rpartition("-")

@@ -53,7 +53,9 @@ def alter(running: ThreadedBroker, **configs: str) -> tuple[int, str]:
     return answer.responses[0].error_code, answer.responses[0].error_message or ""
 
 
-def test_certificates_change_while_the_broker_runs(tmp_path: Path) -> None:
+def test_a_keystore_is_reloaded_by_altering_its_config_and_the_change_survives_a_restart(
+    tmp_path: Path,
+) -> None:
     old = Certificates(tmp_path / "old", name="old")
     newer = Certificates(tmp_path / "newer", name="newer")
     with ThreadedBroker(tmp_path / "data", *overrides(old, "listener.name.ssl.")) as running:
@@ -74,7 +76,9 @@ def test_certificates_change_while_the_broker_runs(tmp_path: Path) -> None:
         assert shown(running, newest) == "newest"
 
 
-def test_a_command_without_tls_settings_suggests_them(tmp_path: Path) -> None:
+def test_a_command_without_tls_settings_fails_on_a_tls_listener_and_suggests_command_config(
+    tmp_path: Path,
+) -> None:
     with ThreadedBroker(tmp_path / "data", *overrides(Certificates(tmp_path))) as running:
         port = next(address.port for address in running.broker.addresses if address.name == "SSL")
         line = ["topics", "list", "-b", f"127.0.0.1:{port}", "--timeout", "0.5"]
@@ -109,12 +113,14 @@ def test_invalid_tls_settings_prevent_startup_with_a_message(
         broker.start()
 
 
-def test_other_engines_are_refused(tmp_path: Path) -> None:
+def test_a_custom_ssl_engine_factory_is_refused(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="OpenSSL"):
         load_settings(overrides=["ssl.engine.factory.class=x"])
 
 
-def test_dynamic_configs_are_applied_warned_about_or_refused(tmp_path, caplog):
+def test_unknown_or_unsupported_dynamic_listener_configs_are_refused_and_ineffective_ones_logged(
+    tmp_path, caplog
+):
     with ThreadedBroker(tmp_path / "data", *overrides(Certificates(tmp_path))) as running:
         assert alter(running, ssl_client_auht="required")[0] == 42
         assert alter(running, principal_builder_class="x.Y")[0] == 42
@@ -122,7 +128,7 @@ def test_dynamic_configs_are_applied_warned_about_or_refused(tmp_path, caplog):
     assert "fetch.mode (only the static value is used); listener.name.ssl.ssl.provider (" in caplog.text
 
 
-def test_stored_client_authentication_that_cannot_be_applied_stops_startup(tmp_path):
+def test_startup_fails_if_the_truststore_of_dynamic_client_authentication_is_missing(tmp_path):
     certificates = Certificates(tmp_path)
     trusted = shutil.copy(certificates.truststore, tmp_path / "trusted.pem")
     with ThreadedBroker(tmp_path / "data", *overrides(certificates)) as running:
