@@ -1,6 +1,6 @@
 """Reads the rules in tests/rules, one TOML file each, and finds their tests by name.
 
-A test proves the rules that its name opens with: `test_f22_f42_a_reset_in_mid_slice_releases_it`. A rule's
+A test proves the rules that its name opens with: `test_f22_f42_...` proves F22 and F42. A rule's
 file can add whole test files or single tests under `tests`. Replication rules have no `says`, since
 docs/internals/replication.md states them. `rows` names the rows of data-safety.md or limits.md that a rule
 covers, by their first cell.

@@ -18,7 +18,7 @@ _NUMBER = struct.Struct(">q")
 class CalmClient:
     """Produces numbered records with acks=-1 and reads each back at once, in a thread of its own.
 
-    As a context: leaving it stops the thread and raises what went wrong in it.
+    Leaving the context stops the thread, raises any error from it, and verifies all records.
 
     Attributes:
         slowest_s: the longest that a record took from its produce to its fetch.
@@ -78,7 +78,7 @@ class CalmClient:
 
 
 def read_numbers(wire: Wire, topic: str, count: int) -> list[int]:
-    """Return the numbers in a topic from its start."""
+    """Read from offset 0 until at least `count` records are found; return their numbers."""
     found: list[int] = []
     while len(found) < count:
         numbers = _numbers(wire.fetch(topic, len(found), max_bytes=READ_BYTES).records)

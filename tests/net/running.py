@@ -132,7 +132,7 @@ class Client:
         return self.receive()
 
     def is_closed(self) -> bool:
-        """Whether the broker hangs up; waits for it."""
+        """Wait for a byte or a disconnect; return whether the broker closed the connection."""
         try:
             return self.socket.recv(1) == b""
         except ConnectionResetError:

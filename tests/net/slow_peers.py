@@ -48,7 +48,7 @@ class PartitionBytes:
         return self.starts[-1][0] + 1 if self.starts else 0
 
     def position_of(self, offset: int) -> int:
-        """Where the batch with an offset begins."""
+        """Return the byte position of the batch that contains an offset."""
         return next(position for last, position in self.starts if last >= offset)
 
 
@@ -67,11 +67,11 @@ def read_partition(wire: Wire, topic: str, partition: int) -> PartitionBytes:
 
 
 class Ending(Enum):
-    """What a peer does with its last request."""
+    """How a peer ends its connection."""
 
     WAIT = auto()
     HALF_CLOSE = auto()
-    """Sends FIN at once and reads on."""
+    """Sends FIN after its last request and keeps reading."""
     RESET = auto()
     """Resets the connection in the middle of a response."""
 
@@ -183,7 +183,7 @@ class Peer:
 
 
 def run_peers(peers: list[Peer], timeout_s: float, on_round: Callable[[], None]) -> None:
-    """Let them all finish.
+    """Drive the peers until all have finished, calling `on_round` after each poll.
 
     Raises:
         AssertionError: a response is missing after `timeout_s`, or wrong.
@@ -257,7 +257,7 @@ def fetch_of(topic: str, partitions: list[PartitionBytes], rng: random.Random, c
 
 
 def other_request(rng: random.Random, correlation_id: int) -> Asked:
-    """A request of another kind."""
+    """A Metadata request, and the check of its response."""
 
     def check(answer: Any) -> None:
         assert answer.topics[0].name == TOPIC

@@ -90,7 +90,7 @@ def test_pipelined_responses_arrive_in_order_and_are_counted(server, seed, has_t
     assert counted.zero_copy_bytes + counted.staged_bytes == slice_bytes
 
 
-def test_small_slices_share_sends(server):
+def test_many_small_file_slices_are_sent_in_few_system_calls(server):
     server.layouts[b"many"] = [b"head", (server.log, 0, 2000)] * 100
     with client_of(server.listener) as client:
         assert client.ask(b"many") == (b"head" + CONTENT[:2000]) * 100
@@ -98,7 +98,7 @@ def test_small_slices_share_sends(server):
     assert counted.sends - counted.partial_sends <= 4
 
 
-def test_stalled_readers_do_not_hold_the_threads(server):
+def test_stalled_readers_do_not_block_the_sender_threads_for_another_client(server):
     server.layouts[b"huge"] = [(server.log, 0, 5 * MIB)] * 8
     listener = server.listener
     with client_of(listener) as one, client_of(listener) as two, client_of(listener) as reading:
@@ -109,7 +109,7 @@ def test_stalled_readers_do_not_hold_the_threads(server):
 
 
 @threaded
-def test_the_loop_serves_others_and_may_suspend_files_during_a_send(server, gate):
+def test_a_threaded_send_blocks_no_other_client_and_survives_the_closing_of_idle_descriptors(server, gate):
     with client_of(server.listener) as client, client_of(server.listener) as other:
         client.send(b"large")
         assert gate.reached.wait(TIMEOUT_S)
@@ -124,7 +124,7 @@ def test_the_loop_serves_others_and_may_suspend_files_during_a_send(server, gate
 
 @threaded
 @pytest.mark.parametrize("how", ["close", "stop"])
-def test_the_socket_and_the_lease_outlive_a_send_in_progress(server, gate, how):
+def test_a_close_or_shutdown_keeps_the_socket_and_file_lease_until_a_threaded_send_ends(server, gate, how):
     reactor = server.running.reactor
     with client_of(server.listener) as client:
         client.send(b"large")

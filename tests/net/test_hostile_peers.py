@@ -85,7 +85,7 @@ def beside_a_calm_client(broker: BarnabasBroker, request: pytest.FixtureRequest)
 
 
 def count_descriptors(broker: BarnabasBroker) -> int:
-    """Sockets, and files that only a descriptor keeps: topics that a test makes have files too."""
+    """Count the broker's sockets and deleted files. Other files are ignored: tests create topics."""
     count = 0
     for number in os.listdir(f"/proc/{broker.pid}/fd"):
         with contextlib.suppress(FileNotFoundError):
@@ -129,13 +129,13 @@ def served_frames() -> list[bytes]:
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_random_bytes(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_random_bytes_disturb_no_other_client(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
     for _ in range(5_000 if slow else 300):
         throw(broker, rng.randbytes(rng.choice((1, 3, 4, 5, 40, 2_000)))).close()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_frames_truncated_at_every_length(broker: BarnabasBroker) -> None:
+def test_frames_truncated_at_every_length_disturb_no_other_client(broker: BarnabasBroker) -> None:
     for frame in [*served_frames(), frame_of(fetch_request("t", 0), 12)]:
         for length in range(len(frame)):
             throw(broker, frame[:length]).close()
@@ -149,7 +149,7 @@ def test_invalid_frame_lengths_close_the_connection(broker: BarnabasBroker, leng
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_incomplete_frames_cost_only_the_bytes_sent(broker: BarnabasBroker) -> None:
+def test_incomplete_frames_do_not_allocate_their_declared_length(broker: BarnabasBroker) -> None:
     before = broker.rss_bytes()
     held = [
         throw(broker, FRAME_BYTES_MAX.to_bytes(4, "big") + bytes((0, 0, 0, 9)) + b"x" * (i % 50))
@@ -162,7 +162,7 @@ def test_incomplete_frames_cost_only_the_bytes_sent(broker: BarnabasBroker) -> N
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_thousands_of_connections(broker: BarnabasBroker, slow: bool) -> None:
+def test_thousands_of_connections_are_served_with_bounded_memory(broker: BarnabasBroker, slow: bool) -> None:
     before = broker.rss_bytes()
     count = CONNECTIONS_SLOW if slow else CONNECTIONS
     with contextlib.ExitStack() as stack:
@@ -173,7 +173,7 @@ def test_thousands_of_connections(broker: BarnabasBroker, slow: bool) -> None:
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_many_short_connections(broker: BarnabasBroker, slow: bool) -> None:
+def test_many_short_connections_leak_no_descriptors(broker: BarnabasBroker, slow: bool) -> None:
     for number in range(10_000 if slow else 1_000):
         sock = socket.create_connection(("127.0.0.1", broker.port))
         if number % 2:
@@ -183,7 +183,9 @@ def test_many_short_connections(broker: BarnabasBroker, slow: bool) -> None:
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_garbage_after_a_valid_header(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_garbage_after_a_valid_header_disturbs_no_other_client(
+    broker: BarnabasBroker, rng: random.Random, slow: bool
+) -> None:
     for key in (*range(96), -1, 127, 32_767):
         for version in range(-1, 20) if key in ROUTES else (0, 1):
             for _ in range(10 if slow else 1):
@@ -198,7 +200,7 @@ def test_garbage_after_a_valid_header(broker: BarnabasBroker, rng: random.Random
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_arrays_and_strings_longer_than_the_frame(broker: BarnabasBroker) -> None:
+def test_arrays_and_strings_longer_than_the_frame_disturb_no_other_client(broker: BarnabasBroker) -> None:
     for route in ROUTES.values():
         for version in route.versions:
             header = encode_request_header(route.spec.key, version, 9, "c")
@@ -208,7 +210,7 @@ def test_arrays_and_strings_longer_than_the_frame(broker: BarnabasBroker) -> Non
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_requests_of_real_clients_with_some_bytes_changed(
+def test_mutated_requests_of_real_clients_disturb_no_other_client(
     broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
     recorded = [exchange.request for exchange in load() if exchange.key in ROUTES and exchange.key != 20]
@@ -231,7 +233,7 @@ def test_requests_of_real_clients_with_some_bytes_changed(
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_readers_that_never_read(broker: BarnabasBroker) -> None:
+def test_large_fetch_responses_that_are_never_read_use_bounded_memory(broker: BarnabasBroker) -> None:
     with Wire(broker.port) as wire:
         wire.make_topic("large", max_message_bytes="20000000")
         batch = BatchBuilder()
@@ -265,7 +267,7 @@ def test_thousands_of_pipelined_requests_get_responses_in_order(broker: Barnabas
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_endless_requests_from_a_client_that_never_reads(broker: BarnabasBroker) -> None:
+def test_endless_requests_from_a_client_that_never_reads_use_bounded_memory(broker: BarnabasBroker) -> None:
     before = broker.rss_bytes()
     asked = frame_of(m.MetadataRequest(topics=None), 9) * 200
     with Wire(broker.port) as wire:
@@ -277,7 +279,7 @@ def test_endless_requests_from_a_client_that_never_reads(broker: BarnabasBroker)
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_clients_disconnect_from_fetches_that_wait_indefinitely(broker: BarnabasBroker) -> None:
+def test_disconnects_from_parked_fetches_leak_no_descriptors(broker: BarnabasBroker) -> None:
     with Wire(broker.port) as wire:
         wire.make_topic("empty")
     asked = fetch_request("empty", 0)
@@ -289,8 +291,10 @@ def test_clients_disconnect_from_fetches_that_wait_indefinitely(broker: Barnabas
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_a_garbage_frame_of_the_maximum_size(broker: BarnabasBroker) -> None:
-    """A false batch length, and a frame full of partitions: the frame's size bounds work and memory."""
+def test_a_huge_invalid_batch_gets_a_response_and_millions_of_partitions_close_the_connection(
+    broker: BarnabasBroker,
+) -> None:
+    """The frame's size bounds work and memory."""
     request = produce_request("nowhere", bytes(20 << 20))
     with throw(broker, frame_of(request, 9)) as wire:
         assert wire.receive_frame()
@@ -325,7 +329,9 @@ def session_fetch(rng: random.Random, session: tuple[int, int], partitions: int)
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_f35_invalid_session_ids_and_epochs(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_f35_fetches_with_random_session_ids_and_epochs_get_only_expected_error_codes(
+    broker: BarnabasBroker, rng: random.Random, slow: bool
+) -> None:
     """Random ids and epochs, duplicate partitions, unknown forgotten partitions, and far too many."""
     odd = (0, 1, -1, 2, 7, 2**31 - 1, -(2**31))
     known = {0, 42, 70, 71, 106}

@@ -69,7 +69,7 @@ def test_connections_above_the_creation_rate_are_delayed(where: str) -> None:
         assert turns < 200, "it spins"
 
 
-def test_a_new_rate_ends_a_wait() -> None:
+def test_lifting_the_connection_creation_rate_accepts_a_waiting_connection() -> None:
     running = Running(limits=ConnectionLimits(connection_creation_rate=0))
     listener = running.listen(Handler(echo))
     with running, client_of(listener) as client:
@@ -79,7 +79,7 @@ def test_a_new_rate_ends_a_wait() -> None:
         assert client.receive() == b"x"
 
 
-def test_idle_connections_are_closed_and_busy_or_waiting_ones_are_not() -> None:
+def test_an_idle_connection_is_closed_and_one_with_a_pending_request_is_not() -> None:
     running = Running(limits=ConnectionLimits(connections_max_idle_ms=200))
     parked: list[Connection] = []
 

@@ -42,7 +42,7 @@ def load(folder, *options, stall_after=-1, responses_max=1_000_000):
         )
 
 
-def test_a_stall_that_outlives_the_run_is_counted(tmp_path):
+def test_a_stall_past_the_end_of_the_measurement_counts_in_the_latency(tmp_path):
     found = load(tmp_path, "-r", PER_S, stall_after=REQUESTS - 10)
     assert (found["responses"], found["missing"]) == (REQUESTS, 0)
     assert found["p99_us"] >= STALL_S * 1e6 * 0.9
@@ -53,13 +53,13 @@ def test_missing_responses_are_reported(tmp_path):
 
 
 @pytest.mark.parametrize("expected", [b"gold", b"goo", b"goods"])
-def test_a_wrong_response_fails_the_run(tmp_path, expected):
+def test_a_wrong_response_fails_the_benchmark(tmp_path, expected):
     (tmp_path / "expected").write_bytes(expected)
     with pytest.raises(BenchmarkError, match="unexpected response"):
         load(tmp_path, "-x", tmp_path / "expected")
 
 
-def test_produce_counts_only_if_every_record_was_appended(tmp_path, monkeypatch):
+def test_the_produce_benchmark_fails_if_the_broker_discards_batches_as_duplicates(tmp_path, monkeypatch):
     monkeypatch.setattr("os.sync", lambda: None)
     case = WORKLOADS["requests"].cases["Produce, 12 partitions of 10 records, idempotent"]
     settings = {"log.initial.task.delay.ms": "0", "log.segment.delete.delay.ms": "10"}

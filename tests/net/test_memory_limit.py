@@ -30,7 +30,9 @@ def framed(body):
     [framed(bytes(900_000))[:-1], framed(b"large"), framed(b"park"), framed(b"small") * 3000],
     ids=["partial request", "unread response", "parked request", "queued requests"],
 )
-def test_the_oldest_memory_holders_are_closed_to_make_room_for_a_working_client(monkeypatch, sent):
+def test_connections_that_hold_memory_are_closed_at_the_limit_while_other_clients_are_served(
+    monkeypatch, sent
+):
     monkeypatch.setattr(frame_memory, "POOL_BUFFERS_MAX", 0)
     running, handler = Running(limits=ConnectionLimits(memory_bytes_max=LIMIT)), Handler(serve)
     listener, memory = running.listen(handler), running.reactor.memory
@@ -47,7 +49,7 @@ def test_the_oldest_memory_holders_are_closed_to_make_room_for_a_working_client(
         wait_until(lambda: memory.held_bytes == 0, "all memory to be given back")
 
 
-def test_the_oldest_tls_handshake_makes_room(tmp_path, monkeypatch):
+def test_the_oldest_pending_tls_handshakes_are_closed_at_the_handshake_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(handshakes, "TLS_HANDSHAKES_MAX", 3)
     running, certificates = Running(), Certificates(tmp_path)
     listener = running.listen(Handler(echo), tls=certificates.config(handshake_timeout_ms=600_000))

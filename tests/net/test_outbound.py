@@ -49,7 +49,7 @@ def test_large_pipelined_requests_and_responses_arrive_in_order(reactor, barnaba
     )
 
 
-def test_a_failure_has_a_reason(reactor):
+def test_an_invalid_host_a_refused_connection_and_a_timeout_each_fail_with_their_reason(reactor):
     requests = [m.MetadataRequest()] * 2
     assert exchange(reactor, ("a" * 99, 1), requests) == ([None, None], "not a valid host name")
     with socket.socket() as peer:
@@ -59,7 +59,7 @@ def test_a_failure_has_a_reason(reactor):
         assert exchange(reactor, peer.getsockname(), requests, 20) == ([None, None], "no response in time")
 
 
-def test_garbage_fails_the_request_and_nothing_else(reactor, caplog):
+def test_a_garbage_response_fails_the_request_without_logging_anything(reactor, caplog):
     chance = random.Random(0)
 
     def babble():

@@ -1,4 +1,4 @@
-"""The loop with real sockets on loopback. Nothing sleeps: tests wait for what they expect."""
+"""The event loop with real sockets on loopback."""
 
 import errno
 import os
@@ -43,7 +43,7 @@ def test_small_large_and_pipelined_requests_are_echoed() -> None:
         sender.join()
 
 
-def test_several_listeners_ipv6_and_the_wildcard() -> None:
+def test_one_reactor_serves_several_listeners_including_ipv6_and_the_wildcard_address() -> None:
     running = Running()
     first = running.listen(Handler(echo))
     second = running.listen(Handler(lambda connection, frame: connection.respond([b"second"])))
@@ -61,7 +61,7 @@ def test_several_listeners_ipv6_and_the_wildcard() -> None:
                 assert six.ask(b"six") == b"six"
 
 
-def test_the_connection_knows_its_addresses() -> None:
+def test_a_connection_reports_its_id_addresses_listener_and_traffic() -> None:
     running = Running()
     handler = Handler(echo)
     listener = running.listen(handler, name="EXTERNAL")
@@ -92,7 +92,7 @@ def test_an_address_that_cannot_be_bound_gives_a_clear_error(config: dict[str, s
         pass
 
 
-def test_a_port_in_use_is_an_error_and_is_free_after_a_restart() -> None:
+def test_a_port_in_use_is_an_error_and_can_be_bound_once_its_reactor_has_stopped() -> None:
     running = Running()
     listener = running.listen(Handler(echo))
     other = Running()
@@ -131,7 +131,7 @@ def test_f40_slices_between_headers_reach_a_slow_reader_whole(mode: FetchMode, t
         assert running.on_loop(lambda: leased.holders) == 1
 
 
-def test_f22_f42_a_reset_in_mid_slice_releases_it(tmp_path: Path) -> None:
+def test_f22_f42_a_connection_reset_while_a_file_slice_is_sent_releases_its_lease(tmp_path: Path) -> None:
     (tmp_path / "log").write_bytes(bytes(32 * MIB))
     leased = LeasedFile(OsDisk().open_readonly(str(tmp_path / "log")))
     handler = Handler(lambda connection, frame: connection.respond([FileSlice(leased, 0, 32 * MIB)]))
@@ -150,7 +150,9 @@ def test_f22_f42_a_reset_in_mid_slice_releases_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("mode", list(FetchMode))
-def test_f42_a_file_truncated_in_mid_slice_closes_and_never_spins(mode: FetchMode, tmp_path: Path) -> None:
+def test_f42_truncating_a_file_while_it_is_sent_closes_the_connection_and_releases_the_lease(
+    mode: FetchMode, tmp_path: Path
+) -> None:
     path = tmp_path / "log"
     path.write_bytes(bytes(32 * MIB))
     leased = LeasedFile(OsDisk().open(str(path)))
@@ -226,7 +228,7 @@ def test_one_busy_connection_does_not_starve_the_others() -> None:
     other.close()
 
 
-def test_many_calls_do_not_starve_connections() -> None:
+def test_many_queued_callbacks_do_not_starve_connections() -> None:
     order: list[str] = []
     running = Running()
     listener = running.listen(
@@ -421,7 +423,7 @@ for number in range(10_000):
 """
 
 
-def test_ten_thousand_connects_one_after_another() -> None:
+def test_ten_thousand_short_connections_are_all_cleaned_up() -> None:
     running = Running()
     handler = Handler(echo)
     listener = running.listen(handler, socket_listen_backlog_size=1024)
@@ -443,7 +445,7 @@ def test_an_idle_loop_does_not_iterate() -> None:
         assert running.on_loop(running.reactor.statistics).turns - before <= 2
 
 
-def test_several_loops_in_one_process_share_nothing() -> None:
+def test_two_reactors_in_one_process_each_serve_their_own_listener() -> None:
     first, second = Running(), Running()
     one = first.listen(Handler(lambda connection, frame: connection.respond([b"1"])))
     two = second.listen(Handler(lambda connection, frame: connection.respond([b"2"])))
@@ -451,7 +453,7 @@ def test_several_loops_in_one_process_share_nothing() -> None:
         assert (a.ask(b"?"), b.ask(b"?")) == (b"1", b"2")
 
 
-def test_an_unused_loop_closes_all_its_descriptors() -> None:
+def test_a_reactor_that_is_stopped_before_it_runs_closes_all_its_descriptors() -> None:
     before = len(os.listdir("/proc/self/fd"))
     reactor = Reactor(timers=TimerWheel(0))
     listener = reactor.listen(ListenerConfig(host="127.0.0.1", port=0), Handler())

@@ -41,7 +41,7 @@ def test_concurrent_requests_finish_within_the_budget_plus_one_request(tmp_path,
     assert max(held) <= budget + 2_000_000 + 12 * 128 * 1024
 
 
-def test_a_stalled_sender_is_closed_only_when_another_waits(monkeypatch):
+def test_a_stalled_sender_is_closed_only_when_another_request_waits_for_its_memory(monkeypatch):
     monkeypatch.setattr(request_budget, "CHECK_INTERVAL_MS", 200)
     running = Running(limits=ConnectionLimits(queued_max_request_bytes=1))
     handler = Handler(echo)

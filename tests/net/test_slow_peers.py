@@ -98,7 +98,7 @@ def modes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Modes]:
 
 
 def fill(wire: Wire, rng: random.Random) -> dict[str, list[PartitionBytes]]:
-    """Batches of every size up to the largest allowed, in a few segments."""
+    """Create the topics, append batches of 10 B to 1 MB, and return the bytes of each partition."""
     wire.make_topic(TAIL, **CONFIGS)
     found = {}
     for topic in (TOPIC, DOOMED, SHRINKING):

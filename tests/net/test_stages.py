@@ -17,7 +17,7 @@ from tests.net.running import TIMEOUT_S, Client, Handler, echo
 
 
 class Stepped:
-    """A reactor, and clients of it in the order in which they connected."""
+    """A reactor that the test steps by hand, and its clients in connection order."""
 
     def __init__(self, clients: int, answer: Callable[[Connection, bytes], None] | None) -> None:
         self.reactor = Reactor(timers=TimerWheel(SystemClock().monotonic_ms()))
@@ -158,7 +158,7 @@ def test_an_earlier_request_is_handled_before_another_connections_pipelined_ones
         assert [made.clients[1].receive(), made.clients[1].receive()] == [b"2", b"3"]
 
 
-def test_responses_from_a_callback_are_sent_in_groups_of_sixteen() -> None:
+def test_responses_from_a_callback_are_held_until_sixteen_have_gathered_or_the_callback_ends() -> None:
     sends: list[int] = []
     with stepped(GATHERED_RESPONSES_MAX + 3, None) as made:
         made.all_ask(*[b"%d" % number for number in range(len(made.clients))])
@@ -175,7 +175,7 @@ def test_responses_from_a_callback_are_sent_in_groups_of_sixteen() -> None:
         assert [client.receive() for client in made.clients] == [b"woken"] * len(made.clients)
 
 
-def test_the_sent_callback_runs_after_its_stage_is_sent() -> None:
+def test_a_responses_when_sent_callback_runs_right_after_its_own_send() -> None:
     told: list[tuple[str, int]] = []
 
     def answer(connection: Connection, frame: bytes) -> None:

@@ -34,14 +34,12 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 
 class TlsClient(Client):
-    """A blocking client of frames in TLS."""
-
     def __init__(self, listener: Listener, context: ssl.SSLContext, **options: int) -> None:
         super().__init__(listener, **options)
         self.secured = self.socket = context.wrap_socket(self.socket, server_hostname="localhost")
 
     def exchange(self, bodies: Sequence[bytes]) -> list[bytes]:
-        """Send all and receive as many; in one thread, since OpenSSL does not let two share a connection."""
+        """Send frames and return their echoes, in one thread: OpenSSL lets no two share a connection."""
         data = memoryview(b"".join(len(body).to_bytes(4, "big") + body for body in bodies))
         sent, answers = 0, bytearray()
         self.secured.setblocking(False)
@@ -107,7 +105,7 @@ def test_bytes_buffered_in_openssl_are_processed(certificates: Certificates) -> 
 
 @pytest.mark.parametrize("mode", FetchMode)
 @pytest.mark.parametrize("receive_buffer_bytes", [4_096, MIB])
-def test_f41_slices_are_the_same_bytes_whatever_the_mode(
+def test_f41_over_tls_file_slices_arrive_intact_without_sendfile_in_every_fetch_mode(
     certificates: Certificates, tmp_path: Path, mode: FetchMode, receive_buffer_bytes: int
 ) -> None:
     rng = random.Random(9)
@@ -268,7 +266,9 @@ def test_a_failed_handshake_is_logged_once_and_disturbs_nobody(
 
 
 @pytest.mark.parametrize("begun", [b"", b"\x16\x03\x01\x02\x00\x01\x00"])
-def test_a_handshake_that_times_out_is_closed(certificates: Certificates, begun: bytes) -> None:
+def test_a_handshake_that_times_out_is_closed_while_other_clients_are_served(
+    certificates: Certificates, begun: bytes
+) -> None:
     running = Running()
     listener = running.listen(
         Handler(echo), tls=certificates.config(handshake_timeout_ms=100), max_connections=2
@@ -285,7 +285,7 @@ def test_a_handshake_that_times_out_is_closed(certificates: Certificates, begun:
         assert listener.traffic.handshaking == 0
 
 
-def test_pending_handshakes_do_not_delay_shutdown(certificates: Certificates) -> None:
+def test_shutdown_closes_connections_with_a_pending_handshake(certificates: Certificates) -> None:
     running = Running()
     listener = running.listen(Handler(echo), tls=certificates.config())
     with running, client_of(listener) as lazy:
@@ -342,7 +342,9 @@ def test_new_connections_get_a_reloaded_certificate_and_old_ones_continue(
 
 
 @pytest.mark.parametrize("goodbye", ["close_notify", "fin", "reset"])
-def test_every_kind_of_disconnect_closes_the_connection(certificates: Certificates, goodbye: str) -> None:
+def test_close_notify_fin_and_reset_each_close_a_connection_with_a_pending_request(
+    certificates: Certificates, goodbye: str
+) -> None:
     running = Running()
     handler = Handler(lambda connection, frame: None)  # parks everything
     listener = running.listen(handler, tls=certificates.config())
@@ -384,7 +386,7 @@ def test_the_last_response_arrives_before_close_notify(certificates, monkeypatch
         assert client.socket.recv(1) == b"", "TLS was not closed in good order"
 
 
-def test_a_dhe_suite_that_is_named_can_be_negotiated(tmp_path):
+def test_a_configured_dhe_cipher_suite_can_be_negotiated(tmp_path):
     certificates = Certificates(tmp_path)
     context = certificates.client_context()
     try:

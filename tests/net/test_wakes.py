@@ -22,7 +22,7 @@ class OvertakenCalls(deque[Call]):
             self.reactor.run_turn()
 
 
-def test_a_call_taken_before_its_wakeup_does_not_lose_the_next_calls_wakeup() -> None:
+def test_a_threadsafe_call_that_runs_before_its_wakeup_does_not_lose_the_next_calls_wakeup() -> None:
     reactor = Reactor(timers=TimerWheel(SystemClock().monotonic_ms()))
     calls = reactor._calls_from_threads = OvertakenCalls()
     calls.reactor = reactor
