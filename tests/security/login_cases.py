@@ -30,7 +30,7 @@ class Setup:
         settings: without the listener's prefix.
         logins: name -> a SASL message, or the path of a client's key and certificate.
         section: the listener's login modules in the JAAS file.
-        shared: settings for the whole broker. Kafka gets a process of its own for these, or if `alone`.
+        shared: broker-wide settings. A setup with these, or with `alone`, gets its own Kafka process.
     """
 
     protocol: str
@@ -92,7 +92,7 @@ class Cases:
         return str(path)
 
     def setups(self, provider_url):
-        """`provider_url` serves `published_keys` with the certificate of `server`."""
+        """Return all setups by name. `provider_url` serves `published_keys` with `server`'s certificate."""
         return self._passwords() | self._stores() | self._names() | self._claims() | self._keys(provider_url)
 
     def _passwords(self):

@@ -259,7 +259,7 @@ class Matrix:
         self.ids |= {one.name: one.topic_id for one in created if not one.error_code}
 
     def outcomes(self, route):
-        """Return case -> response -> the users who got it."""
+        """Send an API's requests as every user; return case -> response summary -> the users who got it."""
         api, found = route.spec.name, {}
         for number, values in enumerate(CASES.get(api, [{}])):
             for version in values.get("versions", sorted({route.versions[0], route.versions[-1]})):

@@ -28,7 +28,7 @@ class SkippingClock(SystemClock):
 
 
 class Secured(ExitStack):
-    """`admin` is a super user's connection, and `port` is that of SASL_PLAINTEXT."""
+    """A broker with ACLs. `admin` is a super user's connection, and `port` is the SASL_PLAINTEXT port."""
 
     def __init__(self, directory, settings=None, listeners=()):
         super().__init__()

@@ -33,7 +33,7 @@ def access(*rules):
         (["v allow all topic t", "u allow all group t", "u allow all topic t 10.0.0.1"], ""),
     ],
 )
-def test_an_acl_allows_its_operation_and_what_that_implies(rules, allowed):
+def test_acls_allow_their_operations_and_the_implied_ones_unless_denied(rules, allowed):
     found = [
         one for one in TOPIC_OPERATIONS.split() if access(*rules).allows(Operation[one], Resource.TOPIC, "t")
     ]

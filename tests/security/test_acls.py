@@ -24,7 +24,7 @@ def received(response):
     }
 
 
-def test_f9_permissions_change_inside_a_fetch_session(secured):
+def test_f9_acl_changes_apply_to_an_open_fetch_session(secured):
     add_acls(secured.admin, "alice allow read topic a")
     wire = secured.connect("alice")
     topics = fetch_request("a", 1).topics + fetch_request("b", 0).topics
@@ -98,7 +98,7 @@ def test_a_waiting_join_gets_no_group_data_after_its_permission_is_revoked(tmp_p
         assert (response.error_code, response.members) == (ErrorCode.GROUP_AUTHORIZATION_FAILED, [])
 
 
-def test_a_parked_fetch_ends_with_its_login(tmp_path):
+def test_a_parked_fetch_is_completed_when_its_sasl_session_expires(tmp_path):
     with Secured(tmp_path, {"connections.max.reauth.ms": "60000"}) as secured:
         secured.admin.make_topic("a")
         wire, request = secured.connect("admin"), fetch_request("a", 0)
@@ -116,7 +116,7 @@ def test_a_denied_produce_without_acks_closes_the_connection(secured):
     assert secured.admin.end_offset("a") == 1
 
 
-def test_every_chunk_of_a_large_request_is_checked(secured):
+def test_every_topic_of_a_large_create_topics_request_is_authorized(secured):
     add_acls(secured.admin, "alice allow create topic t1*")
     names = [f"t{number}" for number in range(100)]
     topics = [
@@ -148,7 +148,7 @@ def test_a_regular_expression_matches_only_topics_that_the_member_may_describe(s
     assert [one.topic_id for one in assigned] == [secured.running.topic_ids()["a"]]
 
 
-def test_allow_everyone_ends_with_a_resources_first_acl_and_survives_a_restart(tmp_path):
+def test_allow_everyone_if_no_acl_found_applies_only_to_topics_without_acls_also_after_a_restart(tmp_path):
     settings = {"allow.everyone.if.no.acl.found": "true"}
     with Secured(tmp_path, settings) as broker:
         for topic in "open", "taken":
@@ -203,7 +203,7 @@ def test_altering_share_offsets_does_not_reveal_a_denied_topic(secured):
     assert (result.topic_id, result.partitions[0].error_code) == (bytes(16), DENIED)
 
 
-def test_a_large_fetch_is_decided_correctly_when_the_cache_overflows(secured, monkeypatch):
+def test_a_large_fetch_is_authorized_correctly_when_the_acl_cache_overflows(secured, monkeypatch):
     monkeypatch.setattr("barnabas.security.authorizer._CACHED_MAX", 100)
     add_acls(secured.admin, "alice allow read topic a")
     expected = dict.fromkeys([*map(str, range(3000)), "b"], (DENIED, False)) | {"a": (0, True)}

@@ -27,7 +27,7 @@ def matches(host, client):
         return False
 
 
-def test_decisions_follow_additions_and_removals():
+def test_authorization_by_host_and_subnet_matches_a_naive_model_as_acls_are_added_and_removed():
     draw, image = random.Random(1), MetadataImage()
     authorizer, records = Authorizer(image, ManualClock()), image.security
     for _ in range(500):
@@ -42,7 +42,7 @@ def test_decisions_follow_additions_and_removals():
             assert authorizer.access("User:u", client).readable["t"] == (found == {Permission.ALLOW})
 
 
-def test_the_work_of_a_decision_does_not_grow_with_the_hosts():
+def test_the_work_of_an_authorization_does_not_grow_with_the_number_of_host_acls():
     def lines(count):
         image, events = MetadataImage(), []
         for number in range(count):

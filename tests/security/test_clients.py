@@ -110,7 +110,7 @@ def kafkajs(*login):
 
 @pytest.mark.parametrize("mechanism", MODULES)
 @pytest.mark.parametrize("client", [librdkafka, kafka_python, aio_kafka, franz_go, kafkajs])
-def test_a_client_logs_in(logins, client, mechanism):
+def test_a_real_client_logs_in_with_each_sasl_mechanism(logins, client, mechanism):
     secret = logins.provider.token("alice") if mechanism == "OAUTHBEARER" else PASSWORD
     assert list(client(f"127.0.0.1:{logins.port}", mechanism, secret)) == ["hers"]
 
@@ -156,7 +156,7 @@ def assert_enforced(port, user):
 
 
 @pytest.mark.java
-def test_kafkas_acl_and_config_tools(secured):
+def test_kafkas_acl_and_config_tools_manage_acls_scram_users_and_quotas(secured):
     acls, configs = (
         partial(run_tool, shared_tools(), secured.running.port, name)
         for name in (".AclCommand", ".ConfigCommand")
@@ -181,7 +181,7 @@ def test_kafkas_acl_and_config_tools(secured):
 
 @pytest.mark.slow
 @pytest.mark.java
-def test_java_reauthenticates_on_one_connection_while_throttled(tmp_path):
+def test_a_throttled_java_producer_reauthenticates_and_delivers_all_records(tmp_path):
     with Secured(tmp_path, {"connections.max.reauth.ms": "3000"}) as broker:
         broker.admin.make_topic("a")
         set_quota(broker.admin, {"user": "admin"}, producer_byte_rate=200_000)
@@ -197,7 +197,7 @@ def test_java_reauthenticates_on_one_connection_while_throttled(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.java
-def test_users_acls_and_quotas_survive_a_directory_exchange(tmp_path):
+def test_users_acls_and_quotas_survive_handing_the_directory_to_apache_kafka_and_back(tmp_path):
     def add(admin, user):
         admin.ask(user_request(user, "SCRAM-SHA-512"), 0)
         add_acls(admin, f"{user} allow write topic *", f"{user} deny write topic b*")

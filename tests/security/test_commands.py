@@ -16,7 +16,7 @@ from harness.waiting import wait_until
 from tests.security.secured import Secured
 
 
-def test_users_are_created_before_the_first_start_and_changed_after_it(tmp_path):
+def test_scram_users_are_created_offline_before_the_first_startup_and_changed_online_after_it(tmp_path):
     def offline(name, password):
         return CliRunner().invoke(
             root, ["users", "create", name, "--data-dir", str(tmp_path / "data")], input=password
@@ -38,7 +38,7 @@ def test_users_are_created_before_the_first_start_and_changed_after_it(tmp_path)
         ]
 
 
-def test_roles_grant_what_produce_and_consume_need(secured, tmp_path):
+def test_the_producer_and_consumer_options_of_acls_add_grant_what_produce_and_consume_need(secured, tmp_path):
     config = write_properties(tmp_path / "alice", client_properties("alice"))
 
     def as_alice(line, **options):
@@ -137,7 +137,7 @@ def test_quotas_are_set_listed_and_deleted(secured):
         ("topics list --command-config absent", 2, "cannot read absent"),
     ],
 )
-def test_mistakes_are_explained(logins, line, status, message):
+def test_invalid_commands_fail_with_an_explanation(logins, line, status, message):
     assert message in logins.cli(line, status=status)
 
 
@@ -147,7 +147,7 @@ def test_consumer_acls_without_a_group_get_a_warning(logins):
         assert ("also needs --group" in CliRunner().invoke(root, line).stderr) == is_warned
 
 
-def test_command_config_reaches_every_listener_or_says_why_not(logins, tmp_path):
+def test_command_config_logs_in_on_tls_and_sasl_listeners_or_reports_why_it_failed(logins, tmp_path):
     certificates = logins.certificates
     trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": certificates.truststore}
     (tmp_path / "token").write_text(logins.provider.token("alice") + "\n")

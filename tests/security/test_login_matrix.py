@@ -56,7 +56,7 @@ def test_every_setup_is_recorded(table):
 
 
 @pytest.mark.parametrize("name", RECORDED)
-def test_the_same_logins_succeed_as_on_kafka(table, tmp_path, caplog, name):
+def test_the_same_logins_succeed_as_on_kafka_except_for_the_listed_differences(table, tmp_path, caplog, name):
     cases, setups = table
     found, expected = run_barnabas(tmp_path, cases, setups[name], caplog), RECORDED[name]
     if name in REFUSALS:
@@ -74,5 +74,5 @@ def test_the_same_logins_succeed_as_on_kafka(table, tmp_path, caplog, name):
 @pytest.mark.slow
 @pytest.mark.java
 @pytest.mark.timeout(900)
-def test_the_recording_is_what_kafka_does(tmp_path):
+def test_the_recorded_login_results_match_a_live_apache_kafka(tmp_path):
     assert record(tmp_path) == RECORDED

@@ -40,7 +40,7 @@ def client_sends(challenge, signature):
     return first.decode(), final.decode()
 
 
-def test_scram_reproduces_the_rfc():
+def test_the_scram_client_and_server_reproduce_the_example_of_rfc_7677():
     assert scram_server(FIRST, PROOF) == ([CHALLENGE, SIGNATURE], "user")
     assert client_sends(CHALLENGE, SIGNATURE) == (FIRST, PROOF)
 
@@ -54,7 +54,7 @@ def test_scram_reproduces_the_rfc():
         ('/* c */ a.B required // c\n k="pässword"; // c', {"k": "pässword"}),
     ],
 )
-def test_jaas_options(text, options):
+def test_jaas_options_are_parsed_with_quotes_escapes_and_comments(text, options):
     assert parse_jaas(text).options == options
 
 
@@ -62,7 +62,7 @@ def test_jaas_options(text, options):
     "text",
     ["", "a.B;", "a.B hush;", "a.B required hush;", 'a.B required k="hush;', "a.B required; hush required;"],
 )
-def test_malformed_jaas_is_located_but_not_quoted(text):
+def test_a_jaas_syntax_error_gives_its_position_without_quoting_the_text(text):
     with pytest.raises(SecurityConfigError, match="line 1, column") as raised:
         parse_jaas(text)
     assert "hush" not in str(raised.value)
@@ -77,11 +77,11 @@ def test_malformed_jaas_is_located_but_not_quoted(text):
         ("RULE:CN=Al/x/", None),
     ],
 )
-def test_mapping_rules(rules, user):
+def test_principal_mapping_rules_turn_a_distinguished_name_into_a_user(rules, user):
     assert PrincipalRules(rules).user("CN=Al,OU=a/b") == user
 
 
-def test_key_downloads_back_off_and_a_failure_keeps_the_keys(tmp_path):
+def test_jwks_downloads_back_off_and_a_failed_one_keeps_the_previous_keys(tmp_path):
     provider, timers = IdentityProvider(tmp_path), []
     keys = KeySet(provider.path.read_bytes, run_inline, lambda *timer: timers.append(timer), (100, 400))
     keys.refresh(lambda: provider.path.write_text("<html>"))
@@ -95,7 +95,10 @@ def test_key_downloads_back_off_and_a_failure_keeps_the_keys(tmp_path):
 
 @pytest.fixture
 def accepted(slow):
-    """Returns the mutations of a valid text that a parser takes. It may raise only the given error."""
+    """A function that mutates a valid text and returns the mutants that `parse` accepts.
+
+    Any exception other than `error` fails the test.
+    """
 
     def fuzz(parse, valid, error=AuthenticationError):
         parse(valid)
@@ -117,7 +120,7 @@ def accepted(slow):
 
 
 @pytest.mark.filterwarnings("ignore::FutureWarning")
-def test_fuzzed_configuration_fails_cleanly(accepted, tmp_path):
+def test_fuzzed_jaas_mapping_rules_and_key_sets_parse_or_raise_their_declared_error(accepted, tmp_path):
     module = "a.B required /* c */ k=\"v\\7\" l='w' m=x;"
     assert accepted(parse_jaas, module, SecurityConfigError)
     assert accepted(
@@ -133,7 +136,7 @@ def test_fuzzed_configuration_fails_cleanly(accepted, tmp_path):
     )
 
 
-def test_no_fuzzed_message_logs_in_without_the_secret(accepted, tmp_path):
+def test_a_fuzzed_sasl_message_is_accepted_only_if_its_credentials_are_intact(accepted, tmp_path):
     def user_after(server, message):
         server.prepare(message, lambda: None)
         server.evaluate(message)

@@ -37,5 +37,5 @@ def test_invalid_users_acls_and_quotas_fail_as_in_kafka(matrix):
 
 @pytest.mark.slow
 @pytest.mark.java
-def test_the_recording_is_what_kafka_returns(tmp_path):
+def test_the_recorded_responses_match_a_live_apache_kafka(tmp_path):
     assert record(tmp_path) == RECORDED

@@ -33,7 +33,7 @@ def quotas_with(*entities):
     return ClientQuotas(image, ManualClock(), Window(), Window())
 
 
-def test_precedence_is_kafkas():
+def test_quota_entities_take_precedence_in_kafkas_order():
     ranked = list(
         enumerate(
             [
@@ -95,7 +95,7 @@ def test_consumers_that_share_a_quota_all_progress_within_its_rate(sizes, batch)
     assert (bucket.reservations, bucket.credit(clock.monotonic_ms()) >= 0) == (0, True)
 
 
-def test_small_fetches_do_not_starve_a_large_one(tmp_path):
+def test_small_fetches_do_not_starve_a_large_one_that_shares_their_quota(tmp_path):
     with Secured(tmp_path, {"quota.window.size.seconds": "100"}) as broker:
         for topic, size in ("small", 1000), ("large", 4000):
             broker.admin.make_topic(topic, retention_ms="-1")
@@ -142,7 +142,7 @@ def test_a_producer_that_ignores_its_throttle_time_is_muted(secured, version):
     assert secured.admin.end_offset("a") == 4
 
 
-def test_a_muted_producer_without_acks_may_leave(secured):
+def test_pipelined_acks_0_records_of_a_throttled_producer_are_appended_after_it_disconnects(secured):
     set_quota(secured.admin, ADMIN, producer_byte_rate=10)
     with secured.connect("admin") as wire:
         for _ in range(3):
@@ -163,7 +163,9 @@ def test_a_muted_connection_that_is_reset_is_dropped(secured):
     wait_until(lambda: not secured.running.broker.services.metering._muted, "its timer's end")
 
 
-def test_f4_f39_a_consumer_reads_what_its_quota_covers(tmp_path, request_log):
+def test_f4_f39_a_fetch_is_cut_to_the_quota_and_a_throttled_one_is_empty_but_keeps_its_session(
+    tmp_path, request_log
+):
     with Secured(tmp_path, {"quota.window.size.seconds": "200"}) as broker:
         broker.admin.make_topic("a")
         for _ in range(5):
@@ -201,7 +203,9 @@ def test_f4_f39_a_consumer_reads_what_its_quota_covers(tmp_path, request_log):
         (m.OffsetDeleteRequest(), 0),
     ],
 )
-def test_request_time_throttles_for_one_sample_and_changes_nothing_else(secured, request_, version):
+def test_an_exceeded_request_quota_sets_a_throttle_time_of_one_second_and_changes_no_other_field(
+    secured, request_, version
+):
     wire = secured.connect("admin")
     expected = wire.ask(request_, version)
     set_quota(secured.admin, ADMIN, request_percentage=1e-9)
@@ -209,7 +213,7 @@ def test_request_time_throttles_for_one_sample_and_changes_nothing_else(secured,
     assert wire.ask(request_, version) == expected
 
 
-def test_followers_are_exempt(secured):
+def test_a_follower_fetch_is_exempt_from_the_request_quota_only_if_it_is_authorized(secured):
     set_quota(secured.admin, {"user": None}, request_percentage=1e-9)
     request = fetch_request("a", 0)
     request.replica_id = 2
@@ -219,7 +223,7 @@ def test_followers_are_exempt(secured):
     ]
 
 
-def test_partition_changes_are_rejected_while_the_client_is_in_debt(secured):
+def test_creating_or_deleting_partitions_is_rejected_while_the_mutation_quota_is_exceeded(secured):
     set_quota(secured.admin, ADMIN, controller_mutation_rate=0.01)
     over = ErrorCode.THROTTLING_QUOTA_EXCEEDED
 
@@ -261,7 +265,7 @@ def test_an_address_over_its_connection_rate_is_rejected(secured):
     assert all(is_admitted() for _ in range(20))
 
 
-def test_automatic_topic_creation_counts_as_a_mutation(secured):
+def test_automatic_topic_creation_counts_against_the_controller_mutation_quota(secured):
     set_quota(secured.admin, ADMIN, controller_mutation_rate=0.01)
     request = m.MetadataRequest(topics=[m.MetadataRequestMetadataRequestTopic(name=name) for name in "cd"])
     assert [one.error_code for one in secured.connect("admin").ask(request, 12).topics] == [
@@ -270,7 +274,7 @@ def test_automatic_topic_creation_counts_as_a_mutation(secured):
     ]
 
 
-def test_a_share_fetch_is_charged_after_its_records_are_sent(tmp_path):
+def test_a_share_fetch_above_the_quota_returns_its_records_and_is_then_throttled(tmp_path):
     with Secured(
         tmp_path, {"quota.window.num": "1", "share.coordinator.state.topic.num.partitions": "1"}
     ) as secured:

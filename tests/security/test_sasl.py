@@ -60,7 +60,7 @@ def test_a_login_sets_the_principal_and_logs_no_secret(logins, mechanism, reques
 
 
 @pytest.mark.parametrize("mechanism", MODULES)
-def test_handshake_version_0_is_followed_by_bare_messages(logins, mechanism):
+def test_a_login_with_sasl_handshake_v0_uses_raw_sasl_frames(logins, mechanism):
     wire, exchange = logins.connect(), alice(logins, mechanism).exchange()
     assert wire.ask(m.SaslHandshakeRequest(mechanism=mechanism), 0).error_code == 0
     received = [None]
@@ -112,14 +112,14 @@ def test_nothing_but_api_versions_is_served_before_a_login(logins):
             assert wire.receive_or_none() is None, key
 
 
-def test_frames_are_small_until_the_login(logins):
+def test_a_large_frame_closes_the_connection_before_a_login_and_is_served_after_one(logins):
     wire = logins.connect(timeout_s=20)
     wire.sock.sendall((600_000).to_bytes(4, "big"))
     assert wire.hung_up()
     assert logins.connect("alice").produce_values("hers", [bytes(600_000)]) == 0
 
 
-def test_a_login_has_a_deadline(tmp_path):
+def test_a_connection_that_does_not_log_in_is_closed_after_the_authentication_timeout(tmp_path):
     with Secured(tmp_path, {"sasl.authentication.timeout.ms": "50"}) as broker:
         assert broker.connect().hung_up()
 
@@ -161,7 +161,7 @@ def test_the_client_renews_its_session_with_requests_in_flight(tmp_path, monkeyp
         assert [connection.receive().topics[0].name for _ in range(3)] == list("xyz")
 
 
-def test_a_session_ends_with_its_token(logins):
+def test_the_sasl_session_lifetime_is_the_remaining_lifetime_of_the_oauth_token(logins):
     wire = logins.connect(alice(logins, "OAUTHBEARER"))
     assert 3_000_000 < decode_response(wire.received, 36, 1).session_lifetime_ms <= 3_600_000
 
@@ -205,7 +205,7 @@ def test_a_token_without_the_providers_signature_is_rejected(logins, tmp_path):
             logins.connect(bearer(token))
 
 
-def test_keys_rotate_while_other_clients_are_served(logins):
+def test_a_login_with_a_rotated_key_waits_for_the_jwks_download_while_other_logins_succeed(logins):
     provider, waiting = logins.provider, logins.connect()
     old = bearer(provider.token("alice"))
     logins.connect(old)

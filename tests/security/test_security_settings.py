@@ -44,7 +44,7 @@ def test_java_options_are_read_as_the_jvm_reads_them(tmp_path, environ, password
     assert login_options("PLAIN", JDK_JAVA_OPTIONS=options, **environ) == {"user_a": password}
 
 
-def test_settings_and_options_without_effect_are_named(tmp_path, caplog):
+def test_ineffective_sasl_settings_and_java_options_are_logged_without_their_values(tmp_path, caplog):
     path = tmp_path / "jaas.conf"
     path.write_text(f"KafkaServer {{ {jaas('SCRAM-SHA-256', username='a', user_b='hush')} }};")
     login_options("SCRAM-SHA-256", "sasl.jaas.config=hush", KAFKA_OPTS=f"-D{FILE}={path} -Djdk.tls.x=hush")
@@ -66,7 +66,9 @@ def test_settings_and_options_without_effect_are_named(tmp_path, caplog):
         ('user_a@b="hush"', True, True),
     ],
 )
-def test_an_option_that_java_needs_in_quotes_is_located(tmp_path, caplog, option, in_setting, in_file):
+def test_a_jaas_option_that_java_needs_in_quotes_gets_a_warning_with_its_position(
+    tmp_path, caplog, option, in_setting, in_file
+):
     module, path = f"{MODULES['PLAIN']} required {option};", tmp_path / "jaas.conf"
     path.write_text(f"KafkaServer {{ {module} }};")
     for line, is_warned in [
@@ -80,7 +82,7 @@ def test_an_option_that_java_needs_in_quotes_is_located(tmp_path, caplog, option
 
 
 @pytest.mark.parametrize("content", [b"super.users=User:J\\u00f6rg", b"super.users=User:J\xf6rg"])
-def test_a_name_that_java_reads_the_same_gets_no_warning(tmp_path, caplog, content):
+def test_a_non_ascii_property_that_java_decodes_the_same_gets_no_warning(tmp_path, caplog, content):
     (path := tmp_path / "server.properties").write_bytes("# Jörg\n".encode() + content)
     load_settings(files=[str(path)])
     assert "misread" not in caplog.text
@@ -154,7 +156,7 @@ def test_a_secret_on_its_own_line_is_reported_only_by_line_number(tmp_path, capl
 @pytest.mark.parametrize(
     "text", ["num.partitions=3\\\nssl.key.password=hush", "log.dirs=/a ssl.key.password=hush", "a.b=\\uhush"]
 )
-def test_a_malformed_line_is_located_but_not_quoted(text):
+def test_a_malformed_properties_line_is_reported_by_number_without_its_text(text):
     with pytest.raises(SettingsError, match="line 1") as raised:
         load_settings(files=["f"], read_text=lambda _: text)
     assert "hush" not in str(raised.value)

@@ -133,7 +133,9 @@ def test_eviction_frees_requests_that_wait_for_a_worker_thread(tmp_path, monkeyp
         assert len(started) <= 2 + 7
 
 
-def test_a_closed_connection_counts_until_its_work_on_a_worker_thread_ends(secured, slow_validation):
+def test_a_closed_connections_memory_is_counted_until_its_work_on_a_worker_thread_ends(
+    secured, slow_validation
+):
     started, go_on = slow_validation
     with secured.connect("admin") as wire:
         wire.send(produce_request("a", batch_of(encode_record(0, 0, None, b"v"), 1, Codec.GZIP)), 9)
@@ -145,7 +147,7 @@ def test_a_closed_connection_counts_until_its_work_on_a_worker_thread_ends(secur
     wait_until(lambda: memory.held_bytes == 0, "the end of the request")
 
 
-def test_a_fetch_session_keeps_a_limited_number_of_unreadable_partitions(secured):
+def test_a_fetch_session_with_too_many_unreadable_partitions_is_not_created_or_is_dropped(secured):
     wire, most = secured.connect("bob"), limits.FAILED_SESSION_PARTITIONS_MAX
     assert fetch(wire, 1, most + 1).session_id == 0
     assert fetch(wire, 2, 1, text=lambda n: str(n) * 20_000).session_id == 0
@@ -176,7 +178,7 @@ def test_fetch_sessions_share_one_limit_on_partitions(secured, monkeypatch):
     assert fetch(wire, 1, 100).session_id
 
 
-def test_share_sessions_share_one_limit_and_renewals_add_nothing_unknown(secured, monkeypatch):
+def test_share_sessions_share_one_partition_limit_and_a_renewal_adds_no_partitions(secured, monkeypatch):
     monkeypatch.setattr("barnabas.fetch.share.service.SHARE_SESSION_PARTITIONS_MAX", 100)
     wire, (first, second) = secured.admin, (ShareRequests("g", name, UNKNOWN_ID) for name in "ab")
     assert wire.ask(first.fetch(partitions=range(60)), 2).error_code == 0
@@ -187,7 +189,7 @@ def test_share_sessions_share_one_limit_and_renewals_add_nothing_unknown(secured
     assert wire.ask(second.fetch(partitions=range(40), epoch=0), 2).error_code == 0
 
 
-def test_failed_acknowledgements_leave_no_cycles(secured):
+def test_failed_share_acknowledgements_leave_no_reference_cycle_per_partition(secured):
     member = ShareRequests("g", "a", UNKNOWN_ID)
     secured.admin.ask(member.fetch(), 2)
     gc.collect()
@@ -251,7 +253,7 @@ def fill(wire, add):
 
 
 @pytest.mark.parametrize("add", [heartbeat, share_heartbeat, share_offsets, join])
-def test_groups_are_bounded(tmp_path, add):
+def test_new_groups_and_members_get_policy_violation_at_the_coordinators_state_limit(tmp_path, add):
     with small_coordinators(tmp_path) as secured:
         fill(secured.admin, add)
         timers = secured.running.broker.services.groups.statistics().timers
@@ -262,7 +264,7 @@ def test_groups_are_bounded(tmp_path, add):
             wait_until(lambda: join(secured.admin, "") == 0, "the unused member ids to expire")
 
 
-def test_the_share_state_of_one_group_is_bounded(tmp_path):
+def test_new_share_partitions_of_one_group_get_policy_violation_at_the_state_limit(tmp_path):
     def start_partition(wire, number):
         response = wire.ask(reset_request("g", {"wide": {int(number): 0}}), 0)
         return response.error_code or response.responses[0].partitions[0].error_code
@@ -272,7 +274,7 @@ def test_the_share_state_of_one_group_is_bounded(tmp_path):
         fill(secured.admin, start_partition)
 
 
-def test_uncollected_assignor_results_are_bounded(secured, monkeypatch):
+def test_assignor_results_that_wait_for_a_heartbeat_are_bounded_and_expire(secured, monkeypatch):
     monkeypatch.setattr("barnabas.coordinator.consumer.assigning.INLINE_ASSIGNMENT_SIZE_MAX", 0)
     monkeypatch.setattr("barnabas.coordinator.consumer.assigning.PENDING_ASSIGNMENTS_SIZE_MAX", 6)
     wire = secured.admin
@@ -312,7 +314,7 @@ def test_a_full_coordinator_still_ends_transactions(tmp_path):
         wait_until(lambda: init_producer(wire, "a") == 0, "the completion")
 
 
-def test_a_group_that_has_only_offsets_can_grow_in_a_full_coordinator(tmp_path):
+def test_an_existing_group_can_add_offsets_and_members_in_a_full_coordinator_but_a_new_one_cannot(tmp_path):
     with small_coordinators(tmp_path) as secured:
         wire = secured.admin
         wire.make_topic("b")
@@ -322,7 +324,7 @@ def test_a_group_that_has_only_offsets_can_grow_in_a_full_coordinator(tmp_path):
         assert (heartbeat(wire, "1"), heartbeat(wire, "new")) == (0, FULL)
 
 
-def test_a_group_becomes_empty_in_a_full_coordinator(tmp_path):
+def test_the_last_member_can_leave_and_its_group_be_deleted_in_a_full_coordinator(tmp_path):
     with small_coordinators(tmp_path, {"group.initial.rebalance.delay.ms": "0"}) as secured:
         wire = secured.admin
         assert commit(wire, "g") == 0
@@ -334,7 +336,7 @@ def test_a_group_becomes_empty_in_a_full_coordinator(tmp_path):
         assert wire.ask(m.DeleteGroupsRequest(groups_names=["g"]), 2).results[0].error_code == 0
 
 
-def test_the_partitions_of_finished_transactions_do_not_count(tmp_path):
+def test_the_partitions_of_a_finished_transaction_no_longer_count_against_the_state_limit(tmp_path):
     with small_coordinators(tmp_path) as secured:
         wire, limit = secured.admin, secured.running.broker.services.transactions._runtime.state_limit
         wire.make_topic("b", 10)
@@ -348,7 +350,9 @@ def test_the_partitions_of_finished_transactions_do_not_count(tmp_path):
 
 @pytest.mark.parametrize("group", ["existing", "new"])
 @pytest.mark.parametrize("ending", ["abort", "commit", "delete, then commit"])
-def test_offsets_of_a_transaction_count_only_while_they_exist(tmp_path, group, ending):
+def test_transactional_offsets_count_against_the_state_limit_until_aborted_or_deleted(
+    tmp_path, group, ending
+):
     def used_bytes():
         return secured.running.broker.services.groups._runtime.state_limit.used_bytes
 
@@ -401,7 +405,9 @@ def test_members_with_large_subscriptions_can_wait_for_a_rebalance_together(tmp_
         assert [wire.receive().generation_id for wire in wires] == [1] * 10
 
 
-def test_an_evicted_fetch_releases_its_segment(tmp_path, monkeypatch):
+def test_evicting_a_connection_while_its_fetch_response_is_encoded_releases_the_segment_lease(
+    tmp_path, monkeypatch
+):
     slices, go_on = [], threading.Event()
 
     def blocked(_version, _partitions, results, _failed):
@@ -428,7 +434,7 @@ def test_an_evicted_fetch_releases_its_segment(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "PLAIN", "SCRAM-SHA-256"])
 def test_a_login_holds_no_memory_after_its_connection_closes(tmp_path, mechanism):
-    """It waits for a key set, for the delay of a failure, or for the client's second message."""
+    """The login is waiting for a key set, for the failure delay, or for the client's second message."""
     padding = "x" * 400_000
     with IdentityProvider(tmp_path).serving() as provider:
         settings = sasl_listener("SASL_PLAINTEXT", "alice", provider=provider)
@@ -456,7 +462,9 @@ def test_a_login_holds_no_memory_after_its_connection_closes(tmp_path, mechanism
             assert tracemalloc.get_traced_memory()[0] < 5 * len(padding)
 
 
-def test_a_produce_that_parks_after_its_connection_closed_is_dropped(secured, slow_validation, monkeypatch):
+def test_a_produce_validated_after_its_connection_closed_is_appended_but_not_left_in_the_purgatory(
+    secured, slow_validation, monkeypatch
+):
     started, go_on = slow_validation
     secured.admin.make_topic("synced", flush_messages="1")
     monkeypatch.setattr("barnabas.replica.partition.Partition.has_synced", lambda *_: None)

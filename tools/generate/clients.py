@@ -42,7 +42,7 @@ FEATURE_TESTS = {
     "interop/test_share_groups.py::test_confluent_kafka": "librdkafka",
     "interop/test_share_groups.py::test_java": "java",
     "security/test_clients.py::test_java_logs_in_over_tls": "java",
-    "security/test_clients.py::test_a_client_logs_in": None,
+    "security/test_clients.py::test_a_real_client_logs_in_with_each_sasl_mechanism": None,
 }
 """Tests of share groups and SASL -> their client, or None if it is a parameter."""
 
