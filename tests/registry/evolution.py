@@ -1,7 +1,7 @@
 """Seeded pairs of a schema and a changed copy, and values for them.
 
-`python -m tests.registry.evolution URL [PAIRS]` compares our verdicts with those of the registry at that URL,
-where it registers subjects named `evolution-*`.
+`python -m tests.registry.evolution URL [PAIRS]` compares our compatibility verdicts with those of the
+registry at that URL, where it registers subjects named `evolution-*`.
 """
 
 import copy

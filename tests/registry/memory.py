@@ -83,7 +83,7 @@ class Memory:
         return json.loads(json.dumps(result))
 
     def add(self, subject, schema, query="", **fields):
-        """Return the id, or the error code."""
+        """Register a schema; return its id or the error code."""
         found = self("POST", f"/subjects/{subject}/versions?{query}", {"schema": text(schema), **fields})
         return found["id"] if isinstance(found, dict) else found
 

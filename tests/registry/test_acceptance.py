@@ -86,7 +86,9 @@ def cases(kind, *rows):
         (proto("\nint32 a = 1 [(x)\n= 1];\nint32 b = 1;"), "line 4:"),
     ),
 )
-def test_a_schema_registers_if_confluent_accepts_it(kind, schema, refusal):
+def test_a_schema_that_confluent_accepts_registers_once_and_others_are_refused_with_a_reason(
+    kind, schema, refusal
+):
     api = Memory()
     assert api.add("s", schema, schemaType=kind) == (42201 if refusal else 1)
     if refusal:
@@ -99,7 +101,7 @@ def test_a_schema_registers_if_confluent_accepts_it(kind, schema, refusal):
         fastavro.parse_schema(json.loads(served), _ignore_default_error=True)
 
 
-def test_a_change_of_unresolvable_options_creates_a_version_and_tags_are_kept():
+def test_changing_an_unresolvable_protobuf_option_creates_a_version_and_field_tags_are_kept():
     api = Memory()
     texts = [
         f"{proto(f'string a = 1 {PII}; int32 b = 2 [(low) = {low}];')} package a.confluent;" for low in (1, 2)
@@ -145,7 +147,7 @@ def test_normalizing_orders_map_fields_and_keeps_the_indexes_of_messages():
     assert parse("PROTOBUF", one.normalized).encode("{}", "M.N") == one.encode("{}", "M.N")
 
 
-def test_a_generated_avro_class_finds_the_version_with_references():
+def test_an_avro_schema_with_inlined_types_finds_the_version_registered_with_references():
     api, money = Memory(), record("m.Money", cents="long")
     for name in ("Net", "Tax"):
         api.add(name, record(name, amount=money))
@@ -200,7 +202,7 @@ def test_a_stored_schema_that_cannot_be_parsed_is_found_by_its_text():
     assert api.add("s", proto(""), schemaType="PROTOBUF") == 8
 
 
-def test_validation_of_namespaces_and_defaults_can_be_turned_off():
+def test_disabling_validation_allows_invalid_namespaces_and_defaults_but_not_invalid_field_names():
     api = Memory()
     assert api("PUT", "/config", {"validateNewSchemas": False}) == {"validateNewSchemas": False}
     assert [api.add("s", record("db-1.R", a=("int", None))), api.add("t", record(**{"a-b": "int"}))] == [

@@ -20,7 +20,7 @@ def api():
     return registry
 
 
-def test_lookups(api):
+def test_subjects_versions_and_schemas_are_listed_and_found_by_id_guid_and_text(api):
     assert api.add("a%2Fb", V1) == 1
     assert api("GET", "/subjects") == ["a/b", "s"]
     assert api("GET", "/subjects?subjectPrefix=a") == api("GET", "/subjects?limit=1") == ["a/b"]
@@ -109,7 +109,7 @@ def test_each_compatibility_level_checks_its_directions_and_versions(level):
         assert api.add("s", schema) == (409 if level in levels else 3)
 
 
-def test_deletion_is_soft_and_then_permanent(api):
+def test_a_soft_deletion_hides_versions_but_keeps_their_ids_readable_until_a_permanent_one(api):
     assert api("DELETE", "/subjects/s/versions/latest") == 2
     assert api("DELETE", "/subjects/s/versions/2") == 40406
     assert api("GET", "/subjects/s/versions") == [1]
@@ -150,7 +150,7 @@ def test_a_referenced_version_cannot_be_deleted(api):
     assert api.add("other", USER, references=[reference("R", "s")]) == 42201
 
 
-def test_modes(api):
+def test_readonly_mode_refuses_changes_and_import_mode_accepts_explicit_ids_and_versions(api):
     api("PUT", "/mode", {"mode": "READONLY"})
     assert api.add("s", record()) == api("DELETE", "/subjects/s") == 42205
     api("PUT", "/mode/t", {"mode": "IMPORT"})
@@ -203,7 +203,7 @@ def test_responses_have_the_fields_that_confluents_clients_read(api):
     assert [api("PUT", "/mode", {"mode": None}), api("GET", "/mode")] == [{}, {"mode": "READWRITE"}]
 
 
-def test_limits():
+def test_schemas_above_the_limits_on_size_nesting_items_and_references_are_refused():
     api = Memory()
     for schema, words in (
         (json.dumps({"type": "int", "doc": "x" * limits.SCHEMA_BYTES_MAX}), "larger than 1 MiB"),

@@ -230,7 +230,9 @@ PART = {"properties": {"a": INT}, "required": ["a"]}
         ("PROTOBUF", proto(""), proto("required int32 a = 1;", "proto2"), "the reader requires it"),
     ],
 )
-def test_a_rejection_names_the_field_and_the_reason(kind, writer, reader, words):
+def test_a_compatible_change_has_no_problems_and_an_incompatible_one_names_its_reason(
+    kind, writer, reader, words
+):
     problems = parse(kind, reader).problems(parse(kind, writer))
     assert words in " ".join(problems) if words else problems == []
 
@@ -249,7 +251,7 @@ def test_a_rejection_names_the_field_and_the_reason(kind, writer, reader, words)
         ),
     ],
 )
-def test_a_change_inside_a_reference_is_found(kind, schema, name, old, new):
+def test_an_incompatible_change_inside_a_referenced_schema_is_reported(kind, schema, name, old, new):
     (problem,) = parse(kind, schema, {name: new}).problems(parse(kind, schema, {name: old}))
     assert ".y" in problem
 
@@ -278,7 +280,7 @@ def test_avro_data_written_under_an_accepted_change_is_read_by_another_library(r
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_json_that_fits_the_writer_fits_an_accepted_reader(rounds):
+def test_json_valid_under_the_writer_schema_is_valid_under_a_reader_schema_judged_compatible(rounds):
     generator, checked = random.Random(1), 0
     for _ in range(rounds):
         _, old, new = evolution.json_pair(generator)
@@ -312,7 +314,7 @@ def nestings(inner, note):
     }
 
 
-def test_annotations_and_added_properties_are_compatible_wherever_they_are():
+def test_changed_annotations_and_properties_added_to_closed_objects_are_compatible_when_nested():
     variants = ((closed(a=INT), "old"), (closed(a=INT), "new"), (closed(a=INT, b=STRING), "new"))
     for schemas in zip(*(nestings(inner | {"title": note}, note) for inner, note in variants), strict=True):
         old, reworded, wider = (valid("JSON", one) for one in schemas)
@@ -409,14 +411,14 @@ def test_json_that_does_not_fit_avro_is_rejected_with_its_path(change, words):
 
 
 @pytest.mark.parametrize("source", [RICH_PROTO2, RICH_PROTO3, EDITION], ids=["proto2", "proto3", "edition"])
-def test_a_descriptor_survives_being_stored_as_text(source):
+def test_a_protobuf_descriptor_round_trips_through_proto_text(source):
     given = parse("PROTOBUF", source)
     stored = parse("PROTOBUF", given.formatted())
     assert stored.text == given.canonical
     assert stored.file == given.file
 
 
-def test_protobuf_records_name_their_message():
+def test_protobuf_records_carry_message_indexes_and_normalization_ignores_field_order():
     schema = parse("PROTOBUF", RICH_PROTO3)
     assert schema.encode('{"x": 1}') == b"\x00\x08\x01"
     assert schema.encode('{"n": 1}', "p.C") == b"\x02\x02\x10\x01"
@@ -466,7 +468,7 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
             parse("PROTOBUF", proto(""), {name: proto("")})
 
 
-def test_exponential_work_is_refused(monkeypatch):
+def test_schemas_and_records_that_need_excessive_steps_or_recursion_are_refused(monkeypatch):
     monkeypatch.setattr(Budget.__init__, "__defaults__", (20_000,))
     doubled = record("D0")
     for depth in range(1, 30):
@@ -490,7 +492,7 @@ def test_exponential_work_is_refused(monkeypatch):
         choices(INT).encode('"x"')
 
 
-def test_long_names_do_not_multiply_the_output_size():
+def test_schemas_and_records_that_repeat_a_very_long_name_are_refused():
     long = "n" * 200_000
     for kind, schema in (
         ("AVRO", record(f"{long}.R", **{f"f{at}": "R" for at in range(5000)})),
@@ -580,7 +582,7 @@ def test_mutated_schemas_and_records_give_only_clear_errors(rounds):
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_preprocessing_handles_arbitrary_text(rounds):
+def test_protobuf_comment_and_regex_preprocessors_do_not_raise_on_random_text(rounds):
     generator, verdicts = random.Random(4), set()
     words = [
         "option",

@@ -62,7 +62,7 @@ def test_a_clear_subject_record_purges_soft_deleted_versions_and_frees_their_ids
 
 
 @pytest.mark.parametrize("deletions", [1, 2])
-def test_a_version_that_confluent_cleared_without_a_tombstone_never_returns(deletions):
+def test_a_version_purged_by_a_clear_subject_record_does_not_reappear_after_compaction(deletions):
     deleted = raw({"keytype": "DELETE_SUBJECT", "subject": "s", "magic": 0}, {"subject": "s", "version": 2})
     cleared = raw({"keytype": "CLEAR_SUBJECT", "subject": "s", "magic": 0}, {"subject": "s"})
     api = Memory([stored("s", 1, 1, A), stored("s", 2, 2, B), deleted, cleared, stored("t", 1, 2, C)])
@@ -82,7 +82,7 @@ def test_versions_with_one_id_may_differ_in_their_metadata():
     assert [api.add("u", A), api.add("v", A, metadata=metadata)] == [1, 2]
 
 
-def test_a_guid_from_another_registry_stays_valid():
+def test_a_stored_guid_is_served_until_its_schema_is_permanently_deleted():
     guid = "01234567-89ab-cdef-0123-456789abcdef"
     api = Memory([stored("s", 1, 1, A, guid=guid)])
     assert api("POST", "/subjects/s/versions", {"schema": A})["guid"] == guid
@@ -93,14 +93,14 @@ def test_a_guid_from_another_registry_stays_valid():
     assert api("GET", f"/schemas/guids/{guid}") == 40403
 
 
-def test_an_id_that_another_registry_deleted_is_not_reused():
+def test_an_id_whose_record_has_a_tombstone_is_not_reused_after_compaction():
     gone = stored("t", 1, 9, B)
     api = Memory([stored("s", 1, 1, A), gone, (gone[0], None)])
     api("PUT", "/config", {"compatibility": "FULL"})
     assert Memory(compacted(api.log)).add("u", C) == 10
 
 
-def test_confluents_version_property_is_ignored_in_lookups_and_never_stale():
+def test_the_confluent_version_property_is_ignored_in_lookups_and_updated_for_new_versions():
     api = Memory([stored("s", 1, 1, A, metadata={"properties": {"confluent:version": "1", "owner": "a"}})])
     assert [api.add("s", A, metadata={"properties": {"owner": "a"}}), api.add("s", B)] == [1, 2]
     assert api("GET", "/schemas/ids/2")["metadata"] == {
@@ -122,7 +122,7 @@ def test_stored_references_may_name_the_latest_version_or_the_default_context():
     assert api("DELETE", "/subjects/s") == 42206
 
 
-def test_a_record_that_lost_a_race_in_redpanda_is_skipped():
+def test_a_redpanda_record_with_a_repeated_seq_is_rejected_and_changes_nothing():
     api = Memory([stored("s", 1, 1, A, {"seq": 0, "node": 0})])
     with pytest.raises(ValueError, match="lost a race"):
         api.state.read(*stored("s", 1, 2, B, {"seq": 0, "node": 1}))

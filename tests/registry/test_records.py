@@ -108,7 +108,7 @@ def test_a_decoded_line_whose_value_is_set_to_null_is_a_tombstone(kafka, name, s
     assert kafka.records(name)[-1].value is None
 
 
-def test_a_message_nested_after_a_map_needs_an_index_convention(kafka):
+def test_a_protobuf_message_nested_after_a_map_is_shown_raw_without_the_map_entries_option(kafka):
     nested = "map<string, string> labels = 1; message Paid { int32 a = 1; } message Refunded { int32 b = 1; }"
     kafka.schemas.register("nested-value", proto(nested))
     assert (
@@ -163,7 +163,7 @@ def test_reset_clears_the_registry_and_reuses_no_id(kafka):
         kafka.schemas.register("old", record("Old", x="int"))
 
 
-def test_the_guide_runs(tmp_path):
+def test_the_commands_and_python_example_of_the_schema_registry_guide_run_as_documented(tmp_path):
     blocks = re.findall(r"```console\n(.*?)```", GUIDE.read_text(), re.DOTALL)
     lines = "".join(blocks).replace("localhost:8081", "$SCHEMA_REGISTRY_URL").splitlines()
     script = "\n".join(line[2:] for line in lines if line[:2] in ("$ ", "> "))

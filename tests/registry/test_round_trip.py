@@ -82,7 +82,7 @@ def avro_union(generator, depth):
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_every_avro_record_is_written_back_with_the_same_bytes(rounds):
+def test_random_avro_records_round_trip_through_json_with_the_same_bytes(rounds):
     generator = random.Random(1)
     for _ in range(rounds):
         schema, value = avro_union(generator, 2)
@@ -112,14 +112,14 @@ def test_avro_names_a_union_branch_only_if_it_is_ambiguous(schema, data, printed
     assert (parsed.decode(data), parsed.encode(printed)) == (printed, data)
 
 
-def test_avro_names_a_branch_if_trying_the_others_takes_too_long():
+def test_a_deeply_nested_recursive_avro_union_is_decoded_completely():
     branches = ["null", "Add", "Not"]
     tree = record("Add", left=["null", "Add", record("Not", left=branches, tag="string")], tag="int")
     parsed, data = parse("AVRO", tree), b"\4" * 30 + b"\0" + b"\2x" * 30 + b"\2"
     assert parsed.decode(data).count('"tag":"x"') == 30
 
 
-def test_avro_never_lets_a_decimal_that_exceeds_its_precision_become_a_string():
+def test_an_avro_decimal_above_its_precision_is_printed_with_its_branch_and_cannot_be_encoded():
     parsed = parse("AVRO", [{"type": "bytes", "logicalType": "decimal", "precision": 2}, "string"])
     printed = parsed.decode(b"\0\4\x10\0")
     assert printed == '{"@bytes":"4096"}'
@@ -148,7 +148,7 @@ def order_fields(generator, depth):
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_every_protobuf_record_is_written_back_as_the_same_message(rounds):
+def test_random_protobuf_records_round_trip_through_json_with_the_same_bytes(rounds):
     generator, parsed, style = random.Random(1), parse("PROTOBUF", EVENTS), Style(map_entries="counted")
     for _ in range(rounds):
         name = generator.choice(sorted(INDEXES))
@@ -162,10 +162,10 @@ def test_every_protobuf_record_is_written_back_as_the_same_message(rounds):
         assert parsed.encode(printed, style=style) == data, printed
         assert ("@wire" in printed) == bool(
             unknown or "3.4028235e+38" in printed
-        )  # which JSON cannot take back
+        )  # the largest float does not round-trip through JSON
 
 
-def test_protobuf_adds_to_its_json_only_what_would_be_lost():
+def test_protobuf_json_has_type_and_wire_keys_only_where_information_would_be_lost():
     parsed = parse("PROTOBUF", EVENTS)
     assert parsed.decode(b"\0\x08\x01") == '{"id":"1"}'
     assert parsed.decode(b"\2\2\x08\x01") == '{"@type":"p.Audit","id":"1"}'
@@ -194,7 +194,7 @@ def test_an_ambiguous_message_index_is_never_guessed():
     assert "--map-entries skipped" in warnings[0]
 
 
-def test_protobuf_without_indexes_or_behind_a_public_import_is_read():
+def test_protobuf_records_without_message_indexes_or_with_a_publicly_imported_type_are_decoded():
     assert parse("PROTOBUF", EVENTS).decode(b"\x08\x01") == '{"id":"1"}'
     wrapper = parse(
         "PROTOBUF", 'syntax = "proto3"; import public "m.proto";', {"m.proto": proto("int32 a = 1;")}
@@ -202,7 +202,7 @@ def test_protobuf_without_indexes_or_behind_a_public_import_is_read():
     assert wrapper.decode(b"\0\x08\x01") == '{"a":1}'
 
 
-def test_a_second_field_of_a_groups_type_moves_no_nested_message():
+def test_a_second_field_of_a_proto2_groups_type_keeps_the_order_of_nested_messages():
     body = """optional group G = 1 {} optional G again = 2; map<int32, int32> m = 3;
         message Z {} optional group H = 4 {}"""
     parsed = parse("PROTOBUF", proto(body, "proto2"))
@@ -222,7 +222,7 @@ def json_value(generator, depth):
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_every_json_record_is_written_back_with_the_same_bytes(rounds):
+def test_random_json_records_round_trip_with_the_same_bytes(rounds):
     generator, parsed = random.Random(1), parse("JSON", {"items": {"$ref": "#"}, "exclusiveMinimum": -1})
     for data in (json_value(generator, 3).encode() for _ in range(rounds)):
         assert parsed.encode(parsed.decode(data)) == data
@@ -242,7 +242,7 @@ OLD_DRAFT = {"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0,
         ({"$ref": "old.json"}, "0.5", "0"),
     ],
 )
-def test_json_that_fits_its_schema_is_written(schema, fits, does_not):
+def test_json_is_encoded_only_if_it_fits_its_schema(schema, fits, does_not):
     parsed = parse("JSON", schema, {"old.json": OLD_DRAFT})
     assert parsed.encode(fits) == fits.encode()
     with pytest.raises(DataError):

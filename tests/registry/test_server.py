@@ -58,7 +58,7 @@ def kafka():
         assert "Traceback" not in broker.brokers[0].log
 
 
-def test_web_pages_and_oversized_requests_change_nothing(kafka):
+def test_requests_with_an_origin_a_foreign_host_a_wrong_content_type_or_a_huge_body_are_refused(kafka):
     http, path = Visitor(kafka.schema_registry_url), "/subjects/guarded/versions"
     for headers, status in (
         ({"Origin": "http://other.test"}, 403),
@@ -75,7 +75,7 @@ def test_web_pages_and_oversized_requests_change_nothing(kafka):
 
 
 @pytest.mark.parametrize("others", [1, 2])
-def test_a_writer_that_missed_records_loses_and_leaves_nothing_in_the_log(kafka, monkeypatch, others):
+def test_a_write_based_on_stale_state_is_not_stored_and_is_retried_with_a_new_id(kafka, monkeypatch, others):
     """After one missed batch, its write is a duplicate; after two, its epoch is fenced."""
     append, rivals = store._append, [100 * others + at for at in range(others)]
     ids = []
@@ -93,7 +93,7 @@ def test_a_writer_that_missed_records_loses_and_leaves_nothing_in_the_log(kafka,
     assert [json.loads(one.value)["id"] for one in kafka.records("_schemas")[-others - 1 :]] == ids
 
 
-def test_a_writer_never_sees_an_offset_inside_a_batch(kafka, monkeypatch):
+def test_the_stores_next_offset_advances_only_after_a_whole_batch_is_applied(kafka, monkeypatch):
     """No batch has the epoch of such an offset, so nothing would fence a write there."""
     own, decode, seen = store.Store(), records.decode, set()
     with kafka._client() as client:
@@ -146,7 +146,7 @@ def test_lookups_are_served_while_every_thread_for_changes_is_busy(kafka, monkey
         cluster.close()
 
 
-def test_large_schemas_get_the_same_responses_from_a_child_process_even_if_it_dies():
+def test_large_schemas_are_checked_in_a_child_process_that_is_replaced_if_it_dies():
     local = Parser()
     parser, state = WorkerParser(local), State()
 
@@ -232,7 +232,7 @@ def test_a_secured_broker_needs_a_login_and_applies_acls():
         wait_until(lambda: status("reader", "/schemas/ids/1") == 401, "the password is revoked")
 
 
-def test_a_token_or_a_password_of_any_mechanism_logs_in(tmp_path):
+def test_the_registry_accepts_a_bearer_token_or_basic_auth_and_rejects_malformed_ones(tmp_path):
     provider = IdentityProvider(tmp_path)
     settings = sasl_listener("SASL_PLAINTEXT", "reader", provider=provider)
     with reserved_port() as port:
@@ -273,7 +273,7 @@ def test_the_registry_refuses_to_start_where_it_cannot_be_secured(address, setti
     assert f"schema.registry.listener {words}" in done.stderr
 
 
-def test_a_broker_without_a_registry_imports_none_of_it():
+def test_the_broker_and_cli_modules_do_not_import_the_registry():
     modules = "barnabas.cli.serve, barnabas.server.broker, barnabas.web.startup, barnabas.cli.consume"
     program = f"import sys, {modules}; print([one for one in sys.modules if 'barnabas.registry' in one])"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
@@ -295,7 +295,7 @@ def test_without_enough_replicas_known_ids_are_served_and_none_is_assigned():
 
 
 @pytest.mark.parametrize("kills", [1, pytest.param(30, marks=pytest.mark.slow)])
-def test_three_registries_never_share_an_id_across_kills(kills):
+def test_three_registries_never_assign_an_id_twice_while_the_leader_is_killed(kills):
     given, stop = {}, threading.Event()
 
     def write(url, first):
