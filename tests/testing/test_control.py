@@ -182,7 +182,7 @@ def test_an_invalid_argument_is_named_in_the_error(server, pair, method, params,
     assert (error["error"]["code"], text in error["error"]["message"]) == (code, True), error
 
 
-def test_a_wait_blocks_no_other_call_and_survives_an_outage(server, pair):
+def test_a_pending_wait_for_records_blocks_no_other_call_and_survives_a_broker_restart(server, pair):
     one = server.call("start", topics=["a"])["broker"]
     waits = [server.send("wait_for_records", broker=one, topic="a", count=n, timeout=1000) for n in (1, 2)]
     server.call("kill", broker=one)
@@ -196,7 +196,7 @@ def test_a_wait_blocks_no_other_call_and_survives_an_outage(server, pair):
 
 
 @pytest.mark.parametrize("end", ["input closes", "server is killed"])
-def test_all_processes_end_when_standard_input_closes(tmp_path, end):
+def test_brokers_and_their_files_are_gone_after_standard_input_closes_or_the_server_is_killed(tmp_path, end):
     server = Server(env=os.environ | {"TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE)
     paused, waited_on = (server.call("start") for _ in range(2))
     server.call("pause", broker=paused["broker"])
@@ -258,13 +258,13 @@ def test_a_malformed_line_gets_one_error_and_the_next_is_served(monkeypatch, lin
     }
 
 
-def test_a_batch_gets_one_response_without_its_notifications():
+def test_a_json_rpc_batch_gets_one_response_that_omits_its_notifications():
     request = {"jsonrpc": "2.0", "method": "m", "params": {"a": 1}}
     batch = exchange(json.dumps([request, request | {"id": 1}, 5]).encode()).get(timeout=60)
     assert {one["id"]: one.get("result") for one in batch} == {1: {"a": 1}, None: None}
 
 
-def test_calls_in_progress_are_bounded(monkeypatch):
+def test_a_call_above_the_limit_of_concurrent_calls_gets_an_error(monkeypatch):
     monkeypatch.setattr(json_rpc, "CALLS_MAX", 2)
     release = threading.Event()
     responses = exchange(b'{"jsonrpc": "2.0", "id": 1, "method": "m"}\n' * 3, lambda *_: release.wait())

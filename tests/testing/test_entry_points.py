@@ -53,7 +53,7 @@ def test_shared(kafka_session_broker, count, end):
 """
 
 
-def test_plugin_under_xdist(tmp_path):
+def test_the_pytest_plugins_fixtures_markers_and_failure_report_work_under_xdist(tmp_path):
     (tmp_path / "test_user.py").write_text(USER_TESTS)
     output = run_pytest(tmp_path, "--strict-markers", "-p", "xdist.plugin", "-n", "1").stdout
     for text in (
@@ -92,7 +92,7 @@ def test_the_session_broker_resets_after_each_test(tmp_path):
 
 
 @pytest.mark.timeout(400)
-def test_python_examples():
+def test_the_python_tests_in_the_examples_folder_pass():
     done = run_pytest(ROOT, "-p", "pytest_timeout", "examples")
     assert done.returncode == 0, done.stdout
 
@@ -105,7 +105,7 @@ def test_the_examples_of_the_manual_run(tmp_path):
     assert (done.returncode, "5 passed" in done.stdout) == (0, True), done.stdout
 
 
-def test_the_manual_replaces_a_compose_file(tmp_path):
+def test_the_documented_script_that_replaces_a_compose_file_serves_the_seeded_records(tmp_path):
     page = (ROOT / "docs/guides/testing-containers.md").read_text()
     seeds = (ROOT / "docs/reference/test-brokers.md").read_text()
     script = re.search(r"compose file\n.*?```sh\n(.*?)```", page, re.DOTALL)[1]
@@ -120,7 +120,7 @@ def test_the_manual_replaces_a_compose_file(tmp_path):
 
 
 @pytest.mark.interop
-def test_kafkajs_example():
+def test_the_kafkajs_example_passes_under_barnabas_run():
     modules = toolchain.installed_node(ROOT / "tests/interop/node", "kafkajs").parent / "node_modules"
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     command = ["run", "--topic", "orders:1", "--", "node", "orders.test.js"]
@@ -140,12 +140,12 @@ def test_kafkajs_example():
         (["serve", "--ephemeral", "--listen", "0", "--override", "process.roles=controller"], 2, "--testing"),
     ],
 )
-def test_exit_codes(arguments, code, text):
+def test_run_and_serve_exit_with_the_expected_code_and_message(arguments, code, text):
     done = run(*BARNABAS, *arguments)
     assert (done.returncode, text in done.stdout) == (code, True), done.stdout
 
 
-def test_run_ignores_the_login_for_another_broker(tmp_path, monkeypatch):
+def test_run_hides_an_inherited_barnabas_command_config_from_its_command(tmp_path, monkeypatch):
     (file := tmp_path / "client.properties").write_text("security.protocol=SSL")
     monkeypatch.setenv("BARNABAS_COMMAND_CONFIG", str(file))
     command = [*BARNABAS, "run", "--topic", "orders", *BARNABAS, "topics", "list"]
@@ -203,7 +203,7 @@ def test_serve_applies_a_seed_once(tmp_path, monkeypatch):
     assert "users cannot log in" in served.log_path.read_text()
 
 
-def test_a_corrected_seed_is_applied_in_full(tmp_path):
+def test_a_seed_that_failed_on_an_invalid_record_is_applied_in_full_once_corrected(tmp_path):
     text = "[topics.t]\nconfig.cleanup.policy = 'compact'\nrecords = [{key = 'a', value = '1'}, %s]"
     (seed := tmp_path / "seed.toml").write_text(text % "'no key'")
     served = BarnabasBroker(tmp_path)
@@ -217,7 +217,7 @@ def test_a_corrected_seed_is_applied_in_full(tmp_path):
         assert CliRunner().invoke(root, consume).stdout.splitlines() == ["1", "2"]
 
 
-def test_run_passes_signals_on():
+def test_run_forwards_sigterm_to_its_command():
     with subprocess.Popen(
         [*BARNABAS, "run", "sh", "-c", "echo; exec sleep 100"], stdout=subprocess.PIPE
     ) as process:
@@ -226,7 +226,7 @@ def test_run_passes_signals_on():
     assert process.returncode == 128 + signal.SIGTERM
 
 
-def test_serve_with_topics_and_faults(tmp_path):
+def test_the_faults_command_adds_lists_and_clears_rules_only_on_a_broker_started_with_testing(tmp_path):
     def faults(*arguments):
         return CliRunner().invoke(root, ["faults", *arguments, "-b", served.bootstrap]).output
 

@@ -70,7 +70,7 @@ def explore(directory, *arguments):
     return done, {name: re.findall(r"^  (.*?)  #", lines, re.MULTILINE) for name, lines in broken}
 
 
-def test_the_plan_tries_first_requests_first():
+def test_the_fault_plan_targets_the_first_request_of_each_api_before_later_ones():
     faults = list(
         map(str, plan({("k", 1): {"Fetch": 9, "Produce": 2, "LeaveGroup": 1}, ("k", 0): {"Fetch": 1}}))
     )
@@ -110,7 +110,9 @@ def test_a_malformed_fault_is_refused(text):
         ("hit-fails hit-fails control-fails", "fails without a fault too", False),
     ],
 )
-def test_a_fault_is_blamed_only_if_it_breaks_the_test_again(runs, verdict, is_blamed):
+def test_a_fault_is_blamed_only_if_the_test_fails_twice_with_it_and_passes_without_it(
+    runs, verdict, is_blamed
+):
     def run(fault):
         word = script.pop(0)
         assert (fault is None) == word.startswith("control")
@@ -122,12 +124,12 @@ def test_a_fault_is_blamed_only_if_it_breaks_the_test_again(runs, verdict, is_bl
     assert (script, verdict in shown[0], bool(findings.broken)) == ([], True, is_blamed)
 
 
-def test_a_long_failure_keeps_its_start_and_end():
+def test_the_excerpt_of_a_long_failure_message_keeps_its_first_and_last_lines():
     lines = excerpt("\n".join(map(str, range(100)))).split()
     assert (lines[0], lines[9:13], lines[-1]) == ("0", ["9", "...", "60", "line(s)"], "99")
 
 
-def test_a_restart_rule_keeps_records_rules_and_clock():
+def test_a_restart_fault_keeps_the_records_the_other_fault_rules_and_the_advanced_clock():
     with KafkaBroker(topics="a") as kafka, Wire(kafka.brokers[0].port) as idle:
         kafka.faults.advance_clock(300)
         rules = [kafka.faults.restart("Produce", times=1), kafka.faults.drop_request("Produce", times=1)]
@@ -157,7 +159,7 @@ def test_a_restart_rule_moves_the_leader():
 
 
 @pytest.mark.timeout(400)
-def test_awkward_tests_under_xdist(tmp_path):
+def test_exploration_under_xdist_handles_hanging_exempt_failing_and_unrepeatable_tests(tmp_path):
     (tmp_path / "test_user.py").write_text(AWKWARD_TESTS)
     options = ["--kafka-explore-budget=1", "--kafka-explore-timeout=2000", "-p", "xdist.plugin", "-n", "1"]
     done, broken = explore(tmp_path, *options)
@@ -244,7 +246,7 @@ def test_blocks(kafka_broker):
     ],
     ids=["in C", "with the GIL", "xdist", "pytest-timeout on calls", "pytest-timeout"],
 )
-def test_a_time_limit_ends_a_rerun_that_blocks(tmp_path, library, hang, options, text):
+def test_a_time_limit_ends_a_rerun_that_blocks_in_c_or_sleeps(tmp_path, library, hang, options, text):
     (tmp_path / "test_user.py").write_text(SENDING + BLOCKED_TEST % (library, hang))
     done, _ = explore(tmp_path, "--kafka-explore-timeout=0.2", *options)
     assert text in done.stdout, done.stdout

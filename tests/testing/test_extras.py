@@ -44,12 +44,12 @@ def test_the_hint_uses_the_environments_installer(tmp_path, monkeypatch, file, h
     assert extras.install_hint("testing") == f"the testing extra: {command} 'trustme>=1.2'"
 
 
-def test_a_checkout_that_is_not_installed_gets_its_own_path(monkeypatch):
+def test_the_hint_for_a_checkout_that_is_not_installed_names_its_path(monkeypatch):
     monkeypatch.setattr(metadata, "requires", lambda _: metadata.distribution("not installed"))
     assert shlex.split(extras.install_hint("web"))[-1] == f"{ROOT}[web]"
 
 
-def test_no_other_message_names_an_installer():
+def test_no_source_file_hard_codes_pip_install():
     sources = (ROOT / "src/barnabas").rglob("*.py")
     assert [path.name for path in sources if "pip install" in path.read_text()] == []
 

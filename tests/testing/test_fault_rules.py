@@ -37,7 +37,9 @@ def wire(broker):
         ({"probability": 0.5, "seed": 1}, "100111"),
     ],
 )
-def test_matching(broker, wire, match, failures):
+def test_a_rule_hits_only_the_requests_that_its_count_topic_client_and_probability_select(
+    broker, wire, match, failures
+):
     with broker.faults.error("Produce", "NotEnoughReplicas", **match) as rule:
         broker.produce("a", "helpers are exempt")
         codes = [wire.produce(topic, BATCH).error_code for topic in "ababab"]
@@ -63,7 +65,7 @@ def test_invalid_rules_fail_at_once(broker):
             getattr(broker.faults, action)(*arguments, **match)
 
 
-def test_random_commands_are_accepted_or_refused(broker, wire):
+def test_random_fault_commands_are_accepted_or_refused_and_the_broker_keeps_working(broker, wire):
     rng, path = random.Random(0), socket_path(broker.brokers[0].data_dir)
     values = [None, -1, 0, 1, 0.5, 1e300, float("inf"), "", "Produce", "delay", [], {}, True]
     names = [
@@ -102,7 +104,7 @@ def test_an_error_does_not_affect_the_other_topics_of_a_request(broker, wire):
     assert (len(metadata.brokers), [one.error_code for one in metadata.topics]) == (1, [29])
 
 
-def test_a_rule_sees_the_topics_of_a_fetch_session(broker, wire):
+def test_a_topic_rule_matches_an_incremental_fetch_whose_session_contains_the_topic(broker, wire):
     request = fetch_request("a", 0)
     request.session_epoch = request.max_wait_ms = 0
     session_id = wire.ask(request, 12).session_id
@@ -144,7 +146,9 @@ def test_faults_and_quotas_apply_together(broker, wire):
 
 @pytest.mark.parametrize("acks", [0, -1])
 @pytest.mark.parametrize(("action", "stored"), [("drop_request", 0), ("drop_response", 1)])
-def test_dropped_requests_and_responses(broker, wire, action, stored, acks):
+def test_drop_request_and_drop_response_both_disconnect_but_only_drop_response_stores_the_record(
+    broker, wire, action, stored, acks
+):
     getattr(broker.faults, action)("Produce")
     wire.send(produce_request("a", BATCH, acks=acks), 9)
     assert wire.receive_or_none() is None
@@ -152,7 +156,7 @@ def test_dropped_requests_and_responses(broker, wire, action, stored, acks):
 
 
 @pytest.mark.parametrize("config", [{"heartbeat.interval.ms": 50}, {"group.protocol": "consumer"}])
-def test_rebalance(broker, config):
+def test_a_rebalance_rule_makes_the_member_of_its_group_get_a_new_assignment(broker, config):
     assignments = []
     with Consumer(broker.confluent_config | config | {"group.id": "g"}) as consumer:
         consumer.subscribe(["a"], on_assign=lambda _, partitions: assignments.extend(partitions))
@@ -163,7 +167,7 @@ def test_rebalance(broker, config):
     assert ("forced by a fault rule" in broker.brokers[0].log) == ("group.protocol" not in config)
 
 
-def test_the_clock_expires_records_and_stays_ahead_after_a_restart(broker):
+def test_advancing_the_clock_expires_records_and_lasts_across_a_restart(broker):
     broker.create_topic("short", config={"retention.ms": 3_600_000})
     broker.produce("short", "old")
     [old] = broker.records("short")

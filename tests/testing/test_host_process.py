@@ -132,7 +132,7 @@ def test_brokers_end_with_the_process_that_started_them_while_its_forks_live():
 
 
 @pytest.mark.parametrize("is_frozen", [False, True], ids=["polling", "in a request"])
-def test_a_cancelled_wait_stops_and_blocks_nothing(broker, is_frozen):
+def test_cancelled_async_waits_end_their_threads_and_never_block_the_default_executor(broker, is_frozen):
     def waiting_threads():
         return [one for one in threading.enumerate() if one.name == "barnabas-wait"]
 

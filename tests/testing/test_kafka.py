@@ -59,7 +59,7 @@ def test_pause_keeps_connections(broker):
         ({"config": {"num.io.threads": 1}}, UserWarning, "no effect"),
     ],
 )
-def test_bad_options(options, error, message):
+def test_invalid_broker_options_raise_or_warn_with_an_explanation(options, error, message):
     with pytest.raises(error, match=message):
         KafkaBroker(**options).start()
 
@@ -73,7 +73,7 @@ def test_bad_options(options, error, message):
         (KafkaCluster, {"security": "SASL_SSL", "sasl_mechanism": "SCRAM-SHA-512"}),
     ],
 )
-def test_security_settings_fit_each_client(kind, options):
+def test_the_generated_tls_and_sasl_settings_work_with_three_python_clients(kind, options):
     async def with_aiokafka():
         async with AIOKafkaProducer(**kafka.aiokafka_config, acks="all") as producer:
             await producer.send_and_wait("a", b"1")
@@ -91,7 +91,7 @@ def test_security_settings_fit_each_client(kind, options):
             assert anonymous.hung_up()
 
 
-def test_acls_apply_to_the_application_only():
+def test_acls_apply_to_clients_but_not_to_the_fixtures_own_produce_and_records():
     config = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
     with KafkaCluster(2, config=config, security="SASL_PLAINTEXT") as kafka:
         kafka.produce("a", "seeded")
@@ -99,7 +99,7 @@ def test_acls_apply_to_the_application_only():
         assert (topic.error.name(), values(kafka)) == ("TOPIC_AUTHORIZATION_FAILED", [b"seeded"])
 
 
-def test_waiting_and_reporting_with_transactions(broker):
+def test_the_wait_methods_and_the_report_account_for_open_and_aborted_transactions(broker):
     broker.produce("a", "1", "2")
     broker.produce("c", "1")
     producer = Producer(broker.confluent_config | {"transactional.id": "open"})
@@ -205,7 +205,7 @@ assert state() == before
 """
 
 
-def test_the_host_process_is_left_alone(tmp_path):
+def test_a_test_broker_leaves_the_hosts_signals_logging_threads_and_descriptors_unchanged(tmp_path):
     env = os.environ | {"TMPDIR": str(tmp_path), "KAFKA_NUM_PARTITIONS": "invalid"}
     done = subprocess.run(
         [sys.executable, "-X", "dev", "-c", UNTOUCHED], env=env, capture_output=True, text=True, check=False
@@ -225,7 +225,7 @@ while True:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_nothing_outlives_the_host_process(tmp_path, number):
+def test_the_broker_and_its_files_are_removed_when_the_host_process_is_killed(tmp_path, number):
     env = os.environ | {"TMPDIR": str(tmp_path)}
     with subprocess.Popen(
         [sys.executable, "-c", ABANDONED], env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE

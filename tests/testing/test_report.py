@@ -62,7 +62,7 @@ def test_fails(kafka_session_broker, topic):
 """
 
 
-def test_what_the_failing_test_used_comes_first(tmp_path):
+def test_the_report_lists_the_topics_and_groups_of_the_failing_test_first(tmp_path):
     (tmp_path / "test_user.py").write_text(SHARED_TESTS)
     report = run_pytest(tmp_path).stdout.partition("- kafka_session_broker -")[2]
     topics = re.findall(r"^  ([\w-]+)-\d+: start", report, re.MULTILINE)
@@ -82,7 +82,9 @@ def test_what_the_failing_test_used_comes_first(tmp_path):
         ([9, 3], "it moved to the end from offset 9; check auto.offset.reset (received no records)"),
     ],
 )
-def test_a_fetch_is_described_by_what_was_sent(broker, connect, offsets, text, size):
+def test_the_report_describes_a_fetch_by_the_offsets_that_its_client_received(
+    broker, connect, offsets, text, size
+):
     broker.produce("a", *["x" * size] * 3)
     wire = connect()
     for offset in offsets:
@@ -152,14 +154,14 @@ def test_an_error_names_only_its_topic_also_in_a_large_response(broker, connect)
     ]
 
 
-def test_a_fetch_is_not_explained_by_a_later_topic_of_the_same_name(broker, connect):
+def test_the_report_says_that_a_fetched_topic_was_deleted_although_it_was_recreated(broker, connect):
     broker.produce("a", "1")
     fetch(connect(), 0)
     broker.reset()
     assert "the topic has been deleted since (received offset(s) 0)" in broker.report()
 
 
-def test_a_consumer_of_many_partitions_keeps_its_history_into_the_next_test(broker):
+def test_a_consumer_of_many_partitions_keeps_its_received_offsets_after_clear_report(broker):
     broker.create_topic("wide", 100)
     producer = Producer(broker.confluent_config)
     producer.produce("wide", "x", partition=7)

@@ -81,7 +81,7 @@ def test_a_finding_is_shown_with_a_command_that_replays_it(tmp_path, program):
     ],
     ids=["an earlier test used the broker", "killed as by the time limit"],
 )
-def test_a_fault_hits_the_commands_own_broker(tmp_path, rest):
+def test_the_fault_option_applies_to_a_broker_that_the_command_starts_through_test_server(tmp_path, rest):
     (tmp_path / "app.py").write_text(f"import os; os.setsid(){SEND}{OWN_SERVER}{rest}")
     done = shell(tmp_path, "barnabas run --fault drop_response:Produce python app.py bug")
     assert (done.returncode != 0, "no request met" in done.stdout) == (True, False), done.stdout
@@ -118,6 +118,8 @@ def test_a_rerun_ends_when_the_exploration_is_killed(tmp_path):
         ("--broker-override 1:num.partitions=2 --topic a --report false", 1, "a-1: start 0"),
     ],
 )
-def test_exit_codes(tmp_path, arguments, code, text):
+def test_the_explore_fault_and_override_options_exit_with_the_expected_code_and_message(
+    tmp_path, arguments, code, text
+):
     done = shell(tmp_path, f"barnabas run {arguments}")
     assert (done.returncode, text in done.stdout) == (code, True), done.stdout

@@ -1,4 +1,4 @@
-"""What a container setup does: ports, ids, listeners, seeds and resets."""
+"""Setting up test brokers: ports, node ids, listeners, seeds and resets."""
 
 import socket
 import subprocess
@@ -33,7 +33,7 @@ def alter(client, kind, name, key, value):
     configs.alter(client, configs.Resource(kind=kind, name=name), [change])
 
 
-def test_port_and_node_id():
+def test_the_given_port_and_node_ids_are_used_and_a_port_in_use_fails_startup():
     (port,) = free_ports(1)
     with KafkaBroker(port=port, config={"node.id": 0}) as kafka:
         kafka.restart()
@@ -45,7 +45,7 @@ def test_port_and_node_id():
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256"])
-def test_users_have_their_acls(mechanism):
+def test_declared_users_log_in_and_their_acls_are_enforced_after_a_reset(mechanism):
     def error(*user):
         return Producer(kafka.login(*user).confluent_config).list_topics("orders", 60).topics["orders"].error
 
@@ -58,7 +58,7 @@ def test_users_have_their_acls(mechanism):
         )
 
 
-def test_the_container_listener_from_another_network_namespace():
+def test_the_container_listener_is_reachable_from_another_network_namespace_and_the_others_are_not():
     try:
         network = Namespaces()
     except (OSError, subprocess.CalledProcessError):
@@ -79,7 +79,7 @@ def test_the_container_listener_from_another_network_namespace():
 
 
 @pytest.mark.parametrize("kind", [KafkaBroker, KafkaCluster])
-def test_reset_removes_what_tests_leave_behind(kind):
+def test_reset_restores_the_declared_topics_and_removes_groups_configs_quotas_users_and_faults(kind):
     declared = {
         "a": {"partitions": 2, "config": {"retention.ms": 10**9}, "records": [{"value": "s", "partition": 1}]}
     }
@@ -131,7 +131,7 @@ def test_reset_removes_what_tests_leave_behind(kind):
             assert {one.name: one.value for one in topic}["retention.ms"] == str(10**9)
 
 
-def test_methods_accept_what_related_methods_return(broker):
+def test_produce_and_delete_topic_accept_the_fields_of_a_returned_record(broker):
     broker.produce("a", bytearray(b"v"), key="k", headers=[("h", "1"), ("h", None)], timestamp_ms=7)
     (one,) = broker.records("a")
     broker.produce(
@@ -210,7 +210,7 @@ def test_wait_until_consumed_sees_share_groups(broker):
     assert "'g': " in broker.report()
 
 
-def test_wait_for_cleanup():
+def test_wait_for_cleanup_returns_after_due_retention_and_compaction_have_run():
     records = [{"key": "k", "value": value} for value in "123"]
     day_ms = 86_400_000
     configs = {
@@ -227,7 +227,7 @@ def test_wait_for_cleanup():
             assert [b"".join(one.value for one in kafka.records(name)) for name in configs] == expected
 
 
-def test_each_broker_gets_the_current_environment(broker, monkeypatch):
+def test_a_new_broker_sees_environment_variables_set_after_an_earlier_one_started(broker, monkeypatch):
     monkeypatch.setenv("PARTITIONS", "3")
     providers = {
         "config.providers": "env",
@@ -257,13 +257,13 @@ def test_each_broker_gets_the_current_environment(broker, monkeypatch):
         ),
     ],
 )
-def test_a_bad_seed_file(tmp_path, content, message):
+def test_an_invalid_seed_file_raises_an_error_that_names_the_mistake(tmp_path, content, message):
     (path := tmp_path / "seed.toml").write_bytes(content)
     with pytest.raises(ValueError, match=message):
         load_seed(path)
 
 
-def test_sources_of_topics_override_each_other(tmp_path):
+def test_topic_options_override_kafka_create_topics_which_overrides_the_seed_file(tmp_path):
     (path := tmp_path / "seed.toml").write_text("[topics.a]\npartitions = 9\nconfig.segment.ms = 5", "utf-16")
     environ, warned = {"KAFKA_CREATE_TOPICS": "a:2:3, b:4:1:compact,delete,c,no good:1,"}, []
     topics = load_seed(path, command_topics({"a": -1, "b": 5}, environ, 1, warned.append)).topics

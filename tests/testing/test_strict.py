@@ -33,7 +33,7 @@ def wire(kafka):
         yield connected
 
 
-def test_the_defaults_are_kafkas():
+def test_strict_mode_uses_kafkas_config_defaults():
     with KafkaCluster(2, strict=True) as cluster, cluster._client() as client:
         cluster.produce("created", "x")
         described = configs.describe(client, configs.Resource(kind=ConfigResourceType.BROKER, name="1"))
@@ -48,7 +48,7 @@ def test_the_defaults_are_kafkas():
     assert {one.name: one.value for one in described if one.name in expected} == expected
 
 
-def test_serve_takes_the_option():
+def test_serve_with_strict_sets_connections_parked_fetch_to_mute():
     printed = CliRunner().invoke(root, ["serve", "--strict", "--print-config"]).stdout
     assert ["connections.parked.fetch", "mute"] in [line.split()[:2] for line in printed.splitlines()]
 
@@ -63,7 +63,7 @@ def test_a_request_waits_behind_a_parked_fetch(kafka, wire):
     assert wire.receive().responses[0].partitions[0].high_watermark == 1
 
 
-def test_the_request_that_creates_a_topic_must_be_retried(wire):
+def test_a_request_that_auto_creates_a_topic_fails_and_succeeds_on_retry(wire):
     metadata = m.MetadataRequest(topics=[m.MetadataRequestMetadataRequestTopic(name="new")])
     assert wire.ask(metadata, 9).topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     wait_while(lambda: wire.ask(metadata, 9).topics[0].error_code)
@@ -72,7 +72,7 @@ def test_the_request_that_creates_a_topic_must_be_retried(wire):
         assert [wire.ask(find, 3).error_code for _ in "12"] == [ErrorCode.COORDINATOR_NOT_AVAILABLE, 0]
 
 
-def test_malformed_requests_do_not_succeed(kafka, wire):
+def test_a_duplicate_produce_partition_keeps_its_last_batch_and_malformed_fetches_and_joins_fail(kafka, wire):
     twice = produce_request("a", build_batch([b"first"]))
     twice.topic_data[0].partition_data += (
         produce_request("a", build_batch([b"last"])).topic_data[0].partition_data
@@ -87,7 +87,7 @@ def test_malformed_requests_do_not_succeed(kafka, wire):
     assert wire.receive_or_none() is None
 
 
-def test_a_transaction_must_wait_for_the_previous_ones_markers(kafka):
+def test_back_to_back_transactions_get_concurrent_transactions_errors(kafka):
     producer = Producer(kafka.confluent_config | {"transactional.id": "t", "linger.ms": 0})
     producer.init_transactions()
 
@@ -157,7 +157,7 @@ def strict_port(request, tmp_path):
             yield started.brokers[0].port
 
 
-def test_an_admin_request_with_a_zero_timeout_changes_nothing(strict_port):
+def test_topic_and_partition_changes_with_a_zero_timeout_time_out_and_are_not_applied(strict_port):
     def errors(timeout_ms):
         created, grown, elected, moved, deleted = (wire.ask(*one) for one in controller_writes(timeout_ms))
         results = created.topics[0], grown.results[0], elected, moved, deleted.responses[0]
