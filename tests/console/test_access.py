@@ -77,7 +77,7 @@ def test_every_page_needs_a_login(broker, path):
         ("admin", "/explain?topic=open", None, 200),
     ],
 )
-def test_acls_apply(broker, user, path, form, status):
+def test_pages_and_forms_enforce_the_users_acls_and_reveal_no_denied_topic(broker, user, path, form, status):
     found, text = logged_in(broker.url, user)(path, form)
     assert found == status
     assert ("payroll-value" if "payroll" in path else "payroll") not in text

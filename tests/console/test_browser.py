@@ -63,7 +63,7 @@ def page(browser, broker):
 
 
 def audit(page, name):
-    """No markup took effect, nothing overflows the window, and axe-core finds nothing in either theme."""
+    """Assert that no injected markup is live, the page fits the window, and axe-core passes both themes."""
     toggle_updates = "document.getElementById('pause')?.click()"
     page.wait_for_load_state()
     page.evaluate(toggle_updates)
@@ -104,7 +104,7 @@ def client(kind, broker, **config):
     return kind({"bootstrap.servers": broker.bootstrap} | {k.replace("_", "."): v for k, v in config.items()})
 
 
-def test_a_new_broker_loses_a_disk_goes_away_and_returns(page, tmp_path):
+def test_the_console_shows_a_failed_disk_a_killed_broker_and_its_recovery(page, tmp_path):
     with console_broker(tmp_path, {"log.dirs": f"{tmp_path}/a,{tmp_path}/<b injected>"}) as own:
         page.goto(f"{own.url}/fetches")
         expect(card(page, "Parked fetches")).to_contain_text("No fetch is waiting")
@@ -129,7 +129,7 @@ def test_a_new_broker_loses_a_disk_goes_away_and_returns(page, tmp_path):
         expect(page.locator("#connection")).to_be_hidden()
 
 
-def test_create_produce_and_tail_with_markup_and_a_10_mb_record(page, broker):
+def test_the_console_creates_a_topic_produces_and_tails_records_with_markup_and_of_10_mb(page, broker):
     page.goto("/new-topic")
     submit(page, "Create topic", topic=MARKUP, configs=f"{MARKUP}=1")
     expect(page.get_by_role("alert")).to_contain_text(MARKUP)
@@ -212,7 +212,7 @@ def test_a_parked_fetch_shows_what_it_waits_for(page, broker):
 @pytest.mark.parametrize(
     "kind", ["classic", *(pytest.param(one, marks=pytest.mark.slow) for one in ("consumer", "share"))]
 )
-def test_lag_members_and_a_previewed_reset(page, broker, kind):
+def test_the_group_pages_show_lag_and_members_and_apply_a_previewed_offset_reset(page, broker, kind):
     group = MARKUP + kind
     cluster = Cluster([(broker.host, broker.port)], client_id=MARKUP, timeout_s=TIMEOUT_S)
     with Wire(broker.port, TIMEOUT_S) as wire, cluster:
@@ -257,7 +257,7 @@ def test_lag_members_and_a_previewed_reset(page, broker, kind):
         audit(page, "groups")
 
 
-def test_login_by_keyboard_on_a_narrow_screen(page, tmp_path):
+def test_login_theme_switch_and_logout_work_on_a_narrow_screen(page, tmp_path):
     settings = {"listeners": "SASL_PLAINTEXT://127.0.0.1:0"} | security.sasl_listener("SASL_PLAINTEXT")
     with console_broker(tmp_path, settings) as own:
         with security.log_in(Wire(own.port, TIMEOUT_S), "admin") as wire:
@@ -279,7 +279,7 @@ def test_login_by_keyboard_on_a_narrow_screen(page, tmp_path):
 
 
 @pytest.mark.slow
-def test_10_000_partitions(page, tmp_path):
+def test_pages_stay_small_for_a_topic_with_10_000_partitions(page, tmp_path):
     with console_broker(tmp_path) as own, Wire(own.port, 300) as wire:
         wire.make_topic("wide", 5000)  # one request may not create 10,000
         with Cluster([(own.host, own.port)], timeout_s=300) as cluster:

@@ -112,7 +112,7 @@ def test_parked_fetches_are_paged_and_filtered(broker, get):
         assert clients("topic=scratch") == []
 
 
-def test_a_share_fetch_waits_for_acknowledgements(broker, get):
+def test_the_fetches_page_shows_that_a_share_fetch_waits_for_acknowledgements(broker, get):
     with Wire(broker.port, 60, client_id="worker") as wire, Cluster([(broker.host, broker.port)]) as cluster:
         member = share.ShareRequests("queue", "member", wire.make_topic("jobs"))
         reset_share_offsets(cluster, "queue", {("jobs", 0): 0})
@@ -137,7 +137,7 @@ def test_remote_records_are_browsed_and_explained(broker, get):
 
 
 @pytest.mark.slow
-def test_a_cluster_that_loses_a_broker():
+def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records():
     with KafkaCluster(console=True, security="SSL") as kafka:
         get = Visitor(kafka.console_url)
         kafka.create_topic("t", 3)
@@ -172,7 +172,7 @@ def test_bad_input_is_explained(get, path, form, status, message):
     assert message in re.search('id="error".*', text)[0]
 
 
-def test_no_parameter_causes_a_server_error_or_becomes_markup(broker, get, slow):
+def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, get, slow):
     values = ["", "0", "-1", "2", "²", "9" * 19, "9" * 5000, "\0", '"><b injected>', "0:1,:", "t:9:0", "a=b"]
     values += ["time", "offset", "hex", "-lag", "info", "0001-01-01T00:00+23:00", "x" * 33_000]
     names = (
@@ -206,7 +206,9 @@ def test_no_parameter_causes_a_server_error_or_becomes_markup(broker, get, slow)
         (b"[" * 5000, "json", "[" * 5000),
     ],
 )
-def test_payloads_are_shown_faithfully(data, form, text):
+def test_payloads_escape_unprintable_bytes_keep_json_values_verbatim_and_show_invalid_json_as_is(
+    data, form, text
+):
     assert payload(data, form) == text
 
 
