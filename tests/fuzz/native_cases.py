@@ -190,7 +190,7 @@ def duration_cases(rng):
 
 
 def compare(rounds, seed):
-    """Return the share of inputs that both accepted; raise where the two differ."""
+    """Run random inputs through C and Python, assert equal outcomes, and return the share accepted."""
     rng, accepted = random.Random(seed), []
     for number in range(rounds):
         kinds = (

@@ -1,8 +1,8 @@
-"""Reads messages with another library and writes them again; run as a program of its own.
+"""Decodes and re-encodes messages with kio or kafka-python.
 
-For each input line "library message version hex" one output line: the bytes in hex, "unknown" when the
-library does not know the message in that version, or "error" and why. Its own process, because kio aborts
-the process it runs in on some input.
+Each input line "library message version hex" gives one output line: the bytes in hex, "unknown" if the
+library lacks that message version, or "error" and the reason. It runs as a separate process because kio
+aborts on some input.
 """
 
 import importlib

@@ -1,4 +1,4 @@
-"""Consumer groups under random requests: each gets a response, and no partition has two owners.
+"""Consumer groups under random requests: no internal error occurs, and no partition has two owners.
 
 Members of both protocols heartbeat, join, sync and leave with any epoch, any partitions and any bytes.
 Appends fail at random, and the shard is reloaded from its log, compacted or not.
@@ -32,7 +32,7 @@ Heartbeat = messages.ConsumerGroupHeartbeatRequest
 
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=40))
-def test_any_bytes_are_a_message_or_an_error(data: bytes) -> None:
+def test_any_bytes_decode_as_a_subscription_or_assignment_or_raise_decode_error(data: bytes) -> None:
     for read in (read_subscription, read_assignment):
         with contextlib.suppress(DecodeError):
             read(data)
@@ -46,8 +46,6 @@ def test_assignments_are_read_as_they_were_written(partitions: dict[str, list[in
 
 
 class RandomRequests:
-    """Generates random requests."""
-
     def __init__(self, seed: int) -> None:
         self._draw = random.Random(seed)
         self.members = Members(TOPICS, group_consumer_max_size=4, group_initial_rebalance_delay_ms=0)
@@ -162,7 +160,7 @@ class RandomRequests:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_random_requests_get_responses_and_keep_the_invariants(seed: int) -> None:
+def test_random_requests_cause_no_internal_error_and_give_no_partition_two_owners(seed: int) -> None:
     nonsense = RandomRequests(seed)
     for _ in range(TURNS):
         nonsense.turn()

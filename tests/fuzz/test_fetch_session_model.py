@@ -30,15 +30,15 @@ STEPS = 300
 
 
 class ModelPartition(SimpleNamespace):
-    """name ("" while unknown), topic_id, partition, offset, max_bytes, and the offsets last sent."""
+    """A partition in the model's session, with the offsets last sent; `topic` is "" while unknown."""
 
 
 class ModelSession(SimpleNamespace):
-    """id, epoch, with_ids, privileged, parts, created, used, size and is_old as of its last use."""
+    """A fetch session in the model; `size` and `is_old` are as of its last use."""
 
 
 class SessionComparison:
-    """Both sides of the comparison, and the clients that talk to them."""
+    """Applies random actions to the broker's fetch sessions and to the model, and compares them."""
 
     def __init__(self, chance: random.Random) -> None:
         self.chance = chance
@@ -60,7 +60,7 @@ class SessionComparison:
         self.reader.announce("c", topic_id)
         self.reader.all_ids.clear()
 
-    # The world ----------------------------------------------------------------------------------
+    # Topics -------------------------------------------------------------------------------------
 
     def make_or_delete(self) -> None:
         name = self.chance.choice(NAMES)
@@ -98,7 +98,7 @@ class SessionComparison:
     # Requests -----------------------------------------------------------------------------------
 
     def chosen(self, most: int) -> list[tuple[str, int, int, int]]:
-        """Return partitions to ask for: name, number (the last one is never there), offset, bytes."""
+        """Return up to `most` random (topic, partition, offset, max bytes); some partitions do not exist."""
         return [
             (
                 self.chance.choice(NAMES),
@@ -327,7 +327,7 @@ class SessionComparison:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_f34_f35_f36_f37_f38_the_naive_model_agrees(seed: int) -> None:
+def test_f34_f35_f36_f37_f38_fetch_sessions_match_a_naive_model_under_random_requests(seed: int) -> None:
     chance = random.Random(seed)
     both = SessionComparison(chance)
     actions = (

@@ -58,7 +58,7 @@ def damaged(pair: Pair, rng: random.Random) -> Pair:
     return key, mutated(value, rng)
 
 
-def test_any_bytes_are_a_record_or_refused(slow: bool) -> None:
+def test_a_mutated_group_record_decodes_or_raises_decode_error(slow: bool) -> None:
     rng = random.Random(SEED)
     codec = GroupRecordCodec()
     pairs = recorded()

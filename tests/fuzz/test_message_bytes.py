@@ -15,8 +15,7 @@ MUTATIONS = 6
 MUTATIONS_SLOW = 200
 
 BYTES_PER_INPUT_BYTE_MAX = 400
-"""Peak memory a decoder may take per byte given: the smallest structs are one byte of tagged fields on
-the wire and a slotted object with a handful of attributes here."""
+"""Peak memory per input byte: a struct of one byte on the wire becomes a slotted object here."""
 
 _NASTY = (
     b"\xff\xff\xff\xff\x07",
@@ -58,7 +57,7 @@ def _mutated(data: bytes, rng: random.Random) -> bytes:
     return bytes(made)
 
 
-def test_every_truncation_is_a_decode_error() -> None:
+def test_a_truncated_message_of_any_type_and_version_raises_decode_error() -> None:
     rng = random.Random(SEED)
     for name, version in message_values.every_version():
         data = message_values.random_message(schema.load(name), version, rng).encode(version)
@@ -75,8 +74,8 @@ def test_mutated_bytes_give_a_message_or_a_decode_error(slow: bool) -> None:
             hostile = _mutated(data, rng)
             decoded = _decode(name, version, hostile)
             if decoded is not None:
-                # What was accepted means something: encoding it reaches a fixed point at once. (Encoding
-                # sorts unknown tags, and a NaN is not equal to itself: hence bytes, not messages.)
+                # An accepted message must round-trip. Compare bytes, not messages: encoding sorts
+                # unknown tags, and a NaN is not equal to itself.
                 encoded = decoded.encode(version)
                 again = type(decoded).decode(encoded, version)
                 assert again.encode(version) == encoded, (name, version, hostile.hex())
@@ -112,7 +111,9 @@ def _peak(name: str, version: int, data: bytes) -> int:
         ("ElectLeadersRequest", 2, b"\0\2\2t\xff\xff\xff\xff\x07"),
     ],
 )
-def test_a_huge_count_or_length_costs_nothing(name: str, version: int, data: bytes) -> None:
+def test_a_huge_count_or_length_raises_decode_error_without_allocating_for_it(
+    name: str, version: int, data: bytes
+) -> None:
     assert _decode(name, version, data) is None
     assert _peak(name, version, data) < 16_000 + BYTES_PER_INPUT_BYTE_MAX * len(data)
 
@@ -128,7 +129,7 @@ def test_a_huge_count_or_length_costs_nothing(name: str, version: int, data: byt
         ("ApiVersionsRequest", 3, b"\1\1", b"\x7f\0"),
     ],
 )
-def test_memory_is_proportional_to_the_bytes_given(
+def test_decoding_uses_memory_proportional_to_the_input_size(
     name: str, version: int, head: bytes, element: bytes
 ) -> None:
     count = 20_000
@@ -147,7 +148,7 @@ def _varint(value: int) -> bytes:
     return bytes((*made, value))
 
 
-def test_nested_counts_share_one_budget() -> None:
+def test_nested_arrays_count_against_one_limit_on_decoded_objects() -> None:
     topic = messages.MetadataRequestMetadataRequestTopic(name="")
     data = messages.MetadataRequest(topics=[topic] * 101).encode(8)
     with pytest.raises(DecodeError, match=r"topics.*1 objects beyond the budget"):
@@ -162,7 +163,7 @@ def test_nested_counts_share_one_budget() -> None:
     assert messages.FetchRequest.decode_from(data, 13, 0, objects_max=110)[1] == len(data)
 
 
-def test_tagged_fields_are_charged_to_the_budget() -> None:
+def test_tagged_fields_count_against_the_limit_on_decoded_objects() -> None:
     data = messages.ApiVersionsRequest(unknown_tags=[(tag, b"") for tag in range(50)]).encode(3)
     with pytest.raises(DecodeError, match="budget"):
         messages.ApiVersionsRequest.decode_from(data, 3, 0, objects_max=49)
@@ -177,7 +178,7 @@ def test_tagged_fields_are_charged_to_the_budget() -> None:
         (b"\x81\x80\x02" + b"x" * 32768, "32768"),
     ],
 )
-def test_compact_strings(data: bytes, complaint: str) -> None:
+def test_a_compact_string_with_an_invalid_length_raises_decode_error(data: bytes, complaint: str) -> None:
     with pytest.raises(DecodeError, match=f"ApiVersionsRequest v3 client_software_name.*{complaint}"):
         messages.ApiVersionsRequest.decode(data, 3)
 
@@ -186,7 +187,7 @@ def test_compact_strings(data: bytes, complaint: str) -> None:
     ("data", "complaint"),
     [(b"\xff\xff", "null"), (b"\xff\xfe", "negative length -2"), (b"\0\3ab", "length 3 with 2")],
 )
-def test_strings_of_old_versions(data: bytes, complaint: str) -> None:
+def test_a_non_compact_string_with_an_invalid_length_raises_decode_error(data: bytes, complaint: str) -> None:
     with pytest.raises(DecodeError, match=complaint):
         messages.HeartbeatRequest.decode(data, 0)
 
@@ -202,6 +203,6 @@ def test_a_tagged_field_must_fill_its_size() -> None:
     )
 
 
-def test_strings_are_read_as_leniently_as_apache_kafka_reads_them() -> None:
+def test_invalid_utf_8_is_replaced_and_any_negative_length_is_null_as_in_apache_kafka() -> None:
     assert messages.ApiVersionsRequest.decode(b"\3\xc3\x28\1\0", 3).client_software_name == "\ufffd("
     assert messages.InitProducerIdRequest.decode(b"\xff\xfe\0\0\0\1", 0).transactional_id is None

@@ -16,7 +16,7 @@ ROUNDS_SLOW = 30
 ROOT = Path(__file__).parents[2]
 
 KNOWN_MIN = {"kio": 600, "kafka-python": 440}
-"""The least (message, version) each library knows: a library that suddenly knows none compares nothing."""
+"""The minimum number of message versions that each library must know, so that the test compares enough."""
 
 _UNLIKE = {
     # It reads any response with an error in the layout of version 0 and ignores the rest.

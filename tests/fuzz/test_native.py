@@ -32,13 +32,13 @@ def leaked_blocks():
     return blocks[1] - blocks[0]
 
 
-def test_no_object_is_leaked(extension):
+def test_the_c_extension_leaks_no_python_objects(extension):
     # The count covers the whole process, and a test worker has other threads.
     program = "from tests.fuzz.test_native import leaked_blocks; print(leaked_blocks())"
     assert int(subprocess.check_output([sys.executable, "-c", program], cwd=toolchain.TESTS.parent)) < 100
 
 
-def test_ordinary_requests_need_no_fallback(extension):
+def test_the_c_decoder_reads_ordinary_fetch_and_produce_requests_without_falling_back_to_python(extension):
     fetched = m.FetchRequestFetchTopic(partitions=[m.FetchRequestFetchPartition()] * 200)
     data = m.ProduceRequestPartitionProduceData(records=bytes(300))
     produced = m.ProduceRequestTopicProduceData(partition_data=[data] * 200)
@@ -49,7 +49,7 @@ def test_ordinary_requests_need_no_fallback(extension):
             assert decode(frame, 0, 1000) == (request, len(frame))
 
 
-def test_the_python_implementation_is_announced(tmp_path, monkeypatch):
+def test_running_without_the_c_extension_is_reported_by_version_and_in_the_log(tmp_path, monkeypatch):
     monkeypatch.setenv("BARNABAS_PURE", "1")
     version = subprocess.run([sys.executable, "-m", "barnabas", "--version"], capture_output=True, check=True)
     assert b"slower Python implementation" in version.stderr

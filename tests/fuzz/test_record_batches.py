@@ -51,7 +51,7 @@ def test_mutated_batches_give_a_declared_error_or_records(codec: Codec) -> None:
                 continue
             assert readable, f"validated, but not readable: {mutated.hex()} (seed {SEED})"
             accepted += 1
-        # The bound on what a stream unpacks to, and the objects of one batch.
+        # The decompression limit, plus room for the objects of one batch.
         assert tracemalloc.get_traced_memory()[1] < 2 * BOUND
     finally:
         tracemalloc.stop()
@@ -70,7 +70,9 @@ def test_random_bytes_give_a_declared_error() -> None:
 
 @pytest.mark.parametrize("foreign", [KafkaPythonBatch, AiokafkaBatch])
 @pytest.mark.parametrize("codec", list(Codec))
-def test_other_parsers_read_ours_and_see_the_same(codec: Codec, foreign: type) -> None:
+def test_kafka_python_and_aiokafka_read_the_same_records_from_our_batches(
+    codec: Codec, foreign: type
+) -> None:
     for records in (golden_records(), random_records(SEED, 300), random_records(SEED, 300, header_count=2)):
         batch = foreign(build(records, codec, producer_id=9, producer_epoch=2, base_sequence=3))
         assert batch.validate_crc()

@@ -52,7 +52,7 @@ class BrokerWithClients:
         self.ids: dict[str, bytes] = {}
         self.spared = 0
 
-    # What happens to it
+    # Events
 
     def make(self, topic: str, topic_id: bytes, partitions: int) -> None:
         self.ids[topic] = topic_id
