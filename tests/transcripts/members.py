@@ -15,13 +15,13 @@ TOPIC_IDS_FROM = 10
 
 
 def seconds_ms(text: str) -> int:
-    """Return the milliseconds of `1.5s`."""
+    """Convert a duration such as `1.5s` to milliseconds."""
     assert text.endswith("s"), text
     return round(float(text[:-1]) * 1000)
 
 
 def partitions_of(words: Iterable[str]) -> dict[str, list[int]]:
-    """Return the partitions of `six:0,1 three:2`, `six:` for none of six."""
+    """Parse words such as `six:0,1` into topic -> partitions; `six:` gives an empty list."""
     found: dict[str, list[int]] = {}
     for word in words:
         name, _, numbers = word.partition(":")
@@ -37,19 +37,17 @@ class Arguments:
         self._given = dict(word.split("=", 1) for word in words if "=" in word)
 
     def text(self, name: str, default: Any = None) -> Any:
-        """Return a field."""
         return self._given.get(name, default)
 
     def number(self, name: str, default: int) -> int:
-        """Return a number."""
         return int(self._given.get(name, default))
 
     def time_ms(self, name: str, default: int) -> int:
-        """Return a time."""
+        """Return a field such as `1.5s` in milliseconds."""
         return seconds_ms(self._given[name]) if name in self._given else default
 
     def names(self, name: str, default: str = "") -> list[str]:
-        """Return a list of words."""
+        """Return a comma-separated field as a list."""
         return [word for word in self._given.get(name, default).split(",") if word]
 
     def __contains__(self, name: str) -> bool:
@@ -70,7 +68,7 @@ def subscription(topics: list[str], owned: dict[str, list[int]], generation: int
 
 
 def assignment(words: Iterable[str]) -> bytes:
-    """What a leader gives a member in SyncGroup."""
+    """Encode words such as `six:0,1` as a member's SyncGroup assignment."""
     told = m.ConsumerProtocolAssignment(
         assigned_partitions=[
             m.ConsumerProtocolAssignmentTopicPartition(topic=name, partitions=numbers)
@@ -87,7 +85,7 @@ class Members:
         names: member id -> name, for rendering responses; filled here.
 
     Attributes:
-        group: all requests are about it.
+        group: the group id of all requests.
     """
 
     def __init__(self, host: GroupHost, names: dict[str, str]) -> None:
@@ -169,7 +167,7 @@ class Members:
         return request
 
     def _sync(self, who: str, given: Arguments, version: int) -> m.Message:
-        """Fields are members with what the leader gives them; `generation`, `instance` besides."""
+        """Build a SyncGroup request; a field such as `a=six:0,1` is the leader's assignment for member a."""
         told = {
             name: assignment(value.split("/"))
             for name, value in (word.split("=") for word in given.words if "=" in word)
@@ -253,7 +251,7 @@ class Members:
     # Offsets -------------------------------------------------------------------------------------------
 
     def _commit(self, who: str, given: Arguments, version: int) -> m.Message:
-        """Fields are partitions, `six:0=10`; the generation is the member's, or its epoch."""
+        """Build an OffsetCommit request from fields such as `six:0=10` (topic:partition=offset)."""
         known = self._epochs.get(who, self._generations.get(who, -1))
         request = m.OffsetCommitRequest(
             group_id=self.group,

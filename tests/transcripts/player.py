@@ -1,7 +1,7 @@
 """Run a scenario's commands on a shard, and report the responses and log records.
 
-    topic six 6 | topic six grows 8 | topic six is deleted      topics; `six` and `three` are there
-    config group_max_size=2                                     of the broker
+    topic six 6 | topic six grows 8 | topic six is deleted      `six` and `three` exist at the start
+    config group_max_size=2                                     sets a broker config
     time 1.5s                                                   time passes
     restart | restart compacted | crash                         the coordinator loads its log again
     appends fail NOT_COORDINATOR | appends work
@@ -13,7 +13,7 @@
     a commits six:0=10 | fetches six:0,1 | fetches all
 
 Fields of a request follow as name=value: v (version), member, generation, instance, session, rebalance, type,
-protocols, topics, owned, epoch, assignor, metadata, stable, regex. Who is called `-` is no member.
+protocols, topics, owned, epoch, assignor, metadata, stable, regex. The name `-` is a non-member.
 """
 
 from __future__ import annotations

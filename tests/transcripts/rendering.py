@@ -23,7 +23,7 @@ HASHES = ("metadata_hash",)
 
 
 class Renderer:
-    """Renders messages; the order of topics, which says nothing, is always the same.
+    """Renders responses and records, sorting topics because their order has no meaning.
 
     Args:
         names: member id -> the member's name; filled while the scenario runs.
@@ -86,7 +86,7 @@ class Renderer:
         return "[" + ",".join(shown) + "]"
 
     def _topic_partitions(self, value: Struct) -> str | None:
-        """`topic:0,1` for what is a topic and its partitions."""
+        """Render a struct of a topic and its partition numbers as `topic:0,1`; None for any other struct."""
         partitions = getattr(value, "partitions", None)
         topic_id = getattr(value, "topic_id", None)
         topic = getattr(value, "topic", None)

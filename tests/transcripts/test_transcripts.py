@@ -16,7 +16,7 @@ SCENARIOS_MIN = 40
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_scenario(name: str, rewrite: bool) -> None:
+def test_a_scenarios_responses_and_records_match_its_transcript(name: str, rewrite: bool) -> None:
     path = FOLDER / name
     blocks = read(path)
     outputs, wrong = differences(path, blocks, Player().run)
@@ -42,5 +42,4 @@ def test_the_minimum_number_of_scenarios_is_found() -> None:
 
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_begins_with_a_comment(name: str) -> None:
-    """Each file begins with a sentence for people."""
     assert (FOLDER / name).read_text().startswith("# ")

@@ -7,9 +7,9 @@
     ----
     a <- JoinGroup generation=1 leader=a
 
-A block's commands stand above `----`, what comes of them below, up to the next empty line. Lines that begin
-with # are for people and stay. Rejected: asserts in Python for each response; a reviewer of such a test reads
-code where they should read a story, and a change of behaviour shows in one line instead of in all it moves.
+Commands go above `----` and their output below, up to the next empty line. Lines that begin with # are
+comments, which a rewrite keeps. Transcripts are easier to review than assertions in Python, and their diff
+shows every effect of a change in behaviour.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def read(path: Path) -> list[Block]:
     """Return the blocks of a file.
 
     Raises:
-        ValueError: commands without the rule that ends them.
+        ValueError: commands are not followed by `----`.
     """
     return list(_blocks(path.name, path.read_text().splitlines()))
 
