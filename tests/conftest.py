@@ -39,7 +39,7 @@ LONGEST_FIRST = (
 """Groups that take 30 s or more start first and unit tests last, so that the workers finish together."""
 
 CONFINED_FOLDERS = ("cluster", "console", "server", "tiered")
-"""Their broker processes run as an unprivileged user; see harness/confinement.py."""
+"""Tests in these folders run broker processes as an unprivileged user; see harness/confinement.py."""
 
 ID_CHARS_MAX = 100
 
@@ -142,7 +142,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """Where real clients are required, a test that skips itself is a failure of the run."""
+    """Fail the session if an interop test was skipped although BARNABAS_INTEROP=required."""
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     if reporter is None or not toolchain.required():
         return
@@ -157,7 +157,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 @pytest.fixture(scope="session")
 def slow(request: pytest.FixtureRequest) -> bool:
-    """Whether this is a full-size run."""
+    """Whether --slow was given, so that tests use their full size."""
     return bool(request.config.getoption("--slow"))
 
 

@@ -2,11 +2,8 @@
 
     python -m tests.run [--slow] [--portable] [pytest arguments]
 
-One pytest process with some workers, so that there is one closing line and both cores are busy: tests
-that share a broker stay together on one worker (conftest.py groups them), the longest begin first, and
-unit tests fill what is left.
-Separate runs for each kind of test were rejected: their sum took longer, and a reader of the end saw
-only the last.
+One pytest with several workers keeps both cores busy and prints one summary; a run per kind of test takes
+longer. conftest.py groups and orders the tests.
 """
 
 import os
@@ -47,10 +44,10 @@ INTEROP = toolchain.TESTS / "interop"
 
 @dataclass(frozen=True, slots=True)
 class Toolchain:
-    """Something slow to set up, done before any test's timeout runs. An unlisted test sets it up itself.
+    """A slow set-up step that runs before pytest, outside test timeouts.
 
     Attributes:
-        users: the folders and files in tests/ that need it.
+        users: the folders and files in tests/ that need it. An unlisted test sets it up itself.
         needs: keys of DEBIAN_PACKAGES.
     """
 
@@ -166,7 +163,7 @@ def _get_ready(what: str, prepare_it: Callable[[], object]) -> None:
 
 
 def may_install() -> bool:
-    """Whether Debian packages may be installed: only CI's disposable machines run as root."""
+    """Whether this is root with apt-get. Only CI's disposable machines run the tests as root."""
     return os.geteuid() == 0 and shutil.which("apt-get") is not None
 
 

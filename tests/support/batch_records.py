@@ -38,7 +38,7 @@ def random_records(
     keys: bool = True,
     header_count: int = 0,
 ) -> list[Record]:
-    """Records of one shape when the value size range has one element, of random sizes otherwise."""
+    """Return seeded records whose value sizes are drawn from the inclusive range `value_bytes`."""
     draw = random.Random(seed)
     low, high = value_bytes
     headers = [(f"header{h}", draw.randbytes(6)) for h in range(header_count)] or ()

@@ -16,7 +16,7 @@ CONTROLLER = Endpoint(name="CONTROLLER", host="localhost", port=9093)
 
 
 class Node:
-    """One node over one disk; `start` may be called again after `stop`, `crash` or `abandon`."""
+    """A controller's disk, clock and entropy; each `start` returns a new controller over them."""
 
     def __init__(self, *, seed: int = 1, config: MetadataLogConfig | None = None) -> None:
         self.clock = ManualClock()

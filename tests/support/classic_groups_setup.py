@@ -48,13 +48,13 @@ class PendingResponse:
 
 
 def subscription(*topics: str, version: int = 1) -> bytes:
-    """Return a consumer's metadata for a protocol."""
+    """Return an encoded consumer subscription, as sent in JoinGroup."""
     body = messages.ConsumerProtocolSubscription(topics=list(topics)).encode(version)
     return version.to_bytes(2, "big") + body
 
 
 class ClassicDriver:
-    """One shard.
+    """Sends classic group requests to one shard and runs its operations.
 
     Attributes:
         log: every record that was appended.

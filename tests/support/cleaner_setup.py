@@ -32,8 +32,6 @@ BACKOFF_MS = 15_000
 
 
 class FailingCleaning:
-    """A cleaning that returns a failure."""
-
     progress = CleaningProgress(1, 4)
 
     def __init__(self, task: CleaningTask, failure: CleaningFailure) -> None:

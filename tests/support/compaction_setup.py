@@ -46,7 +46,6 @@ def key_batch(base_offset: int, *pairs: tuple[str | None, str | None], **options
 
 
 def end_marker(base_offset: int, producer_id: int, *, commit: bool, epoch: int = 0) -> bytes:
-    """A commit or abort marker."""
     return build_end_txn_batch(
         control_type=ControlType.COMMIT if commit else ControlType.ABORT,
         coordinator_epoch=0,
@@ -62,7 +61,7 @@ class CompactedLog:
 
     Args:
         segments: (base offset, content), in order.
-        index_interval_bytes: with which the segments' indexes were made.
+        index_interval_bytes: used to build the segments' indexes.
     """
 
     def __init__(
@@ -132,7 +131,7 @@ class CompactedLog:
     # Contents ------------------------------------------------------------------------------------
 
     def batches(self, bases: Sequence[int] | None = None) -> Batches:
-        """All batches of all segments, or of some."""
+        """Return the batches of the segments with these base offsets, by default of all."""
         found: Batches = []
         for base_offset in self.bases if bases is None else bases:
             content = self.content(base_offset)
@@ -231,8 +230,6 @@ class CompactedLog:
 
 @dataclass
 class _Producer:
-    """A producer of a random log."""
-
     producer_id: int
     is_transactional: bool
     epoch: int = 0
@@ -246,8 +243,8 @@ class LogMaker:
 
     Attributes:
         codecs: to choose from for each batch.
-        keys: how many different ones there are.
-        keyless: whether some records have no key, which a compacted topic refuses today.
+        keys: the number of distinct keys.
+        keyless: whether some records have no key, which a compacted topic refuses on produce.
     """
 
     seed: int

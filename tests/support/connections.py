@@ -4,7 +4,7 @@ from barnabas.net.contracts import ClientConnection
 
 
 class SocketlessConnection(ClientConnection):
-    """A subclass implements `respond` and `close`."""
+    """A fake client connection; a subclass implements `respond` and `close`."""
 
     listener_name = "PLAINTEXT"
     peer_host = "10.0.0.1"

@@ -23,8 +23,7 @@ class Members:
     """The clients of one group.
 
     Attributes:
-        host: the shard, its log and its time.
-        records: what was appended since `written` was called.
+        records: what was appended since `written` was last called.
     """
 
     def __init__(self, topics: Mapping[str, int] | None = None, **config: Any) -> None:
@@ -65,7 +64,7 @@ class Members:
     def beat(
         self, member_id: str, epoch: int, owned: Owned | None = None, version: int = 1, **fields: Any
     ) -> messages.ConsumerGroupHeartbeatResponse:
-        """Send a heartbeat; omitted fields mean unchanged."""
+        """Send a ConsumerGroupHeartbeat; omitted fields mean unchanged."""
         if owned is not None:
             fields["topic_partitions"] = [
                 messages.ConsumerGroupHeartbeatRequestTopicPartitions(

@@ -22,8 +22,7 @@ class Groups:
     """The group coordinator of a broker.
 
     Args:
-        config: of all groups.
-        logs: what the topic's partitions hold already; empty ones by default.
+        logs: the initial log bytes of each `__consumer_offsets` partition.
     """
 
     def __init__(
@@ -81,7 +80,7 @@ class Groups:
         return self.read(group_id, lambda shard, now_ms: shard).reply
 
     def replay(self, *records: messages.Message) -> None:
-        """Change the metadata."""
+        """Apply metadata records to the image, the replicas and the coordinator."""
         delta = MetadataDelta()
         for record in records:
             self.broker.image.replay(VersionedRecord(record), delta)

@@ -55,7 +55,7 @@ def lz4(
     lie: int = 0,
     end: int = 0,
 ) -> bytes:
-    """Return a frame. `lie` is added to its content size and content checksum, if it has them."""
+    """Return an LZ4 frame. `lie` is added to its content size and content checksum, if it has them."""
     content = b"".join(blocks)
     header = bytes((flags, descriptor))
     header += struct.pack("<Q", len(content) + lie) if flags & 0x08 else b""
@@ -84,13 +84,13 @@ SKIPPABLE = b"\x50\x2a\x4d\x18\x03\0\0\0abc"
 
 
 class Read(Enum):
-    """Who can read a framing."""
+    """Which clients can decompress a framing."""
 
     BY_ALL = auto()
     BY_JAVA = auto()
-    """And perhaps by some other clients."""
+    """Java reads it, and perhaps some other clients do."""
     BY_NOBODY = auto()
-    """Not by Java, and so not by Apache Kafka."""
+    """Java cannot read it, so neither can Apache Kafka."""
 
 
 class Framing(NamedTuple):

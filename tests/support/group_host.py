@@ -52,18 +52,14 @@ class SeededEntropy:
         return value ^ (value >> 31)
 
     def random_bytes(self, length: int) -> bytes:
-        """Return `length` bytes."""
         data = b"".join(self._next().to_bytes(8, "big") for _ in range(-(-length // 8)))
         return data[:length]
 
     def random_below(self, limit: int) -> int:
-        """Return an integer in [0, limit)."""
         return self._next() % limit
 
 
 class LoggedRecord(NamedTuple):
-    """A record in the log, as bytes."""
-
     offset: int
     key: bytes
     value: bytes | None
@@ -85,11 +81,9 @@ class HostTimers:
         heapq.heappush(self._heap, (self._clock.monotonic_ms() + max(delay_ms, 0), number, key))
 
     def cancel(self, key: Hashable) -> None:
-        """Cancel the timer with this key, if any."""
         self._current.pop(key, None)
 
     def is_scheduled(self, key: Hashable) -> bool:
-        """Whether a timer with this key is pending."""
         return key in self._current
 
     def next_ms(self) -> int | None:
@@ -138,12 +132,11 @@ class HostConnection(SocketlessConnection):
         raise AssertionError("a request of groups is answered")
 
     def close(self, reason: str) -> None:
-        """Record the reason."""
         self.closed = reason
 
 
 class GroupHost:
-    """One shard of groups.
+    """One group coordinator shard behind the real request handlers.
 
     Args:
         topics: name -> partitions.
@@ -276,23 +269,20 @@ class GroupHost:
     # Metadata ----------------------------------------------------------------------------------------
 
     def topic_id(self, name: str) -> bytes:
-        """The id of an existing topic."""
         return bytes(self.image.topics[name].topic_id)
 
     def make_topic(self, name: str, partitions: int, topic_id: bytes | None = None) -> None:
-        """Create a topic."""
         drawn = topic_id or name.encode().ljust(16, b"\x01")[:16]
         self._replay_metadata(
             messages.TopicRecord(name=name, topic_id=drawn), *self._partitions(drawn, range(partitions))
         )
 
     def grow_topic(self, name: str, partitions: int) -> None:
-        """Raise the number of a topic's partitions."""
+        """Add partitions until the topic has `partitions` in total."""
         before = len(self.image.topics[name].partitions)
         self._replay_metadata(*self._partitions(self.topic_id(name), range(before, partitions)))
 
     def delete_topic(self, name: str) -> None:
-        """Delete a topic."""
         self._replay_metadata(messages.RemoveTopicRecord(topic_id=self.topic_id(name)))
 
     @staticmethod
@@ -340,7 +330,6 @@ class GroupHost:
         return NODE_ID
 
     def active_shards(self) -> Iterator[GroupShard]:
-        """Yield the shard."""
         yield self.shard
 
     def write(

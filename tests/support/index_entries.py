@@ -7,11 +7,7 @@ from barnabas.storage.segment import LogSegment
 
 
 def wrong_entries(segment: LogSegment, content: bytes) -> Iterator[str]:
-    """Yield a description of each wrong index entry.
-
-    Args:
-        content: of the segment's log file.
-    """
+    """Yield a description of each index entry that disagrees with `content`, the segment's log file."""
     places, largest_at, largest = {}, {}, -1
     for at, header in iter_batches(content):
         largest = max(largest, header.max_timestamp)

@@ -26,7 +26,7 @@ def random_message(spec: MessageSpec, version: int, rng: random.Random, *, plain
 
 
 def every_version() -> list[tuple[str, int]]:
-    """Return all (message, version) of the catalogue."""
+    """Return every (message name, version) pair of the protocol."""
     return [(head.name, version) for head in schema.index().values() for version in head.versions]
 
 

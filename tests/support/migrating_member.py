@@ -60,7 +60,6 @@ class Classic(Members):
         )
 
     def sync(self, member_id: str, generation: int, **fields: Any) -> messages.SyncGroupResponse:
-        """Send a SyncGroup."""
         request = messages.SyncGroupRequest(
             group_id=GROUP,
             member_id=member_id,
@@ -73,7 +72,7 @@ class Classic(Members):
         return response
 
     def has(self, member_id: str, generation: int) -> list[int]:
-        """Sync and return the partitions of t."""
+        """Send a SyncGroup and return the assigned partition numbers."""
         response = self.sync(member_id, generation)
         assert response.error_code == 0
         assignment = read_assignment(bytes(response.assignment))

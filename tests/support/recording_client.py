@@ -99,7 +99,7 @@ class RecordingClient:
         return self.topic_ids[name]
 
     def learn_topic(self, name: str, topic_id: bytes) -> None:
-        """Record this id under the topic's name from now on."""
+        """Show this topic id as the topic's name in responses recorded from now on."""
         self.topic_ids[name] = topic_id
         self.names[topic_id] = f"id of {name}"
 
@@ -120,7 +120,7 @@ class RecordingClient:
         )
 
     def wait_for_coordinator(self, key_type: int) -> None:
-        """Trigger the creation of a coordinator's topic: 0 for groups, 1 for transactions."""
+        """Wait until FindCoordinator succeeds for a key type: 0 for groups, 1 for transactions."""
         request = m.FindCoordinatorRequest(key_type=key_type, coordinator_keys=["anybody"])
         self.until(lambda: self.wire.ask(request, 4).coordinators[0].error_code == 0)
 
@@ -131,7 +131,6 @@ class RecordingClient:
         self.until(lambda: self.wire.ask(request, 9).topics[0].error_code == 3)
 
     def until(self, holds: Callable[[], bool]) -> None:
-        """Wait until the condition holds."""
         wait_until(holds, "the broker does not get there", LEADER_TIMEOUT_S)
 
     # Plain data ----------------------------------------------------------------------------------

@@ -272,7 +272,7 @@ def ask(
 
 
 def api_error(call: Callable[[], object]) -> ErrorCode:
-    """Return the code that a call fails with."""
+    """Return the error code that a call raises, or NONE if it succeeds."""
     try:
         call()
     except ApiError as error:

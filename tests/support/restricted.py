@@ -44,7 +44,7 @@ def refused(error_name):
 
 
 def shortage(error_name):
-    """Once the listeners are bound, every call that opens something fails at its first attempt."""
+    """After the first `listen`, make calls that open or allocate something fail at their first attempt."""
     failed = set()
 
     def fail_first(*call, again=True):

@@ -42,7 +42,7 @@ class Replies:
 
 
 def entry(key: str, value: str | None) -> CoordinatorRecord:
-    """A record of the toy shard."""
+    """Return a record that sets a key of the toy shard, or deletes it if `value` is None."""
     if value is None:
         return CoordinatorRecord(messages.GroupMetadataKey(group=key), None)
     metadata = messages.GroupMetadataValue(protocol_type=value, generation=0)

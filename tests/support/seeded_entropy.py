@@ -10,11 +10,9 @@ class SeededEntropy:
         self._source = random.Random(source) if isinstance(source, int) else source
 
     def random_bytes(self, length: int) -> bytes:
-        """Return `length` bytes."""
         return self._source.randbytes(length)
 
     def random_below(self, limit: int) -> int:
-        """Return an integer in [0, limit)."""
         return self._source.randrange(limit)
 
 

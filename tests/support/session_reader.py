@@ -15,7 +15,7 @@ COUNT = 5
 
 
 class Reader:
-    """One session of all partitions, each read to its end."""
+    """A fetch session of COUNT partitions, each positioned at its log end."""
 
     def __init__(self, broker: Broker, isolation: FetchIsolation = FetchIsolation.HIGH_WATERMARK) -> None:
         self.broker = broker
@@ -28,7 +28,7 @@ class Reader:
         self.session.replace(self.asked)
 
     def fetch(self, **params: Any) -> list[FetchOutcome]:
-        """Fetch as a session request does: respond, then settle the session."""
+        """Fetch through the session and update it from the response; return the outcomes."""
         outcomes: list[FetchOutcome] = []
 
         def respond(outcome: FetchOutcome) -> None:

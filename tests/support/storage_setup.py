@@ -25,10 +25,10 @@ def batch(
 
 
 class LogHarness:
-    """One partition on one disk.
+    """Opens and inspects one partition's log, by default on an in-memory disk.
 
     Attributes:
-        failures: what took the directory offline.
+        failures: the errors that took the directory offline.
     """
 
     def __init__(

@@ -152,7 +152,7 @@ class Transactions:
         return answers
 
     def begun(self, *partitions: TopicPartition, version: int = 2) -> ProducerIdAndEpoch:
-        """A producer with an ongoing transaction."""
+        """Initialize a producer, add partitions to its transaction, and return its id and epoch."""
         who: ProducerIdAndEpoch = self.init().reply
         assert self.add(who, partitions or (P0,), version=version).error is None
         return who
@@ -208,7 +208,7 @@ class Transactions:
         ]
 
     def history(self, transactional_id: str = "t") -> list[Any]:
-        """(value's version, value) of each record about an id."""
+        """Return (version, value) of every record in the id's `__transaction_state` partition."""
         number = self.coordinator.partition_of(transactional_id)
         log = self.broker.partition(number, TRANSACTION_TOPIC).log
         found = log.read(0, log.log_end_offset_metadata, 1 << 20).records
@@ -236,5 +236,4 @@ class Transactions:
 
 
 def producer(producer_id: int, producer_epoch: int) -> ProducerIdAndEpoch:
-    """A producer id and epoch as a client sends them."""
     return ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=producer_epoch)

@@ -21,7 +21,7 @@ class Producer:
         self.id, self.epoch, self.sequences = -1, -1, {}
 
     def begin(self) -> None:
-        """Get an id and epoch."""
+        """Send InitProducerId and keep the producer id and epoch."""
         answer = self.peer.send(
             m.InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=60_000), 5
         )
@@ -41,12 +41,12 @@ class Producer:
         )
 
     def produce(self, version: int, *partitions: int, sequence: int = 0, acks: int = -1) -> list[int]:
-        """Return each partition's error."""
+        """Produce one record to each partition and return the error codes."""
         answer = self.send(version, [(number, self.batch(sequence)) for number in partitions], acks=acks)
         return [one.error_code for one in answer.responses[0].partition_responses]
 
     def send(self, version: int, batches: list[tuple[int, bytes]], topic: str = T, acks: int = -1) -> Any:
-        """Produce to partitions."""
+        """Produce (partition, batch) pairs and return the response."""
         data = [m.ProduceRequestPartitionProduceData(index=n, records=r) for n, r in batches]
         asked = m.ProduceRequestTopicProduceData(name=topic, partition_data=data)
         request = m.ProduceRequest(
@@ -71,7 +71,7 @@ class Producer:
         return [one.partition_error_code for one in results]
 
     def end(self, *, commit: bool, version: int = 5) -> int:
-        """Commit or abort."""
+        """Send EndTxn and return its error code; from version 5, adopt the new producer id and epoch."""
         answer = self.peer.send(
             m.EndTxnRequest(
                 transactional_id=self.transactional_id,
