@@ -157,13 +157,12 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 @pytest.fixture(scope="session")
 def slow(request: pytest.FixtureRequest) -> bool:
-    """Whether --slow was given, so that tests use their full size."""
     return bool(request.config.getoption("--slow"))
 
 
 @pytest.fixture(scope="session")
 def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheKafka]:
-    """A real Apache Kafka, one for all tests of this process."""
+    """Apache Kafka, shared by all tests of this process."""
     with running(tmp_path_factory.mktemp("kafka")) as broker:
         yield broker
 

@@ -109,7 +109,6 @@ TOOLCHAINS = (
 
 
 def main(arguments: list[str]) -> int:
-    """Run the tests and return pytest's exit status."""
     for flag in set(arguments).intersection(RETIRED_FLAGS):
         print(f"tests: {flag} has no effect: there is only one build", flush=True)
     arguments = [argument for argument in arguments if argument not in RETIRED_FLAGS]
@@ -133,7 +132,6 @@ def chosen_paths(arguments: list[str]) -> list[Path]:
 
 
 def toolchains_for(chosen: list[Path]) -> list[Toolchain]:
-    """Return what the tests in these paths need. No paths means all tests."""
     return [one for one in TOOLCHAINS if not chosen or one.is_used_by(chosen)]
 
 

@@ -145,7 +145,6 @@ class RandomRequests:
         return messages.LeaveGroupRequest(group_id=GROUP, members=[identity]), 5
 
     def check(self) -> None:
-        """Check that no partition has two owners."""
         group = self.members.host.shard.groups.get(GROUP)
         if not isinstance(group, ConsumerGroup):
             return

@@ -84,7 +84,6 @@ class Running:
         assert not self._thread.is_alive(), "the loop did not stop"
 
     def on_loop(self, call: Callable[[], Any]) -> Any:
-        """Run a call on the loop's thread and return what it returned."""
         done = threading.Event()
         results: list[Any] = []
 
@@ -100,8 +99,6 @@ class Running:
 
 
 class Client:
-    """A blocking client of frames."""
-
     def __init__(self, listener: Listener, *, receive_buffer_bytes: int | None = None) -> None:
         host = "127.0.0.1" if listener.host in ("0.0.0.0", "::") else listener.host
         family = socket.AF_INET6 if ":" in host else socket.AF_INET

@@ -48,12 +48,10 @@ class PartitionBytes:
         return self.starts[-1][0] + 1 if self.starts else 0
 
     def position_of(self, offset: int) -> int:
-        """Return the byte position of the batch that contains an offset."""
         return next(position for last, position in self.starts if last >= offset)
 
 
 def read_partition(wire: Wire, topic: str, partition: int) -> PartitionBytes:
-    """Read a whole partition with well-behaved fetches."""
     content = bytearray()
     end = wire.end_offset(topic, partition)
     offset = 0
@@ -141,7 +139,6 @@ class Peer:
         return bool(self.unsent) or (bool(self.requests) and len(self.waiting) < self.pipeline_max)
 
     def read(self) -> None:
-        """Read some bytes, and check any responses that are now complete."""
         try:
             data = self.sock.recv(self.rng.choice((100, 4_000, READ_BYTES_MAX, READ_BYTES_MAX)))
         except ssl.SSLWantReadError:
@@ -257,7 +254,6 @@ def fetch_of(topic: str, partitions: list[PartitionBytes], rng: random.Random, c
 
 
 def other_request(rng: random.Random, correlation_id: int) -> Asked:
-    """A Metadata request, and the check of its response."""
 
     def check(answer: Any) -> None:
         assert answer.topics[0].name == TOPIC

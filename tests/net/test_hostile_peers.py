@@ -100,7 +100,6 @@ def all_partitions_are_open(wire: Wire) -> bool:
 
 
 def idle_cpu_share(pid: int) -> float:
-    """How much of a core the process uses over IDLE_S."""
 
     def cpu_s() -> float:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
@@ -294,7 +293,6 @@ def test_disconnects_from_parked_fetches_leak_no_descriptors(broker: BarnabasBro
 def test_a_huge_invalid_batch_gets_a_response_and_millions_of_partitions_close_the_connection(
     broker: BarnabasBroker,
 ) -> None:
-    """The frame's size bounds work and memory."""
     request = produce_request("nowhere", bytes(20 << 20))
     with throw(broker, frame_of(request, 9)) as wire:
         assert wire.receive_frame()
@@ -332,7 +330,6 @@ def session_fetch(rng: random.Random, session: tuple[int, int], partitions: int)
 def test_f35_fetches_with_random_session_ids_and_epochs_get_only_expected_error_codes(
     broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
-    """Random ids and epochs, duplicate partitions, unknown forgotten partitions, and far too many."""
     odd = (0, 1, -1, 2, 7, 2**31 - 1, -(2**31))
     known = {0, 42, 70, 71, 106}
     live: list[tuple[int, int]] = []

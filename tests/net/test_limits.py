@@ -130,7 +130,6 @@ def test_accepting_pauses_without_descriptors_and_then_resumes() -> None:
 
 
 def _fill_descriptors() -> list[int]:
-    """Takes every descriptor number still free below the limit."""
     gc.collect()  # a descriptor that garbage still holds would come free later
     taken: list[int] = []
     while True:

@@ -82,7 +82,6 @@ class Modes:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that nobody listens on now."""
     with ExitStack() as sockets:
         bound = [sockets.enter_context(socket.socket()) for _ in range(count)]
         for one in bound:
@@ -203,7 +202,6 @@ def test_f40_every_response_arrives_complete_and_in_order_in_every_mode(
 
 
 def deleted_files(pid: int) -> list[str]:
-    """Return the deleted files that a process still has open."""
     found = []
     for number in os.listdir(f"/proc/{pid}/fd"):
         with suppress(FileNotFoundError):

@@ -182,7 +182,6 @@ def run_kafka(directory, cases, setups):
 
 
 def record(directory):
-    """Return Apache Kafka's results."""
     with prepared(directory) as (cases, setups):
         apart = [{name: setup} for name, setup in setups.items() if setup.alone or setup.shared]
         together = {name: setup for name, setup in setups.items() if not (setup.alone or setup.shared)}

@@ -16,8 +16,6 @@ from harness.wire import Wire
 
 
 class SkippingClock(SystemClock):
-    """Real time, plus what a test skips."""
-
     skipped_ms = 0
 
     def monotonic_us(self):

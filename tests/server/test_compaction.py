@@ -250,7 +250,6 @@ def test_committed_offsets_survive_compaction_of_the_offsets_topic_and_a_restart
 
 
 def coordinate(asking: Wire) -> None:
-    """Wait until the group coordinator is available."""
 
     def is_there() -> bool:
         answer: Any = asking.ask(messages.FindCoordinatorRequest(coordinator_keys=["group-0"]), 4)
@@ -381,7 +380,6 @@ def test_cleaning_processes_exit_when_the_broker_is_killed(tmp_path: Path) -> No
 
 
 def is_running(pid: int) -> bool:
-    """Whether a process exists and is not a zombie."""
     try:
         return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
     except OSError:

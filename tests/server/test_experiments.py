@@ -133,7 +133,6 @@ def test_e3_over_tls_all_record_bytes_are_read_into_the_process_and_none_use_sen
 
 
 def test_e3_the_zero_copy_experiment_fails_with_fetch_mode_heap(tmp_path: Path) -> None:
-    """A control: it shows that the experiment's counters can detect copying."""
     with make_broker(tmp_path, {"fetch.mode": "heap"}) as broker:
         topic_id = experiments.fill(broker.port, "e3")
         side = side_of(broker)

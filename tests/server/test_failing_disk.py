@@ -127,7 +127,6 @@ def answer_of(peer: Wire) -> Any:
 
 
 def parked_at_end(port: int, number: int) -> Wire:
-    """Return a consumer that waits at the end of a partition."""
     peer = Wire(port)
     peer.send(fetch_of(number, 2), FETCH_VERSION)
     return peer

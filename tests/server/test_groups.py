@@ -31,7 +31,6 @@ def commit(running: ThreadedBroker | Wire, group: str, offset: int) -> int:
 
 
 def committed(running: ThreadedBroker, group: str) -> int:
-    """Fetch the committed offset, retrying until the group is loaded."""
     request = messages.OffsetFetchRequest(
         groups=[messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=group, topics=None)]
     )

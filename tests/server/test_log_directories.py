@@ -54,7 +54,6 @@ def start(tmp_path: Path) -> Iterator[Callable[..., ThreadedBroker]]:
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """Mount 8 MiB of tmpfs on the log directory `b`."""
     mount = tmp_path / "b"
     mount.mkdir()
     with small_file_system(mount):

@@ -31,8 +31,6 @@ DEADLINE_S = 30
 
 
 class Served:
-    """A broker's process with metrics."""
-
     def __init__(self, broker: BarnabasBroker, port: int) -> None:
         self.broker = broker
         self.address = ("127.0.0.1", port)
@@ -64,7 +62,6 @@ class Served:
 
 
 def exists(pid: int) -> bool:
-    """Whether a process is running; a zombie is not."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):

@@ -147,7 +147,6 @@ def fetch_unread(port: int, offset: int, max_bytes: int) -> socket.socket:
 
 
 def read_answer(peer: socket.socket) -> bytes:
-    """Return the records of the response."""
     with peer, peer.makefile("rb") as stream:
         (length,) = struct.unpack(">i", stream.read(4))
         answer = memoryview(stream.read(length))

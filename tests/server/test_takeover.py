@@ -32,7 +32,6 @@ LATER = 1_900_000_000_000
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory with a topic, stopped cleanly."""
     path = tmp_path_factory.mktemp("original") / "data"
     with ThreadedBroker(path) as broker:
         broker.create("topic")
@@ -49,7 +48,6 @@ def data(original: Path, tmp_path: Path) -> Path:
 
 
 def content(directory: Path) -> dict[str, bytes | None]:
-    """Every path below a directory with its content, except lock files."""
     found = sorted(directory.rglob("*"))
     return {
         str(path.relative_to(directory)): path.read_bytes() if path.is_file() else None
@@ -65,7 +63,6 @@ def start_and_stop(broker: Broker) -> None:
 
 
 def refusal(data: Path, *overrides: str) -> str:
-    """Return the error message with which startup is refused."""
     settings = load_settings(overrides=[f"log.dirs={data}", "listeners=PLAINTEXT://127.0.0.1:0", *overrides])
     broker = Broker(settings)
     with pytest.raises(StartError) as refused:
@@ -385,7 +382,6 @@ def test_inactive_features_fenced_brokers_and_finished_migrations_do_not_prevent
 
 
 def test_message_formats_are_checked_only_after_another_broker_used_the_directory(data: Path) -> None:
-    """If Barnabas was the last to use a directory, startup does not inspect every partition."""
     with ThreadedBroker(data):
         pass
     put_old_segment(data, 1)

@@ -23,7 +23,6 @@ def golden_records() -> list[Record]:
 
 
 def build(records: list[Record], codec: Codec = Codec.NONE, **fields: object) -> bytes:
-    """Return a batch of these records; `fields` go to the builder."""
     builder = BatchBuilder(codec=codec, **fields)  # type: ignore[arg-type]
     for record in records:
         builder.append(timestamp=record.timestamp, key=record.key, value=record.value, headers=record.headers)

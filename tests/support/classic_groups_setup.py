@@ -108,7 +108,6 @@ class ClassicDriver:
 
     @property
     def records(self) -> list[messages.GroupMetadataValue | None]:
-        """The values that were written, decoded again."""
         return [self.codec.decode(key, value).value for key, value in self.log]  # type: ignore[misc]
 
     def configure(self, **changes: Any) -> None:
@@ -223,7 +222,6 @@ class ClassicDriver:
         return answer.error
 
     def leave(self, *members: str | tuple[str, str], group_id: str = GROUP) -> PendingResponse:
-        """Leave by member id, or by (member id, instance id)."""
         identities = [name if isinstance(name, tuple) else (name, None) for name in members]
         request = messages.LeaveGroupRequest(
             group_id=group_id,

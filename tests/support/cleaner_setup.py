@@ -130,7 +130,6 @@ class CleanerHarness:
     # The loop
 
     def turn(self) -> None:
-        """Run ready callbacks until none are left."""
         while self._soon:
             self._soon.pop(0)()
 

@@ -140,7 +140,7 @@ class CompactedLog:
         return found
 
     def records(self) -> list[Record]:
-        """All records except control records."""
+        """Return all records except control records."""
         return [record for header, records in self.batches() for record in records if not header.is_control]
 
     def active_producers(self) -> tuple[ActiveProducer, ...]:
@@ -207,7 +207,6 @@ class CompactedLog:
         return result
 
     def swap(self, result: CleaningResult) -> None:
-        """Replace the old segments with the cleaned ones."""
         for group in result.groups:
             for base_offset in group.replaced:
                 self.bases.remove(base_offset)

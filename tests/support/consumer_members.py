@@ -38,7 +38,6 @@ class Members:
 
     @property
     def group(self) -> ConsumerGroup:
-        """The shard's state of the group."""
         group = self.host.shard.groups[GROUP]
         assert isinstance(group, ConsumerGroup)
         return group
@@ -101,7 +100,6 @@ class Members:
         raise AssertionError("the group does not settle")
 
     def assigned(self, member_id: str) -> dict[str, list[int]]:
-        """Return a member's assigned partitions, by topic name."""
         by_id = self.host.image.topics_by_id
         return {
             by_id[topic_id].name: sorted(numbers)

@@ -39,7 +39,6 @@ def end_of(client: Wire, topic_id: bytes) -> int:
 
 
 def fetch(client: Wire, topic_id: bytes, question: FetchQuery) -> messages.FetchResponse:
-    """Send the Fetch request that `question` describes."""
     version = question.version
     partition = messages.FetchRequestFetchPartition(
         partition=question.partition,

@@ -38,8 +38,6 @@ Operation = Callable[[int], Outcome[None]]
 
 
 class SeededEntropy:
-    """Reproducible random bits from a seed."""
-
     def __init__(self, seed: int) -> None:
         self._state = (seed * 2 + 1) & (2**64 - 1)
 
@@ -87,7 +85,6 @@ class HostTimers:
         return key in self._current
 
     def next_ms(self) -> int | None:
-        """Return the next deadline, or None if no timer is pending."""
         while self._heap:
             deadline_ms, number, key = self._heap[0]
             if key in self._current and self._current[key][0] == number:
@@ -96,13 +93,12 @@ class HostTimers:
         return None
 
     def pop(self) -> tuple[Hashable, Operation]:
-        """Remove and return the next timer."""
         _, _, key = heapq.heappop(self._heap)
         return key, self._current.pop(key)[1]
 
 
 class HostConnection(SocketlessConnection):
-    """A client connection that collects its responses in `answers`.
+    """A fake client connection.
 
     Attributes:
         answers: (api name, response) in order of arrival.
@@ -116,7 +112,6 @@ class HostConnection(SocketlessConnection):
         self.asked: dict[int, tuple[int, int]] = {}
 
     def respond(self, parts: list[Any], when_sent: Callable[[], None]) -> None:
-        """Decode and store a response."""
         when_sent()
         raw = b"".join(bytes(part) for part in parts)
         correlation_id = int.from_bytes(raw[:4], "big")
@@ -128,7 +123,6 @@ class HostConnection(SocketlessConnection):
         self.answers.append((spec.name, spec.response.decode(raw, version, body)))
 
     def complete_without_response(self) -> None:
-        """Fail: every group request has a response."""
         raise AssertionError("a request of groups is answered")
 
     def close(self, reason: str) -> None:
@@ -221,7 +215,6 @@ class GroupHost:
 
     @property
     def uncommitted(self) -> int:
-        """How many batches are not committed yet."""
         return len(self._uncommitted)
 
     def crash(self, *, keep: int | None = None, compacted: bool = False) -> None:
@@ -326,7 +319,6 @@ class GroupHost:
         """Do nothing: the topic always exists."""
 
     def leader_of(self, group_id: str) -> int:
-        """This broker coordinates all groups."""
         return NODE_ID
 
     def active_shards(self) -> Iterator[GroupShard]:

@@ -20,8 +20,6 @@ TOPIC_ID = bytes(range(16))
 
 
 class FakeConnection(SocketlessConnection):
-    """Records what a handler sends."""
-
     def __init__(self) -> None:
         self.id = "127.0.0.1:9092-127.0.0.1:50000-1"
         self.peer_host = "127.0.0.1"

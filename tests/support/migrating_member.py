@@ -24,8 +24,6 @@ def subscription(topics: list[str], owned: dict[str, list[int]] | None = None) -
 
 
 class Classic(Members):
-    """Members that speak the classic protocol."""
-
     def join_classic(
         self,
         member_id: str = "",
@@ -79,14 +77,12 @@ class Classic(Members):
         return [number for topic in assignment.assigned_partitions for number in topic.partitions]
 
     def classic_beat(self, member_id: str, generation: int, **fields: Any) -> int:
-        """Send a Heartbeat; return its error."""
         request = messages.HeartbeatRequest(
             group_id=GROUP, member_id=member_id, generation_id=generation, **fields
         )
         return int(self.ask(request, 4).error_code)
 
     def leave_classic(self, member_id: str, instance_id: str | None = None) -> int:
-        """Send a LeaveGroup; return the member's error."""
         identity = messages.LeaveGroupRequestMemberIdentity(
             member_id=member_id, group_instance_id=instance_id
         )

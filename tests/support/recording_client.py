@@ -125,7 +125,6 @@ class RecordingClient:
         self.until(lambda: self.wire.ask(request, 4).coordinators[0].error_code == 0)
 
     def wait_until_gone(self, name: str) -> None:
-        """Wait until a deleted topic is gone from the metadata."""
         asked = [m.MetadataRequestMetadataRequestTopic(name=name)]
         request = m.MetadataRequest(topics=asked, allow_auto_topic_creation=False)
         self.until(lambda: self.wire.ask(request, 9).topics[0].error_code == 3)

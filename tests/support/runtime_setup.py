@@ -18,8 +18,6 @@ PARTITIONS = 4
 
 
 class Replies:
-    """The responses and errors of one operation."""
-
     def __init__(self) -> None:
         self.replies: list[Any] = []
         self.errors: list[ApiError] = []

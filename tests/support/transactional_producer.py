@@ -29,7 +29,6 @@ class Producer:
         self.id, self.epoch, self.sequences = answer.producer_id, answer.producer_epoch, {}
 
     def batch(self, sequence: int = 0, **options: Any) -> bytes:
-        """Return a batch of one record."""
         return batch(
             **{
                 "producer_id": self.id,
@@ -46,7 +45,6 @@ class Producer:
         return [one.error_code for one in answer.responses[0].partition_responses]
 
     def send(self, version: int, batches: list[tuple[int, bytes]], topic: str = T, acks: int = -1) -> Any:
-        """Produce (partition, batch) pairs and return the response."""
         data = [m.ProduceRequestPartitionProduceData(index=n, records=r) for n, r in batches]
         asked = m.ProduceRequestTopicProduceData(name=topic, partition_data=data)
         request = m.ProduceRequest(

@@ -14,7 +14,6 @@ from harness.kafka import ApacheKafka
 
 
 def chosen() -> str:
-    """Return "barnabas" or "kafka"."""
     name = os.environ.get("BARNABAS_TEST_BROKER", "barnabas")
     assert name in ("barnabas", "kafka"), f"BARNABAS_TEST_BROKER={name}"
     return name

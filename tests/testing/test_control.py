@@ -225,7 +225,6 @@ def test_a_non_blocking_socket_serves_as_input_and_output():
 
 
 def exchange(text, call=lambda method, params: params):
-    """Return a queue of the responses to some input."""
     responses = queue.SimpleQueue()
     server = json_rpc.JsonRpcServer(call, lambda line: responses.put(json.loads(line)), error_type)
     server.serve(io.BytesIO(text))

@@ -7,5 +7,4 @@ REWRITE = "--rewrite-transcripts"
 
 @pytest.fixture
 def rewrite(request: pytest.FixtureRequest) -> bool:
-    """Whether files are regenerated instead of compared."""
     return bool(request.config.getoption(REWRITE))

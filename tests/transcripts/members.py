@@ -15,7 +15,6 @@ TOPIC_IDS_FROM = 10
 
 
 def seconds_ms(text: str) -> int:
-    """Convert a duration such as `1.5s` to milliseconds."""
     assert text.endswith("s"), text
     return round(float(text[:-1]) * 1000)
 
@@ -43,11 +42,9 @@ class Arguments:
         return int(self._given.get(name, default))
 
     def time_ms(self, name: str, default: int) -> int:
-        """Return a field such as `1.5s` in milliseconds."""
         return seconds_ms(self._given[name]) if name in self._given else default
 
     def names(self, name: str, default: str = "") -> list[str]:
-        """Return a comma-separated field as a list."""
         return [word for word in self._given.get(name, default).split(",") if word]
 
     def __contains__(self, name: str) -> bool:

@@ -35,14 +35,12 @@ class Renderer:
         self._topics = topics
 
     def answer(self, api: str, response: Message) -> str:
-        """Render a response as one line."""
         error = getattr(response, "error_code", 0)
         told = self._fields(response, skip=("error_code", "error_message"))
         code = "" if error == 0 else f" {ErrorCode(error).name}"
         return f"{api}{code}{told}" if code or told else f"{api} ok"
 
     def record(self, record: CoordinatorRecord) -> str:
-        """One line for a record of the log."""
         kind = type(record.key).__name__.removesuffix("Key")
         key = self._fields(record.key)
         if record.value is None:
