@@ -34,8 +34,6 @@ _FORMATS: Final = {"resolved": AVRO, "serialized": PROTOBUF}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """A request's path variables, query parameters and body."""
-
     names: Mapping[str, str]
     query: Mapping[str, list[str]]
     body: dict[str, Any] = field(default_factory=dict)
@@ -95,7 +93,7 @@ class Request:
             raise RegistryError(Code.UNPROCESSABLE, str(error)) from None
 
     def schema(self, latest: Schema | None = None) -> Schema:
-        """Return the body's schema. If the body has only metadata or rules, add those to `latest`."""
+        """Return the schema in the body. If the body has only metadata or rules, add those to `latest`."""
         _reject_unknown("field", self.body, _SCHEMA_FIELDS | _ECHOED_FIELDS)
         try:
             extras = {name: self.body[name] for name in ("metadata", "ruleSet") if self.body.get(name)}
@@ -135,7 +133,7 @@ def _natural(text: str) -> int | None:
 
 
 def _reject_unknown(what: str, given: Mapping[str, Any], known: Iterable[str]) -> None:
-    """Raise RegistryError for an unknown name, unless null or false, as clients send unused features."""
+    """Raise RegistryError for an unknown name, unless empty or false, as clients send unused features."""
     for name in sorted(given.keys() - known):
         if given[name] and given[name] != ["false"]:
             raise RegistryError(Code.UNPROCESSABLE, f"The {what} {name} is not supported")
@@ -157,7 +155,7 @@ def _version_document(context: Context, request: Request, version: Version) -> d
 
 
 def _schema_by_id(context: Context, request: Request) -> dict[str, Any]:
-    """Return the schema, or its version under the `subject` parameter if there is one."""
+    """Return the schema with the requested id, with its version if the `subject` parameter uses it."""
     state, subject = context.state, _plain_subject(request.text("subject"))
     schema = state.schema(request.id)
     uses = [one for one in state.versions(subject, deleted=True) if one.id == request.id]
@@ -375,8 +373,6 @@ _WRITES: Final[dict[str, Callable[[Context, Request], Decision]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A request with its handler."""
-
     handler: Handler
     request: Request
     is_write: bool

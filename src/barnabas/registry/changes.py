@@ -1,4 +1,4 @@
-"""Decides what a request changes. Each function returns the response and the changes, and applies nothing."""
+"""Decides the response and the state changes for each write request, without applying them."""
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -30,7 +30,7 @@ class Effort(IntEnum):
 
 
 class NeedsEffortError(Exception):
-    """The request must run again with more effort allowed. It has changed nothing."""
+    """The request must run again in the thread pool of `effort`. It has changed nothing."""
 
     def __init__(self, effort: Effort) -> None:
         self.effort = effort
@@ -42,7 +42,7 @@ class Context:
 
     Attributes:
         check_time: raises RegistryError once the request has taken too long.
-        effort: the highest cost class allowed in this run.
+        effort: the highest cost class allowed; `require` raises NeedsEffortError above it.
     """
 
     state: State
@@ -80,7 +80,7 @@ class Candidate:
         ]
 
     def stored(self) -> Schema:
-        """Return the schema in the form in which it would be stored."""
+        """Return the schema as it would be stored, normalized if requested."""
         self._context.require(Effort.CHANGE)
         parsed = self._context.parse(self.given)
         return replace(self.given, text=parsed.normalized if self._normalize else parsed.text)
@@ -129,7 +129,7 @@ class Candidate:
         return theirs[0] in wanted
 
     def check(self, versions: list[Version]) -> None:
-        """Reject a schema with a defect, unless it is already stored or the latest version shares it."""
+        """Raise InvalidSchemaError for a defect, unless the schema is stored or `versions[-1]` shares it."""
         context, is_strict = self._context, self._config.get("validateNewSchemas", True)
         if self.stored().guid in context.state.ids:
             return
@@ -141,7 +141,7 @@ class Candidate:
             raise InvalidSchemaError(min(defects).reason)
 
     def problems(self, versions: list[Version]) -> list[str]:
-        """Return its incompatibilities with these versions at the subject's compatibility level."""
+        """Return why the schema is incompatible with `versions` at the subject's compatibility level."""
         level = self._config["compatibilityLevel"]
         if group := self._config.get("compatibilityGroup"):
             mine = self.given.properties().get(group)
@@ -172,7 +172,7 @@ class Candidate:
 def register(
     context: Context, subject: str, given: Schema, *, normalize: bool, schema_id: int, number: int
 ) -> Decision:
-    """Add a version unless the subject has the schema. `schema_id` and `number` are 0 if not given."""
+    """Return the subject's version with this schema, or add one. `schema_id` and `number` are 0 if absent."""
     state = context.state
     candidate = Candidate(context, subject, given, normalize=normalize)
     is_import, live = state.mode(subject) == "IMPORT", state.versions(subject)
@@ -247,10 +247,7 @@ def _next_version(state: State, subject: str) -> int:
 
 
 def _registered(version: Version) -> dict[str, Any]:
-    """Return the response to a registration: id, version and guid.
-
-    It omits the schema, because Python's client would cache the text as a Protobuf descriptor.
-    """
+    """Return the response, without the schema: Python's client would cache it as a Protobuf descriptor."""
     return {"id": version.id, "version": version.version, "guid": version.guid or version.schema.guid}
 
 

@@ -1,4 +1,4 @@
-"""A client of any registry with this REST API, for the command line and the test fixtures."""
+"""A schema registry REST client, for the command line and the test fixtures."""
 
 import base64
 import http.client
@@ -91,9 +91,9 @@ class RegistryClient:
     def encoder(
         self, subject: str, schema: Schema | None = None, message: str | None = None, style: Style = EXACT
     ) -> Callable[..., bytes]:
-        """Return an encoder of JSON text. It uses the given schema, which is registered, or the latest.
+        """Return a function that encodes JSON text with `schema`, which is registered, or else the latest.
 
-        Each call of the encoder can override `message`.
+        Each call can override `message`, the Protobuf message name.
         """
         schema_id = (
             self._get(f"{_versions(subject)}/latest")[0] if schema is None else self.register(subject, schema)

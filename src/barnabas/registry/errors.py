@@ -7,7 +7,7 @@ _MESSAGE_CHARS_MAX = 4000
 
 
 class Code(IntEnum):
-    """The REST API's error codes. The first three digits are the HTTP status."""
+    """Error codes whose first three digits are the HTTP status."""
 
     BAD_REQUEST = 400
     NO_ROUTE = 404
@@ -43,8 +43,6 @@ class Code(IntEnum):
 
 
 class RegistryError(Exception):
-    """A REST error, with a message for the user."""
-
     def __init__(self, code: int, message: str) -> None:
         super().__init__(
             message if len(message) <= _MESSAGE_CHARS_MAX else f"{message[:_MESSAGE_CHARS_MAX]}…"

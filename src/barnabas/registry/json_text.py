@@ -1,4 +1,4 @@
-"""JSON from peers: strict, with bounded nesting."""
+"""Strict parsing of untrusted JSON, and its compact serialization."""
 
 import json
 import math
@@ -13,7 +13,7 @@ _TOO_DEEP = f"JSON is nested more than {NESTING_MAX} levels deep"
 
 
 def load(text: str | bytes) -> Any:
-    """Parse JSON within the limits, or raise ValueError."""
+    """Parse JSON; raise ValueError if it is invalid or exceeds NESTING_MAX or ITEMS_MAX."""
     if isinstance(text, str):
         text = text.removeprefix("\ufeff")
     try:
@@ -38,7 +38,7 @@ def _finite(text: str) -> float:
 
 
 def dump(document: object, *, sort: bool = False) -> str:
-    """Return compact ASCII."""
+    """Serialize as compact ASCII JSON."""
     return json.dumps(document, separators=(",", ":"), sort_keys=sort)
 
 

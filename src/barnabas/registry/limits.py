@@ -35,7 +35,7 @@ STEPS_MAX: Final = 500_000
 
 
 class Budget:
-    """Counts the steps of one computation."""
+    """Limits the steps of one computation: `spend` raises InvalidSchemaError when they run out."""
 
     def __init__(self, what: str, steps: int = STEPS_MAX) -> None:
         self._what = what

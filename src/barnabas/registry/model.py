@@ -48,7 +48,7 @@ class Reference(NamedTuple):
 
     @property
     def place(self) -> tuple[str, int]:
-        """Its subject without the prefix of the default context, and its version."""
+        """The referenced (subject, version), without the default context's prefix."""
         return self.subject.removeprefix(":.:"), self.version
 
 
@@ -131,8 +131,8 @@ class Version:
     """A schema registered under a subject.
 
     Attributes:
-        guid: the one that another registry gave it, which records may carry in a header; else empty.
-        timestamp_ms: of its record, once that is stored.
+        guid: assigned by another registry, and possibly used in record headers; else empty.
+        timestamp_ms: of its `_schemas` record, once stored.
     """
 
     subject: str
@@ -165,10 +165,9 @@ class Bundle:
 
 
 def resolve(schema: Schema, find: Callable[[str, int], Schema]) -> Bundle:
-    """Follow references within the limits. Of two references with one name, the nearer wins.
+    """Return a schema with all that it references. Of two references with one name, the nearer wins.
 
-    Args:
-        find: returns a subject's version, or raises RegistryError.
+    `find(subject, version)` may raise RegistryError.
     """
     chosen: dict[str, Reference] = {}
     imports: dict[str, Schema] = {}

@@ -30,7 +30,7 @@ class Purge:
 
 @dataclass(frozen=True, slots=True)
 class DeleteSubject:
-    """A change that soft-deletes a subject's versions up to `version`; None only removes the record."""
+    """A change that soft-deletes a subject's versions up to `version`; None is this record's tombstone."""
 
     subject: str
     version: int | None
@@ -50,7 +50,7 @@ class SetConfig:
     subject: str | None
     config: dict[str, Any] | None
     ignored: str = ""
-    """The settings of a stored record that this registry lacks."""
+    """The names of the stored record's unsupported settings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class SetMode:
 
 @dataclass(frozen=True, slots=True)
 class Retire:
-    """A change that keeps an id reserved for its `Bundle.guid` after compaction has removed the schema."""
+    """A change that reserves a purged schema's id, which only the same `Bundle.guid` can get again."""
 
     id: int
     guid: str
@@ -116,10 +116,10 @@ def _bytes(document: object) -> bytes:
 
 
 def decode(key_bytes: bytes | None, value_bytes: bytes | None, timestamp_ms: int = 0) -> Change | None:
-    """Return what a record changes, or None if nothing.
+    """Return the change that a `_schemas` record makes, or None.
 
     Raises:
-        ValueError, RecursionError: it is corrupt, or needs a feature that this registry lacks.
+        ValueError, RecursionError: the record is corrupt or needs an unsupported feature.
     """
     key = json.loads(key_bytes or b"null")
     kind = member(key, "keytype", str)

@@ -11,14 +11,14 @@ _IDS_MAX: Final = 200
 
 
 def schema_id(data: bytes | None) -> int:
-    """Return the id that a key or value starts with, or 0."""
+    """Return the schema id that a key or value starts with, or 0."""
     if data is None or len(data) < _HEADER_BYTES or data[0]:
         return 0
     return max(int.from_bytes(data[1:_HEADER_BYTES], signed=True), 0)
 
 
 def encode(number: int, parsed: Parsed, text: str, message: str | None = None, style: Style = EXACT) -> bytes:
-    """Return JSON text as a key or value, or raise DataError."""
+    """Encode JSON text as a key or value with the schema id `number`, or raise DataError."""
     return b"\0" + number.to_bytes(4) + parsed.encode(text, message, style)
 
 
@@ -30,7 +30,7 @@ class Decoder:
         self._failures: dict[int, str] = {}
 
     def decode(self, data: bytes) -> str:
-        """Return a key or value that has a `schema_id` as JSON text, or raise DataError with the reason."""
+        """Decode a key or value that starts with a schema id to JSON text, or raise DataError."""
         number = schema_id(data)
         if number in self._failures:
             raise DataError(self._failures[number])
@@ -48,5 +48,5 @@ class Decoder:
             raise DataError(str(error)) from None
 
     def message_name(self, data: bytes) -> str | None:
-        """Return the name of a Protobuf message other than the first, for data that `decode` accepted."""
+        """Return the name of a valid record's Protobuf message, unless it is the schema's first."""
         return self._find(schema_id(data)).message_name(data[_HEADER_BYTES:], self._style)

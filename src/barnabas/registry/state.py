@@ -45,13 +45,14 @@ def size_bytes(change: Change | None) -> int:
 
 
 class State:
-    """The registry's content.
+    """The registry's subjects, schemas, configs and modes.
 
     Attributes:
-        next_offset: every record before it is applied.
-        id_max: the highest id that any record has named.
-        ids, retired_ids: by `Schema.guid` or `Version.guid`, and by `Bundle.guid`.
-        places, referrers: the versions that have an id, and those that reference a version.
+        id_max: the highest schema id in any applied record.
+        ids: schema ids by `Schema.guid` or `Version.guid`.
+        retired_ids: reserved ids by `Bundle.guid`.
+        places: by schema id, the versions that have it.
+        referrers: by version, the versions that reference it.
     """
 
     def __init__(self) -> None:
@@ -72,7 +73,7 @@ class State:
         self._sequence = -1
 
     def read(self, key: bytes | None, value: bytes | None, timestamp_ms: int = 0) -> Change | None:
-        """Apply a record and return its change. Raises ValueError or RecursionError if it is skipped."""
+        """Apply a record and return its change. Raises ValueError or RecursionError if it must be skipped."""
         if (change := records.decode(key, value, timestamp_ms)) is None:
             return None
         if key is not None and key != (own := records.key_of(change)):
@@ -147,7 +148,7 @@ class State:
                 self.id_max = max(self.id_max, change.id)
 
     def grows_by(self, change: Change) -> bool:
-        """Whether a change adds state, other than what a deletion requires."""
+        """Whether a change counts against the memory limit. Those that a deletion may need do not."""
         match change:
             case Version():
                 return not change.deleted
@@ -240,7 +241,7 @@ class State:
         return resolve(schema, lambda subject, number: self.version(subject, number, deleted=deleted).schema)
 
     def config(self, subject: str | None) -> dict[str, Any]:
-        """Return the config that applies: each setting from the subject, the registry or the default."""
+        """Return the effective config: each setting from the subject, the global config or the default."""
         config = {"compatibilityLevel": "BACKWARD"}
         for one in (self.configs.get(None), self.configs.get(subject)):
             config |= (one and one.config) or {}

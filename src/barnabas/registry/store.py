@@ -49,7 +49,7 @@ Result = TypeVar("Result")
 
 
 class Store:
-    """Reads and writes the registry's state in the schemas topic. Safe to use from many threads.
+    """Reads and writes the `_schemas` topic. Thread-safe.
 
     Args:
         replicas: the replication factor of the topic, which the first write creates.
@@ -85,7 +85,7 @@ class Store:
         """Return the state with every change that was acknowledged before the call.
 
         Args:
-            wait_s: for another thread that is reading.
+            wait_s: how long to wait for another thread's read.
         Raises:
             ClientError, RegistryError: the topic cannot be read.
         """
@@ -156,7 +156,7 @@ class Store:
         raise RegistryError(Code.TIMEOUT, f"Other writers kept changing {TOPIC}; try again")
 
     def _prepare_topic(self, cluster: Cluster) -> None:
-        """Create the topic, and refuse one whose retention would delete schemas and so free their ids."""
+        """Create the topic if missing. Refuse one whose retention could delete schemas and free their ids."""
         if self._source is None:
             settings = {
                 "cleanup.policy": "compact",

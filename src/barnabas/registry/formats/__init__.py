@@ -35,7 +35,7 @@ _DIGESTS_MAX: Final = 100_000
 
 
 class Style(NamedTuple):
-    """How records and JSON are converted.
+    """Options for converting between records and JSON.
 
     Attributes:
         is_exact: add to decoded JSON what `encode` needs to write the same value again.
@@ -59,12 +59,11 @@ class Defect(NamedTuple):
 
 
 class Parsed(ABC):
-    """A schema that can be compared and used.
+    """A parsed schema, which checks compatibility and converts records.
 
     Attributes:
         text: what the registry stores.
-        canonical: the text in canonical form.
-        normalized: what the registry stores under `normalize`.
+        normalized: what it stores under `normalize`.
     """
 
     def __init__(self, *, text: str, canonical: str, normalized: str, defects: Iterable[Defect] = ()) -> None:
@@ -101,13 +100,13 @@ class Parsed(ABC):
         """Decode the bytes after a record's schema id to JSON text, or raise DataError."""
 
     def message_name(self, payload: bytes, style: Style = EXACT) -> str | None:
-        """Return the name of a valid record's Protobuf message, if `encode` needs it as `message`."""
+        """Return the name of a valid record's Protobuf message, unless it is the schema's first."""
         del payload, style
         return None
 
     @abstractmethod
     def encode(self, text: str, message: str | None = None, style: Style = EXACT) -> bytes:
-        """The reverse of `decode`. `message` names a Protobuf message other than the first."""
+        """Encode JSON text as the bytes after the schema id. `message` selects a Protobuf message."""
 
 
 def missing_packages() -> str:
@@ -124,9 +123,9 @@ def _module(schema: Schema) -> ModuleType:
 
 
 class Parser:
-    """Parses schemas and keeps the recently used ones. Safe to use from many threads.
+    """Parses schemas, with a thread-safe LRU cache.
 
-    Each method calls `before_work` on a cache miss. All raise RegistryError.
+    Each method calls `before_work` on a cache miss and can raise RegistryError.
     """
 
     def __init__(self) -> None:

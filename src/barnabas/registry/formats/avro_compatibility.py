@@ -39,10 +39,7 @@ class _Checker(compatibility.ReaderWriterCompatibilityChecker):
         return sorted(self.get_compatibility(reader, writer).messages)
 
     def calculate_compatibility(self, reader: Any, writer: Any, location: list[str]) -> Result:
-        """Return whether and why `reader` cannot read the data of `writer`.
-
-        Containers are compared here, because the library drops the reasons from inside them.
-        """
+        """Compare containers here, because the library drops the reasons from inside them."""
         if writer.type == "union":
             return _result(text for one in writer.schemas for text in self._messages(reader, one))
         if reader.type == "union":

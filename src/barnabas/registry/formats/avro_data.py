@@ -180,7 +180,7 @@ def is_default(schema: Any, value: object, budget: Budget) -> bool:
 
 
 class _Writer:
-    """Encodes JSON values. In a default, logical types have their underlying form and unions no wrapper."""
+    """Encodes JSON values as Avro. In field defaults, logical types are raw and unions are not wrapped."""
 
     def __init__(self, budget: Budget, *, is_default: bool = False) -> None:
         self._budget, self._is_default = budget, is_default
@@ -234,7 +234,7 @@ class _Writer:
         return True
 
     def _branches_to_try(self, schema: Any, value: Any) -> list[tuple[int, Any]]:
-        """Return the branches to try, in order, each with its content.
+        """Return the (union branch index, content) pairs to try for a JSON value, in order.
 
         {"@type name": value} is tried first, then the plain value, then Avro's own {"type name": value}.
         """

@@ -31,7 +31,7 @@ _DEFAULT_TYPES: Final[dict[str, list[type]]] = {
 
 
 class _Types:
-    """The named types of a schema and its references, by full name, with names for the types inside them.
+    """The named types of a schema and its references, by full name. Definitions refer to others by name.
 
     Attributes:
         is_irregular: a definition was repeated or followed a use, which most clients cannot parse.
@@ -45,7 +45,7 @@ class _Types:
         self._budget = Budget("writing out its names")
 
     def add(self, node: Any, space: str = "") -> Any:
-        """Record a type's named definitions; return its canonical form, with defaults unlike Avro's own."""
+        """Record the named types defined in `node`; return it with those replaced by their full names."""
         if isinstance(node, list):
             return [self.add(one, space) for one in node]
         if isinstance(node, str):
@@ -190,7 +190,7 @@ class AvroSchema(Parsed):
 
 
 def outline(text: str) -> str:
-    """Return the short names of the types and fields, with their docs."""
+    """Return the unqualified names of the types and fields, with their `doc` attributes."""
     found = set()
 
     def collect(node: dict[str, Any]) -> None:

@@ -52,7 +52,7 @@ def _types(schema: dict[str, Any]) -> frozenset[str]:
 
 
 def _bound(schema: dict[str, Any], name: str, sign: int) -> tuple[float, bool]:
-    """Return a minimum or maximum times `sign`, so that greater is stricter, and whether it is exclusive."""
+    """Return (minimum or maximum times `sign`, whether it is exclusive), so that greater is stricter."""
     limit, exclusive = schema.get(name), schema.get(f"exclusive{name.title()}", False)
     bounds = [(-math.inf, False)] + ([] if limit is None else [(sign * limit, exclusive is True)])
     return max(bounds + ([(sign * exclusive, True)] if type(exclusive) in (int, float) else []))
@@ -80,7 +80,7 @@ class _Comparison:
             self._budget.spend((len(reader.schema) + len(_asserted(writer))) // 10)
             mine, theirs = (Node(_asserted(node), node.resolver) for node in (reader, writer))
             found = [text[:500] for text in self._combined(mine, theirs, path, names)[:_PROBLEMS_MAX]]
-        while found and len(self._passed) > known:  # what passed since may rest on the assumption
+        while found and len(self._passed) > known:  # later passes may have assumed that this pair passes
             self._passed.popitem()
         return found
 
@@ -92,7 +92,7 @@ class _Comparison:
             inner = self._inner_pairs(left, right) if known is None else [] if known[0] else None
             if inner is None:
                 nodes = dict(zip(parents, pending, strict=True))
-                while pair in nodes:  # all that leads here differs too
+                while pair in nodes:  # the enclosing pairs differ too
                     self._sameness[pair] = False, *nodes[pair]
                     pair = parents[pair]
                 return False
@@ -159,7 +159,10 @@ class _Comparison:
     def _against_parts(
         self, reader: Node, writer: Node, parts: list[Node], path: str, names: Names
     ) -> list[str]:
-        """Return the incompatibilities with a writer's allOf `parts`; none if the reader accepts any one."""
+        """Return the incompatibilities with a writer whose values satisfy all `parts`.
+
+        There are none if each of the reader's constraints follows from some part.
+        """
         failures = []
         for one in sorted(parts, key=lambda one: not _asserted(one).keys() & reader.schema.keys()):
             failures.append(self.compare(reader, one, path, names))
@@ -205,7 +208,7 @@ class _Comparison:
     def _unevaluated(self, reader: Node, writer: Node, path: str) -> Iterator[str]:
         """Yield the incompatibilities caused by the reader's unevaluatedItems and unevaluatedProperties.
 
-        What counts as unevaluated depends on all parts together, so the reader must evaluate no less.
+        They depend on all subschemas together, so the reader must evaluate all that the writer does.
         """
         for keyword, closing in zip(_UNEVALUATED, ("items", "additionalProperties"), strict=True):
             if reader.schema.get(keyword, True) is True:
@@ -303,7 +306,7 @@ class _Comparison:
         yield from self.compare(my_rest, their_rest, f"{path}[*]")
         if (
             "items" not in reader.schema and "items" not in writer.schema
-        ):  # it has no effect, but Confluent checks it
+        ):  # additionalItems has no effect here, but Confluent checks it
             yield from self.compare(
                 reader.get("additionalItems"), writer.get("additionalItems"), f"{path}[*]"
             )
@@ -386,7 +389,7 @@ def _pair(one: Node, other: Node) -> tuple[int, int]:
 
 
 def _asserted(node: Node) -> dict[str, Any]:
-    """Return a schema without its annotations. The caller has dealt with `false`."""
+    """Return a schema without its annotations. The caller must handle the schema `false`."""
     return (
         {}
         if isinstance(node.schema, bool)

@@ -1,4 +1,4 @@
-"""Validates a JSON value with the library, corrected where it would refuse a valid one or take too long."""
+"""Validates JSON with jsonschema, corrected where it would reject a valid value or take too long."""
 
 import json
 import re

@@ -96,10 +96,9 @@ def is_recent(draft: Any) -> bool:
 
 
 def repair(schema: dict[str, Any], draft: Any) -> Iterator[str]:
-    """Remove a subschema's keywords that have invalid values, and yield a defect for those that matter.
+    """Fix a subschema in place for the validator class `draft`, and yield its defects.
 
-    Args:
-        draft: the validator class.
+    Keywords with invalid values are removed.
     """
     is_draft_4 = "const" not in draft.VALIDATORS
     for key, value in list(schema.items()):
@@ -129,7 +128,7 @@ def _repair_id(schema: dict[str, Any], name: str, draft: Any) -> Iterator[str]:
     if not isinstance(base := schema.get(name, ""), str) or (base[:1] != "#" and _NOT_IN_URI.search(base)):
         del schema[name]
         yield f'"{name}" must be a URI'
-    elif base.startswith("#/"):  # as generators write it
+    elif base.startswith("#/"):  # schema generators write such ids
         del schema[name]
     elif base.startswith("#") and is_recent(draft):
         schema["$anchor"] = schema.pop(name)[1:]

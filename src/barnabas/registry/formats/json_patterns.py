@@ -45,7 +45,7 @@ def defect(pattern: str) -> str | None:
 
 @functools.lru_cache(maxsize=1000)
 def searcher(pattern: str) -> Callable[[str], object] | None:
-    """Return a function whose result is true for a text with a match; None if `re` cannot run it."""
+    """Return the pattern's `search` function, or None if `re` cannot express the pattern."""
     try:
         return re.compile(_translated(pattern, _members), re.ASCII).search
     except (re.error, OverflowError, _UntranslatableError):
@@ -55,7 +55,8 @@ def searcher(pattern: str) -> Callable[[str], object] | None:
 def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str:
     """Return a JSON Schema pattern in the syntax of `re`.
 
-    Without `members`, unsupported parts get placeholders, for syntax checks.
+    `members` expands Unicode and POSIX classes. Without it, unsupported parts get placeholders, and the
+    result serves only to check the syntax.
     """
 
     def stand_in(text: str) -> str:
@@ -71,7 +72,7 @@ def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str
             part = members(text[2:].strip("{}"), text[1] == "P") if members else r"\w"
             part = part if depth else f"[{part}]"
         elif depth and members is None and _WIDE.fullmatch(text):
-            part = "\xff"  # `re` takes milliseconds to compile each range of them
+            part = "\xff"  # `re` takes milliseconds to compile each range beyond Latin-1
         elif text[0] == "\\":
             part = stand_in(r"\w") if text in _UNTRANSLATED else _escape(text)
         elif text[0] == "[":

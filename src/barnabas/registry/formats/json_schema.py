@@ -123,7 +123,7 @@ def outline(text: str) -> str:
 
 
 def _draft(document: Any) -> Any:
-    """Return the validator class. Like Confluent, take draft 7 for anything unknown and for draft 3."""
+    """Return the validator class. Like Confluent, use draft 7 for unknown drafts and for draft 3."""
     dialect = str(document.get("$schema")) if isinstance(document, dict) else ""
     found = validators.validator_for({"$schema": dialect}, default=Draft7Validator)
     return Draft7Validator if found is validators.Draft3Validator else found

@@ -30,7 +30,7 @@ def messages_by_name(files: Iterable[Any]) -> Messages:
 
 
 class Side:
-    """The messages of a schema, with the features of editions converted to labels and types.
+    """The messages of a reader's or writer's schema, with edition features converted to labels and types.
 
     Args:
         files: descriptors, with the schema's own last.
@@ -69,7 +69,7 @@ def _without_features(given: Any) -> Any:
 
 
 def side_problems(reading: Side, writing: Side) -> Iterator[str]:
-    """Compare each message of the writer's file, and the imported ones that their fields use."""
+    """Yield the incompatibilities in the writer's messages and in the imported ones that they use."""
     reader, writer = reading.messages, writing.messages
     if reading.file.package != writing.file.package:
         yield f"the package {writing.file.package!r} cannot be read as {reading.file.package!r}"
@@ -111,7 +111,7 @@ def _kind(field: Any) -> str:
 
 
 def _fields(mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]) -> Iterator[tuple[int, str]]:
-    """Yield incompatible fields. As in Confluent, those `labelled` on both sides must keep their label."""
+    """Yield (number, reason) per incompatible field. As in Confluent, `labelled` numerics keep labels."""
     for number, field in mine.items():
         source = theirs.get(number)
         if field.label == Field.LABEL_REQUIRED and (source is None or source.label != Field.LABEL_REQUIRED):

@@ -47,7 +47,7 @@ class Codec:
 
     def __init__(self, files: Sequence[Any], pool: Any) -> None:
         self._file, self._pool = files[-1], pool
-        if not self._file.message_type and len(self._file.public_dependency) == 1:  # it stands for that file
+        if not self._file.message_type and len(self._file.public_dependency) == 1:  # only a re-export
             name = self._file.dependency[self._file.public_dependency[0]]
             self._file = next(one for one in files if one.name == name)
 
@@ -76,7 +76,7 @@ class Codec:
         return message_factory.GetMessageClass(self._pool.FindMessageTypeByName(name))
 
     def _parse_if_complete(self, name: str | None, data: bytes) -> Any:
-        """Parse the data as a message type; return None if the type lacks any of its fields."""
+        """Parse `data` as the message `name`; return None if that fails or leaves unknown fields."""
         with suppress(ProtobufError):
             if name is not None:
                 message = self._class(name).FromString(data)

@@ -22,7 +22,7 @@ class ProtobufSchema(Parsed):
     def __init__(self, bundle: Bundle) -> None:
         text = bundle.schema.text
         imports = {name: one.text for name, one in bundle.imports.items()}
-        for name, one in imports.items():  # as another registry may have stored it
+        for name, one in imports.items():  # another registry may have stored a descriptor
             imports[name] = _as_text(one, {key: imports[key] for key in takewhile(name.__ne__, imports)})
         self._is_descriptor = text != (text := _as_text(text, imports))
         compiled = protoc.compile_text(text, imports)
@@ -33,7 +33,7 @@ class ProtobufSchema(Parsed):
         self._sorted = Printer(self.file, self._pool, sort=True).text()
         canonical = Printer(self.file, self._pool, declared=compiled.declared_entries).text()
         super().__init__(
-            # Go's deserializer cannot parse a declared entry, so it is kept only where an index needs it.
+            # Go's deserializer cannot parse a map entry message, so one is kept only if an index needs it.
             text=canonical if compiled.declared_entries and not self._omitted else text,
             canonical=canonical,
             normalized=text if self._omitted else self._sorted,

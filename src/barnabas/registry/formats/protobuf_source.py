@@ -55,7 +55,7 @@ class Source:
     """One file's text, edited for protoc.
 
     Args:
-        available: the files that can be imported.
+        available: the importable files.
         built_in: by file, a pattern for the names that it defines.
     Attributes:
         map_entries: the paths, within the file, of the messages that have `option map_entry = true`.
@@ -113,7 +113,7 @@ class Source:
             start = at if words[at - 1] in "{};" else start
 
     def _end(self, at: int, stops: str) -> int:
-        """Return the index of the next token among `stops` outside all brackets, or else of the last."""
+        """Return the index of the next token in `stops` outside brackets, or else of the last token."""
         depth = 0
         while at < len(self._words) - 1 and (depth or self._words[at] not in stops):
             depth += (self._words[at] in "[{") - (self._words[at] in "]}")

@@ -35,7 +35,7 @@ def _range(first: int, last: int, highest: int) -> str:
 
 
 class Printer:
-    """Prints one file.
+    """Prints a file descriptor as .proto text.
 
     Args:
         sort: order imports by name and fields by number.

@@ -47,7 +47,7 @@ sys.exit(_protoc_compiler.run_main([one.encode() for one in sys.argv[1:]]))
 
 @functools.cache
 def _built_in() -> tuple[bytes, dict[str, str]]:
-    """Return Google's files as a descriptor set, and Confluent's as text."""
+    """Return Google's built-in .proto files as a descriptor set, and Confluent's as text by file name."""
     known = FileDescriptorSet()
     for package, names in _BUILT_IN.items():
         for name in names.split():
@@ -76,7 +76,7 @@ class Compiled(NamedTuple):
 
     Attributes:
         files: the descriptors of all files that the text needs, in dependency order, and last its own.
-        declared_entries: the full names of the map entries that its text declares as messages.
+        declared_entries: the full names of map entries declared as messages.
         omitted: the options of the text that its descriptor lacks.
     """
 
@@ -86,11 +86,7 @@ class Compiled(NamedTuple):
 
 
 def compile_text(text: str, imports: Mapping[str, str]) -> Compiled:
-    """Compile a text unchanged, or else with as few options removed as possible.
-
-    Raises:
-        ValueError: it does not compile.
-    """
+    """Compile .proto text, retrying at each higher `Leniency`. Raises ValueError if all attempts fail."""
     for name in imports:
         if len(name) > 255 or name == MAIN or not _IMPORT_NAME.fullmatch(name):
             raise ValueError(f"the reference name {name[:255]!r} is not a plain relative path")

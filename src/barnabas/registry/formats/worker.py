@@ -1,7 +1,7 @@
 """Parses and compares large schemas in child processes, for a registry that also serves lookups.
 
 In a thread, that work would hold the interpreter lock, and its objects would make each garbage collection a
-pause of hundreds of milliseconds. A child reads pickled calls from its standard input and ends with it.
+pause of hundreds of milliseconds. A child reads pickled calls from standard input until it closes.
 """
 
 import os
@@ -52,7 +52,7 @@ class WorkerParser(Parser):
         return _Summarized(self, bundle)
 
     def call(self, function: Callable[..., Any], *bundles: Bundle) -> Any:
-        """Return `function` of the parsed schemas, run in a child unless they are small or none can run."""
+        """Call `function` with the parsed schemas: in a child process if they are large and one can run."""
         if max(one.size_bytes for one in bundles) > _LOCAL_BYTES_MAX:
             with suppress(OSError, EOFError, pickle.UnpicklingError):
                 code, result = self._in_child((function, bundles))
