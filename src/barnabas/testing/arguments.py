@@ -73,7 +73,7 @@ def items(name: str, value: object) -> list[Any]:
 
 
 def pairs(name: str, value: object) -> list[tuple[str, Any]]:
-    """Return the (key, value) pairs of an argument that must be a dict with string keys, or its items."""
+    """Return the (string key, value) pairs of an argument that is a dict, a list of pairs or None."""
     if isinstance(value, str | bytes) or not isinstance(value, Iterable | None):
         wrong_type(name, "a dict", value)
     found = list(value.items() if isinstance(value, Mapping) else value or ())
@@ -91,7 +91,7 @@ def fields(name: str, value: object, known: Collection[str]) -> dict[str, Any]:
 
 
 def configs(name: str, value: object) -> dict[str, Any]:
-    """Return Kafka configs with nested keys joined by dots, because TOML splits an unquoted key there."""
+    """Flatten nested config keys with dots, because TOML splits an unquoted key at each dot."""
     found: dict[str, Any] = {}
     for key, entry in pairs(name, value):
         if isinstance(entry, Mapping):

@@ -32,7 +32,7 @@ def _ignoring(*codes: ErrorCode) -> Iterator[None]:
 def clear(
     client: Cluster, kept_users: Collection[str], config: Mapping[str, object], kept_topics: Collection[str]
 ) -> None:
-    """Delete quotas, dynamic configs, ACLs, all other users, open transactions, topics and groups."""
+    """Delete quotas, dynamic configs, ACLs, groups, and users and topics not kept; abort transactions."""
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))
     _clear_configs(client, str(config.get(_MIN_ISR, 1)))
@@ -66,7 +66,7 @@ def _clear_configs(client: Cluster, min_isr: str) -> None:
 
 
 def _abort_transactions(client: Cluster) -> list[str]:
-    """Fence the producers of open transactions, and return the transactions that have not ended yet."""
+    """Fence the producers of open transactions; return a message for each unfinished transaction."""
     unfinished = transactions.list_transactions(client, ["Ongoing", "PrepareCommit", "PrepareAbort"])
     for one in unfinished:
         if one.state == "Ongoing":
@@ -76,7 +76,7 @@ def _abort_transactions(client: Cluster) -> list[str]:
 
 
 def _delete_group(client: Cluster, name: str) -> str | None:
-    """Remove a group's members, then delete it. Return an error message if a member rejoined."""
+    """Remove a group's members and delete it. Return an error message if a member rejoined."""
     try:
         group = groups.describe_group(client, name)
         for member in group.members:

@@ -1,7 +1,4 @@
-"""The methods of `barnabas test-server`: finds each by name in the Python API, and converts its values.
-
-docs/reference/test-server.md describes the protocol.
-"""
+"""Maps the JSON-RPC methods of `barnabas test-server` (docs/reference/test-server.md) to the Python API."""
 
 from __future__ import annotations
 
@@ -38,7 +35,7 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 
 
 def _methods(name: str) -> set[str]:
-    """Return the known methods; those of the registry only on demand, because it is slow to import."""
+    """Return the method names. The registry's, slow to import, are added only if `name` is no other."""
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.")
     if name not in known:
@@ -71,7 +68,7 @@ def _from_json(name: str, value: object) -> Any:
 
 
 def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
-    """Read a property or call a method. JSON has `*values` and `*topics` as arrays."""
+    """Read a property or call a method with named `params`. An array supplies `*values` or `*topics`."""
     method = member if callable(member) else lambda: member
     signature, positional = inspect.signature(method), []
     parameters = list(signature.parameters.values())
@@ -162,7 +159,7 @@ class Control:
             self._trial.finish(started.kafka)
 
     def finish(self) -> None:
-        """Report the open brokers' results to an enclosing `barnabas run`. Call it before exit ends them."""
+        """Report the open brokers' results to an enclosing `barnabas run`. Call it before exiting."""
         for started in list(self._started.values()):
             self._finish(started)
 
@@ -186,6 +183,6 @@ class Control:
                 return os.fspath(value)
             case float() if not math.isfinite(value):
                 return str(value)
-            case AbstractContextManager():  # of `pause`
+            case AbstractContextManager():  # returned by `pause`
                 return None
         return value

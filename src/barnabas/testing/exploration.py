@@ -71,7 +71,7 @@ class Injector:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
-        """Count requests and inject the fault during the test body, as if its first line installed it."""
+        """Count requests and inject the fault during the test body, but not in its fixtures."""
         fixtures, function = self._fixtures_of(item), getattr(item, "function", None)
         names = inspect.signature(function).parameters if function else ()
         given = getattr(item, "funcargs", {})
@@ -87,7 +87,7 @@ class Explorer(Injector):
 
     Args:
         budget: the most faults to try on one test.
-        timeout_s: how much longer than twice its first run a rerun may take.
+        timeout_s: a rerun may take this long plus twice the time of the first run.
     """
 
     def __init__(
@@ -101,7 +101,7 @@ class Explorer(Injector):
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)
     def pytest_timeout_set_timer(self, item: pytest.Item, settings: Any) -> bool | None:
-        """Note pytest-timeout's limit, and suppress its timer in reruns, where `_limit` applies it."""
+        """Record pytest-timeout's limit, and suppress its timer in reruns, where `_limit` applies it."""
         self._plugin_timeouts_s = {item: settings.timeout}
         return self._is_rerunning or None
 

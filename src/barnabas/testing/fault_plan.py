@@ -1,4 +1,4 @@
-"""The faults that a correct application must survive, at the requests which a test was seen to send."""
+"""Plans the faults to inject into the requests that a test sent. A correct application survives each."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ class Fault:
     """A call of a `Faults` method that affects one request.
 
     Attributes:
-        fixture: the pytest fixture that gets it; all brokers and clusters in use if empty.
-        broker: a position in a cluster's `brokers`; all of them if None.
+        fixture: the pytest fixture to inject it into; all if empty.
+        broker: an index into a cluster's `brokers`; all if None.
     """
 
     fixture: str
@@ -100,11 +100,7 @@ class Fault:
 
 
 def plan(seen: Mapping[tuple[str, int | None], Mapping[str, int]]) -> list[Fault]:
-    """Return the faults to try: those at each API's first request, then at its second, and so on.
-
-    Args:
-        seen: (fixture, position in a cluster's brokers) -> API -> the number of requests.
-    """
+    """Return the faults to try: those at each API's first request in `seen`, then its second, and so on."""
     faults = [
         Fault(
             fixture,

@@ -36,7 +36,7 @@ class Trial:
             self._rule = fault.install(kafka)
 
     def keep_fault(self) -> None:
-        """Exempt the fault from `faults.clear`, because the trial spans all tests that share the broker."""
+        """Exempt the fault from `faults.clear`, so that it outlasts each test that shares the broker."""
         for _, state in self._rule._installed if self._rule else ():
             state["is_kept"] = True
 
@@ -52,8 +52,9 @@ class Outcome:
     """The result of one run of a test or command.
 
     Attributes:
-        failure: one line, or None if it passed.
-        details: its traceback or output.
+        is_hit: the fault hit a request.
+        failure: one line, or None if the run passed.
+        details: the traceback or output.
     """
 
     is_hit: bool
@@ -68,7 +69,7 @@ class Findings:
     Attributes:
         tried: how many faults hit a request.
         broken: the faults that broke the test twice, each with its second failure.
-        unconfirmed: those after which it failed only once, or without being hit.
+        unconfirmed: the faults with which it failed only once, or without a request being hit.
         left: how many faults exceeded the budget.
         is_repeatable: False if the search stopped because the test failed without a fault.
     """
@@ -98,11 +99,13 @@ def search(
     replay: Callable[[Fault], str],
     show: Callable[[str], None],
 ) -> Findings:
-    """Run a test with each fault. A fault is to blame if the test fails twice with it, then passes without.
+    """Run a test with each of the first `budget` faults, and return which of them break it.
+
+    A fault breaks the test if the test fails twice with it and then passes without.
 
     Args:
-        name, replay: return what to call a fault, and the command that replays it.
-        show: takes each fault's result as soon as it is known.
+        name, replay: return a fault's display name, and the command that replays it.
+        show: prints each result.
     """
     chosen = faults[:budget]
     findings = Findings(left=len(faults) - len(chosen))

@@ -38,7 +38,7 @@ class Rule:
 
     @property
     def hits(self) -> int:
-        """How many requests it has affected."""
+        """How many requests the fault has affected."""
         for node, _ in self._installed:
             node._sync_rules()
         return sum(state["hits"] for _, state in self._installed)
@@ -112,6 +112,6 @@ class Faults:
             node._advance_clock(arguments.seconds("seconds", seconds))
 
     def clear(self) -> None:
-        """Remove all rules."""
+        """Remove all rules, except a fault injected by `barnabas run`."""
         installed = [(node, state) for node in self._nodes() for state in list(node._rules.values())]
         Rule([(node, state) for node, state in installed if "is_kept" not in state]).remove()

@@ -1,7 +1,7 @@
-"""A helper process that has imported the broker once, and forks a process for each test broker.
+"""A process that imports the broker once, and forks a process for each test broker.
 
 That gives real `kill -9`, a startup of milliseconds, and no effect on the test's process. The test process
-passes one socket per node over standard input. When that closes or the test process dies, the helper kills
+passes one socket per node over standard input. When that closes or the test process dies, the server kills
 its nodes and removes their files. It checks both, because a fork of the test process keeps the socket open.
 """
 
@@ -39,7 +39,7 @@ from barnabas.web.metrics_process import MetricsError, MetricsProcess
 from barnabas.web.startup import start_web
 
 _SETTING_VARIABLES: Final = "KAFKA_|CLUSTER_ID$|EXTRA_ARGS$|.*JAVA_.*OPTIONS$"
-"""Environment variables hidden from brokers, being the application's. Config providers may read the rest."""
+"""The application's environment variables, hidden from brokers. Config providers may read the rest."""
 
 _PRELOADED_PACKAGES: Final = ("handlers", "controller", "server", "coordinator", "cluster", "diagnostics")
 _PRELOADED_APIS: Final = (18, 3, 19, 0, 1, 2, 22, 10, 11, 14, 12, 13, 8, 9, 68, 56, 58, 60, 62, 63, 67)
@@ -56,7 +56,7 @@ def _adopt(fd: int) -> socket.socket:
 
 
 def _clean_descriptors() -> None:
-    """Close what the test process left inheritable, and keep new descriptors off standard error's number."""
+    """Close descriptors inherited from the test process, and ensure that standard error is open."""
     try:
         highest = max(map(int, os.listdir("/proc/self/fd" if IS_LINUX else "/dev/fd")))
     except OSError:
@@ -165,7 +165,7 @@ def _become_node(fd: int) -> NoReturn:
         for number in (signal.SIGCHLD, signal.SIGTERM):
             signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, [])
-        os.dup2(1, 0)  # the null device replaces the helper's socket
+        os.dup2(1, 0)  # the null device replaces the fork server's socket
         _run_node(_adopt(fd))
     except Exception:
         traceback.print_exc()
@@ -198,7 +198,6 @@ def _serve(host: socket.socket, parent: int, children: set[int]) -> None:
 
 
 def main() -> None:
-    """Serve the test process until it is gone."""
     # The data is temporary, and the page cache survives kill -9.
     vars(file_calls)["sync"] = vars(disk)["sync_volume"] = lambda *_, **__: True
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # sent when the test process dies while a node is paused

@@ -58,10 +58,10 @@ class ShiftedClock(SystemClock):
 
 
 class FaultBroker(Broker):
-    """A broker that accepts the `faults` command.
+    """A broker that accepts the `faults` admin command.
 
     Args:
-        may_restart: the caller starts the `successor`, so `restart` rules are allowed.
+        may_restart: allows `restart` rules; the caller must then start the `successor`.
     """
 
     _dispatcher: FaultDispatcher
@@ -70,7 +70,7 @@ class FaultBroker(Broker):
         super().__init__(settings, clock=clock, dispatcher_type=FaultDispatcher)
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
-        self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - made at startup
+        self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
         self._dispatcher.restart = self._restart if may_restart else None
 
     @property
@@ -94,7 +94,6 @@ class FaultBroker(Broker):
 
 
 def broker_with_faults(settings: Settings, clock_shift_ms: int = 0) -> Broker:
-    """Return a broker that accepts the `faults` command."""
     return FaultBroker(settings, ShiftedClock(clock_shift_ms))
 
 
@@ -141,7 +140,7 @@ class _FaultContext(RequestContext):
                 return
             parts = [frame]
         elif size <= _INSPECTED_BYTES_MAX or self.spec.key in _RECORD_APIS:
-            with suppress(OSError, DecodeError):  # sending the slices meets the same failure
+            with suppress(OSError, DecodeError):  # the send path handles the same failure
                 response = self._decode(_joined(parts))[1]
         self._finish(partial(self._note_and_respond, parts, response))
 
@@ -217,14 +216,14 @@ class FaultDispatcher(Dispatcher):
         self._requests: Counter[int] = Counter()
 
     def inherit(self, previous: FaultDispatcher) -> None:
-        """Continue with the rules and counts from before a restart."""
+        """Take over the rules, counts and recorded traffic from before a restart."""
         self.recent, self._requests = previous.recent, previous._requests
         self._rules, self._last_id = previous._rules, previous._last_id
 
     def faults_command(self, reactor: Reactor, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Run the `faults` command in `arguments`, if any; return the rules, time and traffic counts.
+        """Run the `faults` admin command; most subcommands return the rules, time and traffic counts.
 
-        Rules that this command removes are listed one last time, with their final hits.
+        Rules that it removes are listed one last time, with their final hits.
         """
         self.reactor, clock, listed = reactor, self.services.clock, dict(self._rules)
         assert isinstance(clock, ShiftedClock)
@@ -381,7 +380,7 @@ class FaultDispatcher(Dispatcher):
     def _failed_fetch(
         self, request: messages.FetchRequest, version: int, rule: FaultRule
     ) -> messages.FetchResponse:
-        """Return per-partition errors, which clients act on, and no records; close the session."""
+        """Close the fetch session; return no records, and per-partition errors, which clients act on."""
         services, response, error = self.services, messages.FetchResponse(), rule.errors[ApiKey.FETCH]
         if "FETCH_SESSION" in error.name:
             return messages.FetchResponse(error_code=error)

@@ -53,7 +53,7 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """Return a share group's offset per partition; the log end at zero lag, as the start offset trails."""
+    """Return a share group's start offsets, or the log end at zero lag, since the start offset trails."""
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
     return {
@@ -74,7 +74,10 @@ def _group(client: Cluster, name: str) -> tuple[groups.GroupInfo, Offsets, list[
 
 
 def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | None:
-    """Describe a group's uncommitted records. Lag would also count markers and aborted records."""
+    """Describe why a group has not consumed all records, or return None if it has.
+
+    Lag is not used, because it also counts markers and aborted records.
+    """
     try:
         _, offsets, own_topics = _group(client, group)
         for topic in topics or own_topics:
@@ -88,13 +91,13 @@ def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | No
 
 
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
-    """Sort names that only this test used before those shared with earlier tests, most recent first."""
+    """Sort topic or group names: this test's own, then shared, then unused; most recently used first."""
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
     return sorted(names, key=lambda name: ranks.get(f"{kind} {name}", (2, 0)))
 
 
 def _partition_lines(topic: str, lines: Mapping[str, bool]) -> Iterator[str]:
-    """Yield a topic's lines. If there are too many, prefer those that map to True."""
+    """Yield at most _PARTITIONS_MAX of a topic's report lines, preferring those that map to True."""
     shown = set(sorted(lines, key=lambda line: not lines[line])[:_PARTITIONS_MAX])
     yield from (line for line in lines if line in shown)
     if left := len(lines) - len(shown):
@@ -158,7 +161,7 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Return why a consumer is at its offset. `explained` describes the log now, without faults or ACLs."""
+    """Return why a consumer is at its offset. `explained` shows the log now, ignoring faults and ACLs."""
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}
     error = f"{outcome['error']} {steps.get('range', '')}".strip() if outcome["error_code"] else None
@@ -190,7 +193,7 @@ def _error_lines(node: Node, errors: dict[str, int]) -> Iterator[str]:
 
 
 def describe_rule(rule: Mapping[str, Any]) -> str:
-    """Return a rule of the `faults` command as one line, without its id and hits."""
+    """Format a fault rule as one line, without its id and hits."""
     hidden = {"after": 0, "probability": 1, "seed": 0, "is_removed": True, "is_kept": True}
     hidden |= {key: rule[key] for key in ("id", "hits", "action")}
     return " ".join(
@@ -208,7 +211,7 @@ def _rule_lines(node: Node) -> Iterator[str]:
 def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Used | None = None) -> str:
     """Return a failed test's report: topics, groups, recent errors, faults and last fetches.
 
-    A section that cannot be read says so, because the brokers may be in any state.
+    A section that cannot be read is marked unavailable.
     """
     traffic = {node: node._traffic() or {"errors": {}, "fetches": [], "used": {}} for node in nodes}
     used: dict[str, bool] = {}

@@ -1,4 +1,4 @@
-"""A JSON-RPC 2.0 server with one message per line. Each request runs on a thread of its own."""
+"""A JSON-RPC 2.0 server with one message per line and one thread per request."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Response = dict[str, Any]
 
 
 class UnknownMethodError(LookupError):
-    """The request's method does not exist."""
+    """No such JSON-RPC method."""
 
 
 def _error(request_id: object, code: int, message: str, kind: str = "ValueError") -> Response:
@@ -43,7 +43,6 @@ class JsonRpcServer:
     Args:
         call: takes a method and its named parameters, and returns JSON values. TypeError and ValueError mean
             invalid parameters.
-        write: sends one whole line.
         error_type: returns the `data.type` of an exception.
     """
 

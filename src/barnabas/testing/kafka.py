@@ -52,7 +52,7 @@ class Options(TypedDict, total=False):
     """The arguments of `KafkaBroker` and `KafkaCluster`.
 
     Attributes:
-        topics: to create at startup: names, or name -> number of partitions, or name -> a dict with
+        topics: created at startup; names, or name -> partition count, or name -> a dict with
             `partitions`, `replication_factor`, `config` and `records`.
         users: name -> password, or name -> a dict with `password` and `acls`.
         seed: a TOML file with topics and users.
@@ -230,7 +230,7 @@ class _Kafka:
         self._apply_seed()
 
     def recover(self) -> None:
-        """End every outage and fault: resume and restart the brokers, and remove all rules. Data stays."""
+        """Resume or restart every paused or stopped broker, and remove the fault rules. Data stays."""
         for node in self.brokers:
             node.resume()
         self.faults.clear()
@@ -239,7 +239,7 @@ class _Kafka:
                 node.restart()
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
-        """Start the processes; return the settings that have no effect, with reasons."""
+        """Start the processes; return each ignored setting with the reason."""
         raise NotImplementedError
 
     def _start_brokers(
@@ -270,7 +270,7 @@ class _Kafka:
         return {key: why for node in self._nodes for key, why in node._wait_until_started().items()}
 
     def close(self) -> None:
-        """End all processes and delete their data. In a fork of the process that started them, do nothing."""
+        """End all processes and delete their data. Does nothing in a forked child."""
         with self._lock:
             if self._owner == os.getpid():
                 self._cleanup.close()
@@ -325,7 +325,7 @@ class _Kafka:
     @cached_property
     def schemas(self) -> Schemas:
         """Registers schemas, and writes and reads decoded values. Needs `schema_registry=True`."""
-        from barnabas.testing.schemas import Schemas  # noqa: PLC0415 - only tests with a registry pay for it
+        from barnabas.testing.schemas import Schemas  # noqa: PLC0415 - slow to import
 
         if not self._has_registry:
             raise RuntimeError("the schema registry is off; pass schema_registry=True")
@@ -377,7 +377,7 @@ class _Kafka:
         return client
 
     def _wait(self, obstacle: Callable[[Cluster], object], timeout: float) -> None:
-        """Poll until `obstacle` returns something false, even through outages that another thread causes."""
+        """Poll until `obstacle` returns a false value, even through outages that another thread causes."""
 
         def attempt() -> object:
             try:
@@ -410,7 +410,7 @@ class _Kafka:
         replication_factor: int = -1,
         config: Mapping[str, object] | None = None,
     ) -> None:
-        """Create a topic and wait until every running broker knows it. -1 takes the broker's default."""
+        """Create a topic and wait until every running broker knows it. -1 means the broker's default."""
         given = {"partitions": partitions, "replication_factor": replication_factor, "config": config}
         self._create(arguments.text("name", name), Topic.of(given))
         self._used.note("topic", name)
@@ -481,8 +481,7 @@ class _Kafka:
     ) -> list[ConsumedRecord]:
         """Return the topic's records, ordered by partition and offset.
 
-        Args:
-            missing_ok: a topic that does not exist has no records, instead of raising ClientError.
+        A missing topic raises ClientError, unless `missing_ok`.
         """
         self._use_topic("topic", topic)
         read_committed = arguments.flag("read_committed", read_committed)
@@ -520,7 +519,7 @@ class _Kafka:
         self._wait(lambda client: inspection.unconsumed(client, group, topics), timeout)
 
     def wait_for_cleanup(self, *, timeout: float = TIMEOUT_S) -> None:
-        """Run the retention and compaction that are due, as after `advance_clock`, or raise TimeoutError."""
+        """Run the retention and compaction that are due and wait for them, or raise TimeoutError."""
         wait_while(
             lambda: [
                 line for node in self._running() for line in node._ask("faults", clean_logs=True)["pending"]
@@ -531,11 +530,11 @@ class _Kafka:
     async def wait_for_records_async(
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:
-        """As `wait_for_records`, while the application keeps running on the event loop."""
+        """As `wait_for_records`, without blocking the event loop."""
         return await in_thread(partial(self.wait_for_records, topic, count, timeout=timeout))
 
     async def wait_until_consumed_async(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
-        """As `wait_until_consumed`, while the application keeps running on the event loop."""
+        """As `wait_until_consumed`, without blocking the event loop."""
         await in_thread(partial(self.wait_until_consumed, group, *topics, timeout=timeout))
 
     def report(self) -> str:
@@ -543,7 +542,7 @@ class _Kafka:
         return inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
 
     def clear_report(self) -> None:
-        """Begin a new test on a shared broker: `report` drops past events and lists new topics first."""
+        """Start a new test on a shared broker: `report` omits past events and lists new topics first."""
         self._used.clear()
         for node in self.brokers:
             node._clear_report()
@@ -564,7 +563,7 @@ class KafkaBroker(_Kafka):
         self.brokers[0].stop()
 
     def restart(self) -> None:
-        """Start again with the same port and data, after a clean shutdown if it is still running."""
+        """Restart with the same port and data, after a clean shutdown if still running."""
         self.brokers[0].restart()
 
     def pause(self) -> AbstractContextManager[object]:
@@ -611,7 +610,7 @@ class KafkaCluster(_Kafka):
         assert self._controller._process is not None
         for node in changed:
             if not node.is_running:
-                self._controller._process.send(node.node_id)  # spares the test the session timeout
+                self._controller._process.send(node.node_id)  # fence it before its session expires
 
         def outdated(client: Cluster) -> list[str]:
             listed = client.broker_ids()

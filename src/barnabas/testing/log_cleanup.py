@@ -1,4 +1,4 @@
-"""Runs retention and compaction now, for a test that has advanced the clock and waits for their results."""
+"""Runs retention and compaction on demand, for tests that advance the clock."""
 
 from __future__ import annotations
 

@@ -52,8 +52,7 @@ class Node:
     """A broker that keeps its port and data across restarts. Get one from `brokers` or `leader`.
 
     Attributes:
-        node_id: its broker id.
-        port: of its client listener.
+        port: the client listener's.
         data_dir: its log directory, for `barnabas dump-log` and similar commands.
         faults: rules for this broker alone.
     """
@@ -110,14 +109,14 @@ class Node:
         return f"http://{HOST}:{self._registry_port}"
 
     def kill(self) -> None:
-        """Crash it with SIGKILL. In a cluster, its partitions have failed over when this returns."""
+        """Crash the broker with SIGKILL. In a cluster, its partitions have failed over on return."""
         with self._lock:
             self._traffic()
             self._end()
             self._on_change(self)
 
     def stop(self) -> None:
-        """Shut it down cleanly."""
+        """Shut the broker down cleanly."""
         with self._lock:
             self.resume()
             self.faults.clear()
@@ -126,7 +125,7 @@ class Node:
             self._on_change(self)
 
     def restart(self) -> None:
-        """Start it again, after a clean shutdown if it is still running."""
+        """Restart the broker, after a clean shutdown if still running."""
         with self._lock:
             if self._process is not None:
                 self.stop()
@@ -135,7 +134,7 @@ class Node:
             self._on_change(self)
 
     def pause(self) -> AbstractContextManager[object]:
-        """Freeze it with SIGSTOP, connections open, until `resume` or the end of a `with` block."""
+        """Freeze the broker with SIGSTOP, connections open, until `resume` or the end of a `with` block."""
         with self._lock:
             if self._process is None:
                 raise RuntimeError(f"broker {self.node_id} is not running")
@@ -211,7 +210,7 @@ class Node:
                 time.sleep(0.01)
 
     def _count_requests(self) -> dict[str, int]:
-        """Reset the request counts; return a dict by API that `_sync_rules` updates until a restart."""
+        """Reset the request counts; return a dict of them by API, which `_sync_rules` keeps updating."""
         self._ask("faults", reset_counts=True)
         self._requests = {}
         return self._requests

@@ -49,7 +49,7 @@ def _quoted(text: str) -> str:
 
 
 def config_texts(config: Mapping[str, object]) -> dict[str, str]:
-    """Return values as Kafka writes them."""
+    """Convert config values to strings: lowercase booleans and comma-separated lists."""
 
     def text(value: object) -> str:
         if isinstance(value, list | tuple):
@@ -80,7 +80,7 @@ class Security:
     def prepare(
         self, directory: Path, passwords: Mapping[str, str] | None = None, *hosts: str
     ) -> dict[str, object]:
-        """Write certificates, if needed, also valid for `hosts`, and return the broker's settings."""
+        """Return the broker's security settings. For TLS, write certificates that also cover `hosts`."""
         config: dict[str, object] = {}
         if self.protocol.endswith("SSL"):
             try:
@@ -120,7 +120,7 @@ class Security:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """The address and credentials of one user, in each client's terms."""
+    """One user's address and credentials, as settings for each client library."""
 
     bootstrap_servers: str
     security: Security
@@ -134,7 +134,7 @@ class Login:
 
     @property
     def confluent_config(self) -> dict[str, Any]:
-        """For confluent-kafka and other librdkafka clients."""
+        """Settings for confluent-kafka and other librdkafka clients."""
         return self._config(librdkafka=True)
 
     @property
@@ -154,7 +154,7 @@ class Login:
 
     @property
     def java_config(self) -> dict[str, str]:
-        """For Apache Kafka's Java clients."""
+        """Settings for Apache Kafka's Java clients."""
         config = {"bootstrap.servers": self.bootstrap_servers, "security.protocol": self.security.protocol}
         if self.security.ca_file:
             config |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": self.security.ca_file}
@@ -166,7 +166,7 @@ class Login:
 
     @property
     def java_properties(self) -> str:
-        """The security settings as a file for --command-config and Java clients."""
+        """The security settings as the text of a properties file, for --command-config."""
         config = self.java_config
         del config["bootstrap.servers"]
         return "".join(f"{key}={json.dumps(text)[1:-1]}\n" for key, text in config.items())

@@ -28,7 +28,7 @@ _CANCELLED: Final[ContextVar[threading.Event | None]] = ContextVar("cancelled", 
 
 
 class StartupError(RuntimeError):
-    """A test broker could not start; the message says why."""
+    """A test broker could not start."""
 
 
 def now_s() -> float:
@@ -37,7 +37,7 @@ def now_s() -> float:
 
 
 def sleep(seconds: float) -> None:
-    """Sleep between two attempts, or raise InterruptedError if the caller of `in_thread` was cancelled."""
+    """Sleep, or raise InterruptedError if the caller of `in_thread` was cancelled."""
     if (cancelled := _CANCELLED.get()) is None:
         time.sleep(seconds)
     elif cancelled.wait(seconds):
@@ -45,10 +45,10 @@ def sleep(seconds: float) -> None:
 
 
 async def in_thread(wait: Callable[[], Result]) -> Result:
-    """Await a blocking wait. Cancelling ends it at its next `sleep`.
+    """Run a blocking function in a new thread and await it. Cancelling ends it at its next `sleep`.
 
-    It gets a thread of its own: in the loop's executor, waits would starve the application's DNS lookups, and
-    `asyncio.run` would wait for a request to a frozen broker.
+    In the loop's executor, waits would starve the application's DNS lookups, and `asyncio.run` would wait for
+    a request to a frozen broker.
     """
     import asyncio  # noqa: PLC0415 - slow to import
     from concurrent.futures import Future  # noqa: PLC0415
@@ -72,7 +72,7 @@ async def in_thread(wait: Callable[[], Result]) -> Result:
 
 
 def wait_while(obstacle: Callable[[], object], timeout_s: float = TIMEOUT_S) -> None:
-    """Poll until `obstacle` returns something false, or raise TimeoutError with what it last returned."""
+    """Poll until `obstacle` returns a false value, or raise TimeoutError with its last result."""
     deadline_s, pause_s = now_s() + timeout_s, 0.0005
     while found := obstacle():
         if now_s() >= deadline_s:
@@ -116,7 +116,7 @@ class _ForkServer:
         os.register_at_fork(after_in_child=self._disown)
 
     def _disown(self) -> None:
-        """Forget the fork server in a fork of the test process, whose brokers must end with that fork."""
+        """In a forked child, forget the parent's fork server, so that the child's brokers end with it."""
         if self._channel is not None:
             self._channel.close()
         self._lock, self._channel, self._root = threading.RLock(), None, ""
@@ -161,7 +161,7 @@ FORK_SERVER: Final = _ForkServer()
 
 
 def shutdown() -> None:
-    """End the fork server and any broker that is still open. Happens by itself when Python exits."""
+    """End the fork server and all its brokers. Runs automatically at exit."""
     FORK_SERVER.close()
 
 
@@ -187,7 +187,7 @@ class NodeProcess:
         self._channel.sendall(json.dumps(message).encode() + b"\n", _NO_SIGPIPE)
 
     def wait_until_started(self) -> dict[str, str]:
-        """Return the settings that have no effect, with reasons, or raise StartupError."""
+        """Wait for startup; return each ignored setting with the reason, or raise StartupError."""
         return dict(_receive(self._channel)["ignored"])
 
     def send_signal(self, number: int) -> None:
@@ -196,7 +196,7 @@ class NodeProcess:
                 os.kill(self.pid, number)
 
     def end(self, *, cleanly: bool) -> None:
-        """Stop or kill the process and wait until it is gone, and with it its locks and ports."""
+        """Stop or kill the process, and wait until it has exited and released its locks and ports."""
         with self._channel, suppress(ProcessLookupError, ConnectionError):
             if not self.is_alive:
                 return

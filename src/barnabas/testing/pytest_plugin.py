@@ -70,7 +70,7 @@ def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 
 def _in_use(config: pytest.Config) -> dict[str, Any]:
-    """Return the active fixtures by name. Using `config.stash` would keep pytest 6 from starting."""
+    """Return the active broker fixtures by name. Using `config.stash` would break pytest 6."""
     in_use: dict[str, Any] = vars(config).setdefault("_barnabas_fixtures", {})
     return in_use
 
@@ -105,7 +105,7 @@ def kafka_session_options() -> dict[str, Any]:
 def kafka_session_broker(
     request: pytest.FixtureRequest, kafka_session_options: dict[str, Any]
 ) -> Iterator[testing.KafkaBroker]:
-    """One Kafka broker for all tests of this process. Faults end with each test, data only if asked."""
+    """One Kafka broker for all tests. Faults end after each test; data stays unless `reset_after_test`."""
     options = dict(kafka_session_options)
     vars(request.config)["_barnabas_resets"] = options.pop("reset_after_test", False)
     yield from _provide(request, testing.KafkaBroker(**options))

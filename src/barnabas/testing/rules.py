@@ -59,7 +59,7 @@ def _has_field(struct: schema.StructSpec, pattern: str) -> bool:
 
 @dataclass(kw_only=True)
 class FaultRule:
-    """One rule and its counts; `faults.Faults` documents the fields. Raises ValueError for invalid ones."""
+    """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`."""
 
     action: str
     api: str | None = None

@@ -1,7 +1,4 @@
-"""`kafka.schemas`: registers schemas on a test broker, and writes and reads its records as Python values.
-
-It uses the `_schemas` topic directly, so it needs no login and bypasses fault rules.
-"""
+"""`kafka.schemas`. It uses the `_schemas` topic directly, so it needs no login and bypasses fault rules."""
 
 from __future__ import annotations
 
@@ -80,7 +77,7 @@ class Schemas:
         return int(found["id"])
 
     def encode(self, subject: str, value: object, *, message: str | None = None) -> bytes:
-        """Return a value as a record's key or value in the subject's latest schema."""
+        """Encode a Python value as a record key or value, with the subject's latest schema."""
         return self._encode(subject, [value], message)[0]
 
     def _encode(self, subject: str, values: Iterable[object], message: str | None) -> list[bytes]:
@@ -131,7 +128,7 @@ class Schemas:
         return [None if data is None else decode(data) for data in items]
 
     def values(self, topic: str) -> list[Any]:
-        """Return the decoded values of `KafkaBroker.records`."""
+        """Return the decoded values of a topic's committed records."""
         return self._decode([one.value for one in self._kafka.records(topic)])
 
 

@@ -55,7 +55,7 @@ class Record:
         )
 
     def partition_in(self, topic: str, count: int) -> int:
-        """Return its own partition, else its key's as in the Java client, else 0."""
+        """Return the explicit partition, else the key's as in the Java client, else 0."""
         if self.partition is None:
             return 0 if self.key is None else partition_of(self.key, count)
         if self.partition >= count:
@@ -67,7 +67,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Topic:
-    """A topic to create. -1 takes the broker's default."""
+    """A topic to create. -1 means the broker's default."""
 
     partitions: int
     replication_factor: int
@@ -91,12 +91,6 @@ class Topic:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Seed:
-    """The declared state of a broker.
-
-    Attributes:
-        passwords: by user name.
-    """
-
     topics: dict[str, Topic] = field(default_factory=dict)
     passwords: dict[str, str] = field(default_factory=dict)
     acls: list[Acl] = field(default_factory=list)

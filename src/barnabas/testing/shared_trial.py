@@ -1,7 +1,7 @@
-"""Extends a run of `barnabas run --explore` or `--fault` to the brokers that its command starts itself.
+"""Extends `barnabas run --explore` or `--fault` to the brokers that its command starts itself.
 
-The run names a directory in an environment variable. Each `barnabas test-server` below it reads the fault
-there, and appends what its brokers saw. It holds a shared lock until it exits, after its caller.
+`barnabas run` names a directory in an environment variable. Each `barnabas test-server` below it reads the
+fault there, appends its request counts, and holds a shared lock until it exits, which is after its caller.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ class SharedTrial:
 
     @classmethod
     def create(cls, directory: Path, fault: Fault | None) -> SharedTrial:
-        """Write the fault to inject and return the trial. The command needs `directory` in VARIABLE."""
+        """Write the fault to inject into `directory`, which the command must find in VARIABLE."""
         (directory / "fault").write_text(fault.option if fault else "")
         return cls(directory)
 
     @classmethod
     def join(cls) -> SharedTrial | None:
-        """Join the `barnabas run --explore` or `--fault` that this test server runs under; None without one.
+        """Join the enclosing `barnabas run --explore` or `--fault`; return None without one.
 
-        This process then leaves the process group that the time limit kills, so that it can still record
-        that the fault hit a command which hangs.
+        This process leaves the process group that the time limit kills, so that it can still report a fault
+        that made the command hang.
         """
         if not (directory := os.environ.get(VARIABLE)) or not os.path.isdir(directory):
             return None

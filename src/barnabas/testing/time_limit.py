@@ -1,7 +1,7 @@
-"""A time limit for a test that runs in this process, because a fault can leave it waiting for ever.
+"""A time limit for a test that runs in this process, because a fault can leave it waiting forever.
 
 A signal handler fails the test. Python runs no handler while C code blocks, and a test can swallow the
-failure, so a watchdog thread then ends the process. If C code holds the GIL, faulthandler's thread does.
+failure, so a watchdog thread then ends the process. If C code holds the GIL, faulthandler ends it.
 """
 
 from __future__ import annotations

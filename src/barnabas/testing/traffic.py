@@ -57,7 +57,6 @@ def topics_in(root: Struct, image: MetadataImage) -> set[str]:
 
 
 def groups_in(root: Struct) -> set[str]:
-    """Return the groups that a request refers to."""
     return {one.group_id for one in structs(root) if hasattr(one, "group_id")}
 
 
@@ -90,7 +89,7 @@ class Used:
         return name
 
     def clear(self) -> None:
-        """Begin the next test: the topics and groups used so far now count as those of earlier tests."""
+        """Start the next test: the names used so far now belong to earlier tests."""
         for key in list(self.now):
             _keep(self._earlier, key, None, _TRACKED_MAX)
         self.now = {}
@@ -121,7 +120,7 @@ class _Reader:
     is_deleted: bool = False
 
     def receive(self, partition: Any) -> bool:
-        """Record its partition of a Fetch response; return whether that had records or an error."""
+        """Record this partition's part of a Fetch response; return whether it had records or an error."""
         self.problem = ErrorCode(partition.error_code).name if partition.error_code else None
         start = end = self.query["offset"]
         try:
@@ -141,13 +140,13 @@ class _Reader:
 
 
 class RecentTraffic:
-    """What clients have used, and the errors and records that they were sent."""
+    """The topics and groups that clients used, and the errors and offsets that they received."""
 
     def __init__(self) -> None:
         self.errors: dict[str, int] = {}
         self.used = Used()
         self._readers: dict[tuple[object, str, int], _Reader] = {}
-        """By connection, topic and partition; the last to change is last."""
+        """By connection, topic and partition; the most recently changed comes last."""
         self._topic_ids: dict[str, bytes] = {}
         self._positions: dict[tuple[str, str, int], int] = {}
         """By client id, topic and partition: the end of the latest records sent."""
@@ -186,7 +185,7 @@ class RecentTraffic:
         }
 
     def _check_topic(self, name: str, image: MetadataImage) -> None:
-        """Detach the readers of a deleted topic, so that a new topic of that name does not explain them."""
+        """If the topic was deleted or recreated, mark its readers as deleted and forget their positions."""
         topic, known = image.topics.get(name), self._topic_ids.pop(name, None)
         if topic is not None:
             self._topic_ids[name] = topic.topic_id
@@ -196,7 +195,6 @@ class RecentTraffic:
                 reader.is_deleted |= key[1] == name
 
     def note_request(self, request: Struct, image: MetadataImage) -> None:
-        """Remember the topics and groups that a client uses."""
         for name in topics_in(request, image):
             self.used.note("topic", name)
         for name in groups_in(request):
@@ -209,7 +207,7 @@ class RecentTraffic:
         image: MetadataImage,
         connection: ClientConnection | None = None,
     ) -> None:
-        """Remember a fetch as a query for `explain`, and the offset at which the client began."""
+        """Record each partition's fetch offset and parameters, for `explain`."""
         if len(self._readers) >= _TRACKED_MAX:
             self._forget_closed()
         for topic in request.topics:
@@ -246,7 +244,7 @@ class RecentTraffic:
         image: MetadataImage,
         connection: ClientConnection | None = None,
     ) -> None:
-        """Count the errors in a response that is being sent, and the offsets if it is to a fetch."""
+        """Count a response's errors, and record the offsets that a Fetch response delivers."""
         topics_by_code: dict[int, set[str]] = {}
         for code, topic in _errors(response, image):
             topics_by_code.setdefault(code, set()).add(topic)
@@ -270,7 +268,6 @@ class RecentTraffic:
         _keep(self.errors, line, self.errors.get(line, 0) + 1)
 
     def note_close(self, connection: ClientConnection) -> None:
-        """Mark the readers of a connection that has closed."""
         for key, reader in self._readers.items():
             if key[0] is connection:
                 reader.is_open = False
