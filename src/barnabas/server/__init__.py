@@ -1,1 +1,1 @@
-"""Composition root: configuration to objects; no logic."""
+"""Builds brokers and controllers from their settings, and wires their components."""

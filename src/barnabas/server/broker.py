@@ -1,8 +1,7 @@
 """Builds a broker's components from its settings and runs its event loop.
 
-`start` shows the components and their order; this file only wires them. Listeners are bound before the
-metadata log is read, because the broker registers their ports. Connections wait in the backlog until `run`
-accepts them.
+Listeners are bound before the metadata log is read, because the broker registers their ports. Connections
+wait in the backlog until `run` accepts them.
 """
 
 from __future__ import annotations
@@ -80,7 +79,7 @@ METADATA_TICK_MS = 5_000
 
 
 class StartError(Exception):
-    """The broker cannot start; the text is one line for the user."""
+    """The broker cannot start; the message is one line for the user."""
 
 
 class Broker:
@@ -162,7 +161,7 @@ class Broker:
 
     @property
     def addresses(self) -> list[ListenerAddress]:
-        """Where the broker listens, with the ports that were chosen; known after `start`."""
+        """The listener addresses with their bound ports, known after `start`."""
         return list(self._bound)
 
     @property
@@ -189,7 +188,7 @@ class Broker:
             progress: called periodically during log recovery.
 
         Raises:
-            StartError: nothing is left open.
+            StartError: startup failed; nothing is left open.
         """
         if native.fallback_notice:
             _log.info("%s", native.fallback_notice)
@@ -227,7 +226,7 @@ class Broker:
         log_dirs = [os.path.abspath(path) for path in settings.log_dirs]
         metadata_dir = os.path.abspath(settings.text("metadata.log.dir") or log_dirs[0])
         if settings.is_clustered:
-            from barnabas.server.cluster_member import ClusterMember  # noqa: PLC0415 - most brokers are alone
+            from barnabas.server.cluster_member import ClusterMember  # noqa: PLC0415 - only for clusters
 
             self._cluster = ClusterMember(
                 settings,
@@ -320,7 +319,7 @@ class Broker:
             directory_ids=self._directory_ids,
             config_for=self._log_config,
             is_clustered=settings.is_clustered,
-            current_settings=lambda: self._dynamic.current(),  # noqa: PLW0108 - made below
+            current_settings=lambda: self._dynamic.current(),  # noqa: PLW0108 - set below
         )
         self._dynamic = DynamicConfigs(
             settings,
@@ -481,7 +480,7 @@ class Broker:
         services.tiered_statistics = self._tiering.statistics
 
     def _listen_locally(self) -> None:
-        """Open the admin socket. A failure is only logged, because clients do not need it."""
+        """Open the admin socket. Clients do not need it, so a failure is only logged."""
         if not isinstance(self._disk, OsDisk):
             return  # a simulated disk cannot hold a socket
         commands = LocalCommands()
@@ -499,7 +498,6 @@ class Broker:
 
     @property
     def local_socket_path(self) -> str:
-        """The path of the admin socket."""
         return f"{os.path.abspath(self._settings.log_dirs[0])}/{SOCKET_FILE}"
 
     def _advertise(self) -> dict[str, Endpoint]:

@@ -54,7 +54,7 @@ class ClusterMember:
     Used with `process.roles=broker`. The startup steps raise MetadataError.
 
     Attributes:
-        routes: those that replace the standalone ones.
+        routes: the API routes that forward to the controller instead of being served locally.
         failure: why the broker cannot stay in the cluster; None while it can.
     """
 
@@ -104,7 +104,7 @@ class ClusterMember:
         reactor.admit_connections(False)
 
     def _renew_tls(self, delta: MetadataDelta, _: object) -> None:
-        """Give new outbound connections the certificates that the listeners reload."""
+        """After a broker config change, reload the certificates for new outbound connections."""
         if any(kind is ConfigResourceType.BROKER for kind, _ in delta.configs_changed):
             configs = self.controller.broker_configs()
             settings = self._settings.with_dynamic(configs.cluster, configs.broker)
@@ -140,7 +140,7 @@ class ClusterMember:
         observer, membership = self.controller.observer, self.controller.membership
         is_formatted = len(plan.log_dirs.formatted) < len(plan.log_dirs.directory_ids)
         if is_formatted:
-            logs.lock_directories()  # else later, since that creates them
+            logs.lock_directories()  # otherwise after registering, because locking creates them
         admission = Admission(observer.image, node.node_id, logs.directories, plan.log_dirs)
         observer.expected = admission.position
         observer.start(plan.log_dirs.cluster_id if is_formatted else self._settings.cluster_id)
@@ -165,7 +165,7 @@ class ClusterMember:
         return replace(plan, log_dirs=replace(plan.log_dirs, cluster_id=observer.cluster_id))
 
     def _admit(self, admission: Admission) -> bool:
-        """Raise if joining could lose data (R22); otherwise return whether no local replica lacks records."""
+        """Raise if joining risks unaccepted data loss (R22); return whether no local replica lost records."""
         self._require_accepted(
             admission.lost_metadata(
                 has_position=self.controller.observer.has_expected,
@@ -206,16 +206,17 @@ class ClusterMember:
     def keep_alive(
         self, report: Callable[[RecoveryProgress], None] | None, progress: RecoveryProgress
     ) -> None:
-        """Send heartbeats during log recovery."""
+        """Report recovery progress, and run one event loop iteration so that heartbeats continue."""
         if report is not None:
             report(progress)
         self._reactor.call_soon(lambda: None)
         self._reactor.run_turn()
 
     def set_misfits_aside(self, logs: LogManager) -> None:
-        """Quarantine logs that may belong to another partition, so that they are replicated again.
+        """Quarantine logs that do not end at their checkpointed offset, so that they are replicated again.
 
-        Leader epochs would not reveal such a mix-up.
+        They may be another partition's, which leader epochs would not reveal. A log stays if the partition
+        has no leader or this broker is in its ISR or ELR.
         """
         node_id = self._settings.node_id
         for key in sorted(logs.registry.misfits):
@@ -225,7 +226,7 @@ class ClusterMember:
                 logs.registry.set_aside(*key)
 
     def replicate(self, replicas: ReplicaManager) -> None:
-        """Create the replication (ISR changes and fetchers) for the partitions that `replicas` will open."""
+        """Set up ISR management and follower fetchers for `replicas`."""
         self.replication = Replication(self.controller, self.peers, replicas, self._settings, self._clock)
         self._reactor.add_stopping_hook(self.replication.fetchers.close)
 
@@ -240,7 +241,7 @@ class ClusterMember:
         _log.info("broker %d joined cluster %s", self._settings.node_id, self.controller.observer.cluster_id)
 
     def leave(self, stop: Callable[[], None]) -> None:
-        """Call `stop` after the controlled shutdown."""
+        """Do a controlled shutdown, if enabled and serving, then call `stop`."""
         if self._is_serving and self._settings.boolean("controlled.shutdown.enable"):
             self.controller.membership.leave(stop)
         else:

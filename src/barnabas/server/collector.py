@@ -1,8 +1,8 @@
-"""When Python's cycle collector runs in a process that only serves a broker.
+"""Schedules Python's cycle collector in a broker process.
 
-A full collection stops the process for as long as it takes to visit every object created since startup.
-Python schedules it by counting young collections, which the short-lived objects of large requests drive up.
-Here it is scheduled by the growth of the heap, which is what uncollected cycles cause.
+A full collection pauses the process to visit every object created since startup. Python schedules it by
+counting young collections, which the short-lived objects of large requests drive up. Here it is scheduled by
+heap growth, which is what uncollected cycles cause.
 """
 
 import gc
@@ -19,7 +19,7 @@ _NEVER = 2**30
 
 
 def tune_collector() -> None:
-    """Freeze objects, and run full garbage collections only on heap growth. Call it once, after startup."""
+    """Freeze existing objects, and run full collections only on heap growth. Call it once, after startup."""
     gc.freeze()
     baseline = frozen = sys.getallocatedblocks()
 

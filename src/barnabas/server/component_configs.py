@@ -28,11 +28,7 @@ _CONTROLLER_PORT: Final = 9093
 
 
 def listener_config(settings: Settings, address: ListenerAddress) -> ListenerConfig:
-    """Return the configuration of a client listener.
-
-    Raises:
-        TlsConfigError: its TLS settings are invalid.
-    """
+    """Return a client listener's configuration. Raises TlsConfigError for invalid TLS settings."""
     tls_read_bytes = own_or_shared(settings, address.name, "fetch.tls.read.bytes")
     assert isinstance(tls_read_bytes, int)
     return ListenerConfig(
@@ -65,7 +61,7 @@ def _fetch_mode(settings: Settings, listener: str) -> FetchMode:
 
 
 def listener_connections_max(settings: Settings, listener: str) -> int:
-    """Return a listener's own connection limit."""
+    """Return a listener's `max.connections`, or else the broker's."""
     own = settings.for_listener(listener, "max.connections")
     return own if isinstance(own, int) else settings.integer("max.connections")
 
@@ -77,7 +73,6 @@ def listener_creation_rate(settings: Settings, listener: str) -> int:
 
 
 def connection_limits(settings: Settings) -> ConnectionLimits:
-    """Return the limits over all listeners."""
     overrides = connections_per_ip(settings.text("max.connections.per.ip.overrides") or "")
     return ConnectionLimits(
         max_connections=settings.integer("max.connections"),
@@ -98,7 +93,7 @@ def connection_limits(settings: Settings) -> ConnectionLimits:
 
 
 def fetch_verifier(settings: Settings) -> FetchVerifier | None:
-    """Return the CRC verifier for fetch responses, or None unless fetch.verify.crc is set."""
+    """Return the CRC verifier for fetches if `fetch.verify.crc` is true."""
     if not settings.boolean("fetch.verify.crc"):
         return None
     from barnabas.fetch.verifier import FetchVerifier  # noqa: PLC0415 - most brokers need none
@@ -107,7 +102,6 @@ def fetch_verifier(settings: Settings) -> FetchVerifier | None:
 
 
 def log_manager_config(settings: Settings) -> LogManagerConfig:
-    """Return the log manager's task intervals and limits."""
     return LogManagerConfig(
         flush_offset_checkpoint_interval_ms=settings.integer("log.flush.offset.checkpoint.interval.ms"),
         flush_start_offset_checkpoint_interval_ms=settings.integer(
@@ -126,7 +120,6 @@ def log_manager_config(settings: Settings) -> LogManagerConfig:
 
 
 def metadata_log_config(settings: Settings) -> MetadataLogConfig:
-    """Return the metadata log's sizes and intervals."""
     return MetadataLogConfig(
         segment_bytes=settings.integer("metadata.log.segment.bytes"),
         segment_ms=settings.integer("metadata.log.segment.ms"),
@@ -140,7 +133,6 @@ def metadata_log_config(settings: Settings) -> MetadataLogConfig:
 
 
 def handler_settings(settings: Settings) -> HandlerSettings:
-    """Return the broker settings that the API handlers read."""
     return HandlerSettings(
         fetch_max_bytes=settings.integer("fetch.max.bytes"),
         auto_create_topics_enable=settings.boolean("auto.create.topics.enable"),
@@ -156,7 +148,7 @@ def handler_settings(settings: Settings) -> HandlerSettings:
 
 
 def controller_endpoint(settings: Settings) -> Endpoint:
-    """Return this node's address as a voter: its controller listener, which is never opened."""
+    """Return a standalone node's voter address: its controller listener, which is never opened."""
     listener = settings.controller_listener
     if listener is None:
         name = settings.strings("controller.listener.names")[0].upper()

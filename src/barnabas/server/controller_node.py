@@ -159,9 +159,9 @@ class ControllerNode:
     def send(
         self, request: messages.Message, on_response: Callable[[Any], None], version: int | None = None
     ) -> None:
-        """Serve a request as if it came over the network, by default in its newest version.
+        """Serve a request in memory, by default in its newest version.
 
-        `on_response` is called within this call, or from the wheel for a Fetch that waits.
+        `on_response` is called before this returns, or later for a Fetch that waits.
         """
         assert request.api_key is not None
         route = CONTROLLER_ROUTES[request.api_key]
@@ -200,7 +200,7 @@ class ControllerServer:
         self.addresses: list[ListenerAddress] = []
 
     def start(self, _progress: object = None) -> None:
-        """Bind and load, or raise StartError."""
+        """Bind the listener and load the metadata, or raise StartError."""
         settings = self._settings
         name = configs.controller_endpoint(settings).name
         address = replace(settings.controller_listener or settings.listeners[0], name=name)

@@ -1,6 +1,6 @@
 """Creates a broker's coordinators on first use, passes metadata changes to them, and stops them in order.
 
-Importing their code takes a third of the startup time, so a broker without groups or transactions never does.
+Importing their code takes a third of the startup time, so it is deferred until they are needed.
 If their internal topics exist, they are loaded right after startup so that the committed state is ready.
 """
 
@@ -30,16 +30,12 @@ if TYPE_CHECKING:
 
 
 class Coordinators:
-    """The group, transaction and share coordinators of one broker.
+    """The group, transaction and share coordinators of one broker; each is None until first used.
 
     Args:
-        current_settings: the settings as they are now, dynamic ones included.
+        current_settings: returns the settings with dynamic configs applied.
         services: returns the handlers' services, whose properties create the coordinators.
-        was_clean: whether the last shutdown was clean.
-        metadata_dir: where the marker for unchecked transactions is stored.
-
-    Attributes:
-        groups, transactions, shares: None until first used.
+        metadata_dir: holds the marker file of `unchecked_transactions`.
     """
 
     def __init__(
@@ -150,7 +146,6 @@ class Coordinators:
         self._services().transactions.load_all()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Pass a metadata change to the coordinators."""
         if delta.partitions_changed and self._settings.is_clustered:
             self.load_soon()  # after an election, timeouts and markers must not wait for a request (R19)
         if self.groups is not None:
@@ -179,12 +174,9 @@ class Coordinators:
             self.shares.runtime.stop()
 
     def note_unchecked(self) -> None:
-        """Write the marker file that makes the next startup check for lost transactions, unless that is done.
+        """Leave a marker file for the next startup while the check for lost transactions is still due.
 
-        Call it before the clean shutdown marker is written.
-
-        Raises:
-            OSError: an I/O error.
+        Call it before the clean shutdown marker is written. Raises OSError.
         """
         if self._settings.is_clustered or TRANSACTION_TOPIC not in self._controller.image.topics:
             return

@@ -28,7 +28,6 @@ class DirectoryFailures:
     Args:
         directory_ids: path -> id of each log directory that was online at startup.
         call_soon: defers a call to a later event loop iteration, since a failure can interrupt anything.
-        stop: ends the broker.
 
     Attributes:
         fatal: the reason for stopping the broker, or None.
@@ -55,7 +54,7 @@ class DirectoryFailures:
         self.fatal: str | None = None
 
     def failed(self, directory: LogDirectory) -> None:
-        """Handle a directory that went offline. May be called during a request or a metadata change."""
+        """Handle a directory that went offline, possibly during a request or metadata change."""
         if directory.path == self._metadata_dir:
             self._shut_down(f"the directory of the metadata log, {directory.path}, failed")
         elif not any(one.online for one in self._logs.directories):
@@ -86,7 +85,7 @@ class DirectoryFailures:
 
 
 def usable_directories(disk: Disk, directories: Sequence[LogDirectory], metadata_dir: str) -> list[str]:
-    """Return the log directories that are readable at startup, and take the others offline.
+    """Return the readable log directories, and take the others offline.
 
     Raises:
         LogManagerError: the metadata directory has failed.
@@ -107,11 +106,7 @@ def usable_directories(disk: Disk, directories: Sequence[LogDirectory], metadata
 def refuse_missing_directory(
     plan: LogDirsPlan, image: MetadataImage, log_dirs: Sequence[LogDirectory]
 ) -> None:
-    """Refuse to format an empty directory that may be the unmounted disk of assigned partitions.
-
-    Raises:
-        MetadataError: names the directory, and what to do.
-    """
+    """Raise MetadataError if an empty directory may be the unmounted disk of assigned partitions."""
     known = {*plan.log_dirs.directory_ids.values(), DIRECTORY_UNASSIGNED, DIRECTORY_MIGRATING}
     empty = [path for path in plan.log_dirs.formatted if path != plan.log_dirs.metadata_dir]
     if not empty or not all(directory.online for directory in log_dirs):

@@ -34,12 +34,7 @@ _log = logging.getLogger(__name__)
 
 
 class DynamicConfigs:
-    """Keeps a broker's parts in step with its dynamic configs.
-
-    Args:
-        settings: the static settings from startup.
-        directory_ids: path -> id of each log directory.
-    """
+    """Applies dynamic configs, on top of the static `settings`, to a broker's components."""
 
     __slots__ = (
         "_controller",
@@ -73,7 +68,7 @@ class DynamicConfigs:
         self._directory_ids = directory_ids
 
     def changed(self, delta: MetadataDelta, call_soon: Callable[[Callable[[], None]], None]) -> None:
-        """Apply a change that touches broker configs.
+        """Warn of ignored configs in a metadata change, and reapply the broker's if any changed.
 
         Args:
             call_soon: defers metadata writes until all subscribers have seen this change.
@@ -93,7 +88,7 @@ class DynamicConfigs:
         self._register_cordoned()
 
     def _warn_ignored(self, configs: Mapping[ConfigResource, Iterable[str]]) -> None:
-        """Log one line per resource type for those of the named configs that are set but not applied."""
+        """Warn, per resource type, of those `configs` that are set but have no effect."""
         statuses: dict[ConfigResourceType, dict[str, Status]] = defaultdict(dict)
         for (kind, resource), names in configs.items():
             values, table = self._controller.image.config(kind, resource), CONFIG_TABLES.get(kind)
@@ -109,7 +104,7 @@ class DynamicConfigs:
                 _log.warning("these dynamic %s configs have no effect: %s", kind.name.lower(), ignored)
 
     def current(self) -> Settings:
-        """Return the settings as they are now."""
+        """Return the settings with dynamic configs applied."""
         now = self._controller.broker_configs()
         return self._settings.with_dynamic(now.cluster, now.broker)
 
@@ -137,11 +132,7 @@ class DynamicConfigs:
             )
 
     def check_listeners(self, after: BrokerConfigs) -> None:
-        """Refuse a change that would leave a TLS listener without a usable key or certificates.
-
-        Raises:
-            ApiError: INVALID_REQUEST.
-        """
+        """Raise ApiError(INVALID_REQUEST) if `after` gives a TLS listener an unusable key or certificate."""
         then = self._settings.with_dynamic(after.cluster, after.broker)
         for address in self._settings.listeners:
             tls = self._listeners[address.name].traffic.tls

@@ -46,12 +46,7 @@ def make_group_coordinator(
     call_soon: Callable[[Callable[[], None]], None],
     cold_reads: ColdReads | None,
 ) -> GroupCoordinator:
-    """Return the coordinator of all groups; it follows the metadata through `metadata_changed`.
-
-    Args:
-        settings: the static settings from startup.
-        current_settings: returns the settings with dynamic configs applied.
-    """
+    """Create the group coordinator. The caller must pass it metadata changes."""
     configs = GroupConfigs(current_settings, controller.image)
     controller.subscribe(configs.metadata_changed)
     return GroupCoordinator(
@@ -111,11 +106,7 @@ def group_config(settings: Settings) -> GroupConfig:
 
 
 class GroupConfigs:
-    """Caches each group's config. Groups without overrides share one.
-
-    Args:
-        settings: reads the broker's settings as they are now.
-    """
+    """Caches each group's config. Groups without overrides share one."""
 
     __slots__ = ("_broker", "_image", "_of_group", "_settings")
 
@@ -126,7 +117,6 @@ class GroupConfigs:
         self._of_group: dict[str, GroupConfig] = {}
 
     def of(self, group_id: str) -> GroupConfig:
-        """Return a group's configuration as it is now."""
         overrides = self._image.config(ConfigResourceType.GROUP, group_id)
         if not overrides:
             return self._broker
@@ -143,7 +133,6 @@ class GroupConfigs:
         return known
 
     def metadata_changed(self, delta: MetadataDelta, _image: MetadataImage) -> None:
-        """Invalidate the cache if any config changed."""
         if delta.configs_changed:
             self._broker = group_config(self._settings())
             self._of_group.clear()

@@ -39,12 +39,7 @@ IDLE_PROCESS_MS: Final = 60_000
 
 
 class LogCleaning:
-    """Runs the log cleaner for a broker.
-
-    Args:
-        current_settings: as they are now, dynamic configs included.
-        run_blocking: runs directory syncs off the event loop.
-    """
+    """Runs a broker's log cleaner. `run_blocking` runs directory syncs off the event loop."""
 
     def __init__(
         self,
@@ -123,7 +118,7 @@ class LogCleaning:
 
     def _make(self) -> LogCleaner:
         from barnabas.storage.log_cleaner.cleaner import LogCleaner  # noqa: PLC0415
-        from barnabas.system.worker import WorkerPool  # noqa: PLC0415 - see above
+        from barnabas.system.worker import WorkerPool  # noqa: PLC0415
 
         self._threads = WorkerPool(
             self._reactor.call_soon_threadsafe,

@@ -35,12 +35,7 @@ THREADS = "num.replica.alter.log.dirs.threads"
 
 
 class LogMoves:
-    """Sets up replica moves between log directories, and reports replicas' directories to the controller.
-
-    Args:
-        current_settings: returns the settings with dynamic configs applied.
-        directory_ids: path -> id of each log directory.
-    """
+    """Sets up moves between log directories, and reports replicas' directories to the controller."""
 
     __slots__ = (
         "_clock",
@@ -118,7 +113,7 @@ class LogMoves:
             self._logs.registry.checkpoints.cleaned_part_moved(key, *way)
 
     def settle(self) -> None:
-        """Resume the moves that the last run left unfinished. Call it after logs and metadata are loaded."""
+        """Resolve the moves that were unfinished at shutdown. Call it after logs and metadata are loaded."""
         self._logs.registry.settle_future_logs(self._assigned)
 
     def report_all_directories(self) -> None:
@@ -155,7 +150,7 @@ class LogMoves:
             _log.error("cannot record log directory assignments: %s", error)
 
     def settings_changed(self, settings: Settings) -> None:
-        """Apply the current throttle rate."""
+        """Apply the current throttle rate for moves."""
         if self._logs.registry.made_future_logs is not None:
             self._logs.registry.made_future_logs.quota.set_rate(
                 settings.optional_integer(QUOTA), self._clock.monotonic_ms()
@@ -183,7 +178,7 @@ class LogMoves:
         return next((path for path, known in self._directory_ids.items() if known == directory_id), "")
 
     def _current_directory(self, key: TopicPartition) -> str:
-        """Return the log directory that holds a partition's log, or else its future replica.
+        """Return the directory of a partition's log, or else of its future replica; "" if it may be offline.
 
         The disks decide, because a remote controller learns of a move late.
         """

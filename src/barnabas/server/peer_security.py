@@ -1,4 +1,4 @@
-"""TLS and SASL toward other nodes, with the settings of the listener that they are reached on."""
+"""TLS and SASL settings for connections to other nodes, taken from the listener that they use."""
 
 from barnabas.config.definitions import BROKER, ConfigError
 from barnabas.config.listeners import protocol_map
@@ -9,7 +9,7 @@ from barnabas.security.sasl.exchange import check_mechanism
 
 
 def peer_security(settings: Settings, listener: str, mechanism_key: str) -> ClientSecurity:
-    """Return how to connect to a listener of another node, or raise ConfigError."""
+    """Return the TLS and SASL settings for connecting to another node's listener, or raise ConfigError."""
     protocol = protocol_map(settings.static_values)[listener]
     if not (protocol.has_sasl or protocol.has_tls):
         return ClientSecurity()

@@ -1,4 +1,4 @@
-"""SASL listeners from the settings. Imported only when there is one."""
+"""Builds SASL listeners from the settings. Imported only when there is one."""
 
 from __future__ import annotations
 

@@ -86,17 +86,17 @@ class NodeSecurity:
                 self._reactor.add_stopping_hook(services.metering.unmute_all)
                 for listener in listeners:
                     listener.admits = quotas.admits
-            services.metering.unmute_all()  # a raised quota helps at once
+            services.metering.unmute_all()  # a raised quota applies immediately
 
         restrict(services, self._settings, quotas_changed)
 
     def close(self) -> None:
-        """Stop the authentication worker threads without waiting for downloads from identity providers."""
+        """Stop the login threads without waiting for downloads from identity providers."""
         self._workers.close(wait=False)
 
 
 def make_authorizer(settings: Settings, image: MetadataImage, clock: Clock) -> Authorizer | None:
-    """Return the authorizer that the settings ask for, if any."""
+    """Return the authorizer, or None if `authorizer.class.name` is not set."""
     if not settings.text("authorizer.class.name"):
         return None
     from barnabas.security.authorizer import Authorizer

@@ -36,7 +36,7 @@ def make_share_groups(
     call_soon: Callable[[Callable[[], None]], None],
     cold_reads: ColdReads | None,
 ) -> ShareGroups:
-    """Return the share group components, and start loading their state."""
+    """Create the share group components and start loading their state."""
     replicas, image, clock, groups = services.replicas, services.image, services.clock, services.groups
 
     def setting(name: str) -> int:

@@ -22,12 +22,7 @@ RunBlocking = Callable[[Callable[[], None], Callable[[OSError | None], None]], N
 
 
 class SliceErrors:
-    """Rereads file ranges that could not be sent, and takes their log directory offline if that fails.
-
-    Args:
-        run_blocking: runs a call in a worker thread, then a callback on the loop with the OSError or None.
-        directories: returns the log directories.
-    """
+    """Rereads file ranges that could not be sent, and takes their log directory offline if that fails."""
 
     __slots__ = ("_directories", "_in_flight", "_run_blocking")
 
@@ -37,10 +32,7 @@ class SliceErrors:
         self._in_flight: set[tuple[str, int, int]] = set()
 
     def failed(self, failed: FileSlice, cause: OSError) -> None:
-        """Reread a file slice whose send failed, on a worker thread; an error takes its directory offline.
-
-        The caller may release the slice as soon as this returns.
-        """
+        """Start rereading a slice whose send failed. The caller may release it as soon as this returns."""
         directory = self._directory_of(failed.path)
         key = (failed.path, failed.position, failed.length)
         if directory is None or not directory.online or key in self._in_flight:

@@ -27,11 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class StartDirectories:
-    """Inspects, checks and prepares the locked log directories.
-
-    Args:
-        logs: their manager. Directories that fail go offline and are skipped.
-    """
+    """Inspects, checks and prepares the locked log directories. Those that fail go offline."""
 
     __slots__ = ("_clock", "_disk", "_entropy", "_logs", "_settings", "_twins")
 
@@ -46,7 +42,7 @@ class StartDirectories:
         self._twins: list[tuple[str, TopicPartition]] = []
 
     def inspect(self, metadata_dir: str) -> LogDirsPlan:
-        """Validate the directories' ownership and plan their formatting, without writing anything.
+        """Check the directories' node and cluster ids and plan their formatting, without writing anything.
 
         Raises:
             MetadataError, LogManagerError: they are inconsistent, or the metadata directory has failed.
@@ -71,13 +67,10 @@ class StartDirectories:
         return plan
 
     def check(self, plan: LogDirsPlan, image: MetadataImage) -> None:
-        """Check that this broker can serve the directories' contents, without writing anything.
-
-        Args:
-            image: the replayed metadata.
+        """Check the directories' contents against the replayed metadata, without writing anything.
 
         Raises:
-            MetadataError, LogManagerError, UnsupportedLogError: it cannot. The message says what to do.
+            MetadataError, LogManagerError, UnsupportedLogError: this broker cannot serve them.
         """
         if image.security.acls and not self._settings.text("authorizer.class.name"):
             _log.warning("the stored ACLs are not enforced, because authorizer.class.name is not set")
@@ -106,11 +99,7 @@ class StartDirectories:
         refuse_missing_directory(plan, image, self._logs.directories)
 
     def prepare(self, plan: LogDirsPlan) -> None:
-        """Format the empty directories, and set aside duplicate copies of a partition.
-
-        Raises:
-            OSError: an I/O error.
-        """
+        """Format the empty directories, and quarantine duplicate copies of a partition. Raises OSError."""
         prepare_log_dirs(
             self._disk,
             plan,

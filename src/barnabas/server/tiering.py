@@ -179,7 +179,7 @@ class Tiering:
             self._scan_soon()
 
     def close(self) -> None:
-        """Abandon running requests, which is as safe as a crash and does not wait for a hanging store."""
+        """Stop without waiting for store requests, which may hang. Abandoning them is as safe as a crash."""
         while self._pools:
             self._pools.pop().close(wait=False)
         self._context.chunks.close()
@@ -280,7 +280,7 @@ class Tiering:
             _log.error("a read from tiered storage failed: %s", entry.error)
 
     def statistics(self) -> dict[str, Any]:
-        """Return counters, the state of the cache and a row for each tiered partition."""
+        """Return counters, cache statistics and a row per tiered partition."""
         chunks = self._context.chunks
         return asdict(self._context.counters) | {
             "cache_bytes": chunks.size,

@@ -1,4 +1,4 @@
-"""TLS listeners out of the settings: Kafka's ssl.* keys, which listener.name.<listener>.ssl.* overrides."""
+"""Builds TLS listener configs from `ssl.*`, which `listener.name.<listener>.ssl.*` overrides."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from barnabas.net.tls_config import ClientAuth, StoreConfig, TlsConfig, TlsConfi
 
 
 def own_or_shared(settings: Settings, listener: str, name: str) -> ConfigValue:
-    """Return a listener's own value of a key, else the one for all listeners."""
+    """Return a listener's override of a setting, else the broker-wide value."""
     own = settings.for_listener(listener, name)
     return settings.value(name) if own is None else own
 
@@ -67,7 +67,7 @@ def listener_tls(settings: Settings, address: ListenerAddress) -> TlsConfig | No
 
 
 def _check_java_options(settings: Settings, *, has_truststore: bool) -> None:
-    """Refuse the JVM options with which Kafka would accept fewer client certificates."""
+    """Reject unsupported JVM options that would restrict client certificates in Apache Kafka."""
     properties = settings.system_properties
     if properties.get("com.sun.net.ssl.checkRevocation", "").lower() == "true":
         raise TlsConfigError("-Dcom.sun.net.ssl.checkRevocation: revocation checks are not supported")

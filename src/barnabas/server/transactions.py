@@ -36,11 +36,10 @@ def make_transaction_coordinator(
     was_clean: bool,
     send: Send | None = None,
 ) -> TransactionCoordinator:
-    """Return the coordinator of all transactional ids.
+    """Create the transaction coordinator.
 
     Args:
-        groups: returns the group coordinator, which takes the markers for offsets.
-        was_clean: whether the last shutdown was clean.
+        groups: returns the group coordinator, which receives the markers for transactional offsets.
     """
     return TransactionCoordinator(
         config=transaction_config(settings),
@@ -81,7 +80,6 @@ def transaction_topic(settings: Settings) -> TopicCreation:
 
 
 def transaction_config(settings: Settings) -> TransactionConfig:
-    """Return the transaction coordinator's config."""
     return TransactionConfig(
         transaction_max_timeout_ms=settings.integer("transaction.max.timeout.ms"),
         transactional_id_expiration_ms=settings.integer("transactional.id.expiration.ms"),

@@ -1,9 +1,9 @@
 """The broker's worker thread pools, one for each kind of call that would block the event loop.
 
-One worker runs background writes and syncs, such as checkpoints and sealed segments. Readers load data that
-is not in the page cache (F44). Flushers run the syncs that producers wait for (flush.messages), which must
-not queue behind a large segment's sync or a consumer's read. A housekeeper deletes files, which is slow for
-large ones. Threads start on first use, so most startups create none.
+A general worker runs background writes and syncs, such as checkpoints and sealed segments. Readers load data
+that is not in the page cache (F44). Flushers run the syncs that producers wait for (flush.messages), which
+must not queue behind a large segment's sync or a consumer's read. A housekeeper deletes files, which is slow
+for large ones. Threads start on first use.
 """
 
 from __future__ import annotations
@@ -23,7 +23,6 @@ class WorkerThreads:
     Args:
         deliver: runs a call on the loop's thread, from any thread.
         read_threads: 0 runs reads on the general worker instead.
-        flush_threads: the most concurrent syncs.
     """
 
     __slots__ = (
@@ -63,7 +62,7 @@ class WorkerThreads:
 
     @property
     def run(self) -> Callable[[Work, Done], None]:
-        """The function that runs work on one thread, in order, then `done(OSError or None)` on the loop."""
+        """The function that runs work in order on the general worker, then `done(error)` on the loop."""
         return self._worker.run
 
     @property
@@ -73,7 +72,7 @@ class WorkerThreads:
 
     @property
     def run_syncs(self) -> Callable[[Work, Done], None]:
-        """The function that runs an fsync, for which requests wait, on a worker thread."""
+        """The function that runs an fsync that requests wait for, on a flusher thread."""
         return self._flushers.run
 
     @property
@@ -82,7 +81,7 @@ class WorkerThreads:
         return self._housekeeper.run
 
     def close(self) -> None:
-        """Stop all threads. Queued reads and syncs are dropped, and no more callbacks are delivered."""
+        """Stop all threads. Only the general worker finishes its queue, and no more callbacks run."""
         self._computation_pool.close(wait=False)  # they touch no files
         if self._computing:
             sys.setswitchinterval(self._switch_interval_s)
