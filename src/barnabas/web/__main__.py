@@ -20,7 +20,6 @@ _NICENESS = 5
 
 
 def main() -> None:
-    """Serve until the broker exits."""
     broker_socket, broker_pid = sys.argv[1], int(sys.argv[2])
     threading.Thread(target=_exit_with_broker, daemon=True).start()
     lower_priority(_NICENESS)

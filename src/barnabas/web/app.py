@@ -23,8 +23,6 @@ _UNAVAILABLE = 503
 
 
 def make_app(scraper: "Scraper") -> Starlette:
-    """Return the web application that serves a broker's metrics and health."""
-
     def metrics(request: Request) -> Response:
         try:
             content_type, body = scraper.metrics(request.headers.get("accept", ""))

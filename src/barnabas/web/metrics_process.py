@@ -41,7 +41,7 @@ CONSOLE_FD, TARGET_FD = 4, 5
 """The child's descriptors of the console's socket and of its `Target` as JSON."""
 
 REGISTRY_FD, REGISTRY_TARGET_FD = 6, 7
-"""The same for the schema registry."""
+"""The child's descriptors of the registry's socket and of its settings as JSON."""
 
 NEEDED_MODULES = ("prometheus_client", "starlette", "uvicorn")
 _CONSOLE_MODULES = ("jinja2", "pygal", *NEEDED_MODULES)
@@ -56,25 +56,25 @@ CallLater = Callable[[int, Callable[[], None]], object]
 
 
 class MetricsError(Exception):
-    """Metrics cannot be served. The message is one line for the user."""
+    """Metrics, the console or the registry cannot be served; the message is one line for the user."""
 
 
 class MetricsProcess:
-    """Runs the child process that serves metrics, console and registry. Call it on the event loop thread.
+    """Runs the child process that serves metrics, console and registry. Use it on the event loop thread.
 
     Attributes:
-        host, port: where it listens; the actual port if 0 was requested.
-        console, registry: where the console and the schema registry listen, if they do.
-        pid: of the child; 0 while there is none.
+        host, port: the bound metrics address.
+        console, registry: their bound addresses, or None.
+        pid: the child's, or 0.
     """
 
     def __init__(self, address: tuple[str, int] | None, broker_socket: str, call_later: CallLater) -> None:
-        """Bind the port. Nothing runs before `start`.
+        """Bind the metrics port; `start` starts the child.
 
         Args:
-            address: for metrics; None serves only what `add_console` adds.
-            broker_socket: the path of the admin socket.
-            call_later: schedules a call on the event loop, in milliseconds.
+            address: None serves no metrics.
+            broker_socket: the admin socket's path.
+            call_later: takes milliseconds.
         Raises:
             MetricsError: packages are missing, or the address cannot be bound.
         """
@@ -116,12 +116,11 @@ class MetricsProcess:
         return host, port
 
     def start(self) -> None:
-        """Start and supervise the child."""
         self._spawn()
         self._call_later(CHECK_INTERVAL_MS, self._supervise)
 
     def stop(self) -> None:
-        """End the child and release the ports, within STOP_WAIT_S. Idempotent."""
+        """Release the ports and end the child, killing it after STOP_WAIT_S. Idempotent."""
         if self._is_stopped:
             return
         self._is_stopped = True
@@ -139,7 +138,6 @@ class MetricsProcess:
             self.pid = 0
 
     def _supervise(self) -> None:
-        """Check the child, and schedule a restart if it has exited."""
         if self._is_stopped:
             return
         if not self._has_exited():

@@ -19,7 +19,7 @@ SNAPSHOT_INTERVAL_US = 10_000_000
 PHASES = ("total", "local", "remote", "send")
 
 FLUSHES = (-1, "total")
-"""The key in Times for the result of `flushes_as_requests`."""
+"""The key of log flush times in `Times`."""
 
 FETCH_FOLLOWER = -2
 """A pseudo API key for fetches from followers."""
@@ -27,7 +27,7 @@ FETCH_FOLLOWER = -2
 
 @dataclass(slots=True)
 class PhaseTimes:
-    """A histogram of one phase of one API. Zero durations are counted separately."""
+    """A histogram of durations. Zero durations are counted separately."""
 
     buckets: dict[int, int] = field(default_factory=dict)
     zeros: int = 0
@@ -71,11 +71,10 @@ class RecentTimes:
         self._snapshots: deque[tuple[int, Times]] = deque()
 
     def update(self, now_us: int, requests: list[dict[str, Any]]) -> tuple[Times, Times]:
-        """Return the request time histograms since the broker's startup, and those of the recent window.
+        """Return the request time histograms since startup, and those of the last five minutes.
 
         Args:
             now_us: the broker's monotonic clock.
-            requests: from the broker's statistics.
         """
         snapshots = self._snapshots
         if snapshots and snapshots[-1][0] > now_us:

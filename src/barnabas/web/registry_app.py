@@ -39,7 +39,7 @@ _THREADS_MAX: Final = {"id": 4, Effort.LOOK_UP: 4, Effort.PARSE: 2, Effort.CHANG
 """Pool sizes. Lookups by id have their own pool, since they are served while the topic is unavailable."""
 
 SWITCH_INTERVAL_S: Final = 0.0002
-"""A lookup waits this long for each computing thread, after each of its dozens of system calls."""
+"""The GIL switch interval. A lookup waits this long per busy thread after each of dozens of system calls."""
 
 _LOOKUP_BYTES_MAX: Final = 256 << 10
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
@@ -88,7 +88,10 @@ class RegistryApp:
             self._hold(held, 0)
 
     async def _run(self, respond: Callable[[Effort], bytes], effort: Effort, path: str) -> bytes:
-        """Return a response computed in a thread pool; costly requests move pools, to delay no lookup."""
+        """Run `respond` in the thread pool for its cost, and again in a costlier one if it needs that.
+
+        Separate pools keep costly requests from delaying lookups.
+        """
         while True:
             kind = "id" if effort == Effort.LOOK_UP and path.startswith("/schemas/ids/") else effort
             try:
@@ -200,7 +203,7 @@ class RegistryApp:
         )
 
     def _read(self, cluster: Cluster, call: api.Call) -> State:
-        """Return the registry's state; for a known schema id (immutable), the cached one if reading fails."""
+        """Read the registry's state. If that fails, serve a known schema id, being immutable, from cache."""
         if "id" not in call.request.names or call.request.id not in self._store.state.schemas:
             return self._store.read(cluster)
         patient, cluster.retry = cluster.retry, Retry(0)

@@ -33,10 +33,8 @@ class Scraper:
         self._process = ProcessCollector(pid=lambda: broker_pid, registry=None)
 
     def metrics(self, accept: str) -> tuple[str, bytes]:
-        """Return the content type and the text of all metrics.
+        """Return the content type and text of all metrics, as Prometheus text or OpenMetrics per `accept`.
 
-        Args:
-            accept: the Accept header, which selects Prometheus text or OpenMetrics.
         Raises:
             NoBrokerError, CommandError: the broker returned no statistics.
         """
@@ -53,18 +51,12 @@ class Scraper:
             return content_type, encoder(registry)
 
     def health(self) -> dict[str, Any]:
-        """Return the broker's health report, without waiting for scrapes.
-
-        Raises:
-            NoBrokerError, CommandError: the broker did not respond.
-        """
+        """Return the broker's health, without waiting for scrapes. Raises NoBrokerError or CommandError."""
         health: dict[str, Any] = ask(self._broker_socket, "health", timeout_s=RESPONSE_TIMEOUT_S)
         return health
 
 
 class _FixedCollector(Collector):
-    """A collector that yields precomputed metrics."""
-
     def __init__(self, metrics: Iterable[Metric]) -> None:
         self._metrics = list(metrics)
 

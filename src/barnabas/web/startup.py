@@ -1,4 +1,4 @@
-"""Starts the web process that a broker's settings ask for, and decides how it may connect to the broker."""
+"""Starts the web process, and chooses the broker listener that it connects to."""
 
 import logging
 from ipaddress import ip_address
@@ -14,8 +14,7 @@ if TYPE_CHECKING:
     from barnabas.server.broker import Broker
 
 _START_DELAY_MS = 200
-"""The broker serves its first clients before the web process competes for the CPU. With a
-schema registry, those clients need the web process too."""
+"""Lets the broker serve its first clients before the web process starts, unless they need its registry."""
 
 _log = logging.getLogger("barnabas.web.metrics_process")
 

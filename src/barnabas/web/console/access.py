@@ -1,4 +1,4 @@
-"""Who may use the console, and the Kafka connections that act for them."""
+"""The console's host checks, login sessions and per-user Kafka connections."""
 
 import secrets
 import ssl
@@ -48,7 +48,7 @@ class Target:
 
     @cached_property
     def local_tls(self) -> ssl.SSLContext:
-        """Return a TLS context for the local broker that verifies nothing.
+        """A TLS context for the local broker, without certificate verification.
 
         The parent process holds the port, and its certificate may name another host.
         """
@@ -62,7 +62,7 @@ class Target:
 
 
 class UserCluster(Cluster):
-    """Connects to the local broker's bound address; in a container the advertised one may be unreachable."""
+    """A user's client. It reaches the local broker at its bound address, which works in containers too."""
 
     def __init__(
         self, target: Target, credentials: Credentials | None, client_id: str = "barnabas-console"

@@ -46,9 +46,9 @@ class Page:
     """A URL of the console.
 
     Attributes:
-        section: the navigation entry that it belongs to.
+        section: its navigation entry.
         view: returns the template's variables. After an error only the template's `controls` block is shown.
-        submit: handles a POST and returns the URL to go to.
+        submit: handles a POST and returns the redirect URL.
     """
 
     template: str

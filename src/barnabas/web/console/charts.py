@@ -1,4 +1,4 @@
-"""Plots over time, drawn by pygal, and the geometry of the log drawing."""
+"""Time series plots, and the layout of the log diagram."""
 
 import math
 import sys
@@ -49,11 +49,11 @@ def _without_inline_code(root: Any) -> Any:
 def log_strip(
     segments: Sequence[Sequence[int]], end_offset: int, marks: Mapping[str, Sequence[int]], slice_bytes: int
 ) -> Row:
-    """Return a log diagram's layout: segments, marked offsets and the slice, in percent of the log's bytes.
+    """Lay out a log diagram's segments, marked offsets and fetched slice, in percent of the log's bytes.
 
     Args:
         segments: base offset and size of consecutive segments, which end at `end_offset`.
-        marks: label -> offset, segment and position. An unknown position is interpolated.
+        marks: label -> (offset, segment base offset, position). An unknown position is interpolated.
     """
     bases = [base for base, _ in segments]
     starts = [0, *accumulate(size for _, size in segments)]

@@ -1,4 +1,4 @@
-"""The fetch path of this broker, live, and `explain` as a drawing."""
+"""The pages that show this broker's live fetches, and `explain` as a diagram."""
 
 from pathlib import PurePath
 

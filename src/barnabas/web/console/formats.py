@@ -50,7 +50,7 @@ def moment(ms: int) -> str:
 
 
 def payload(data: bytes, form: str) -> str:
-    """Return bytes as hex, indented JSON or text; what is not JSON stays text."""
+    """Format bytes as hex, indented JSON or text. Invalid JSON is shown as text."""
     if form == "hex":
         return "\n".join(data[at : at + 16].hex(" ") for at in range(0, len(data), 16))
     text = data.decode(errors="backslashreplace")

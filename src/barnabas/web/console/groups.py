@@ -52,7 +52,7 @@ def _total(rows: Sequence[Row]) -> int | None:
 
 
 def _remember(visit: Visit, name: str, lag: int | None) -> Points:
-    """Record a group's lag and return its history. It is kept per login: users may see different topics."""
+    """Record a group's lag and return its history, kept per login since users may see different topics."""
     return visit.console.lags.add((visit.token if visit.credentials else "", name), lag)
 
 

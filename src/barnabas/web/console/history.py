@@ -50,7 +50,7 @@ class Activity:
             _, self.times = self._recent.update(int(now_s * 1e6), found["requests"])
 
     def rates(self, name: str) -> Points:
-        """Return the growth per second of a counter."""
+        """Return a counter's per-second rate between consecutive samples."""
         values = [(at_s, counters[name]) for at_s, counters in self._samples]
         return [
             (end_s, max(0, new - old) / (end_s - start_s))
@@ -62,14 +62,14 @@ class Activity:
 
 
 class LagHistory:
-    """The lag observed by page requests. The console has no credentials to sample it in the background."""
+    """Group lag as seen by page requests; the console has no credentials for background sampling."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._series: dict[Hashable, deque[tuple[float, float]]] = {}
 
     def add(self, key: Hashable, lag: int | None) -> Points:
-        """Record a lag, unless it is unknown, and return the recent ones."""
+        """Record a lag, if known, at most once a second; return the last five minutes' points."""
         now_s = time.monotonic()
         with self._lock:
             points = self._series[key] = self._series.pop(key, deque(maxlen=WINDOW_S))

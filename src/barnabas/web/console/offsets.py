@@ -77,7 +77,7 @@ def _timestamp_ms(text: str) -> int:
 
 
 def log_dirs(visit: Visit) -> list[LogDirInfo]:
-    """Return the directories of the reachable brokers, if the user may see them."""
+    """Return the reachable brokers' log directories; none without Describe on the cluster."""
     found = []
     for broker in visit.cluster.broker_ids() if visit.may_inspect else ():
         with suppress(ConnectionLostError):

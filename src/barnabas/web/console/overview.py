@@ -1,4 +1,4 @@
-"""Brokers, throughput, disks and whatever is unhealthy."""
+"""The overview page: brokers, throughput, disks and problems."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,6 +1,6 @@
-"""Subjects, their versions and the difference between two, and the decoder for the record pages.
+"""The schema pages (subjects, versions and diffs), and the decoder for the record pages.
 
-All of it reads the `_schemas` topic as the user, so it also works when the registry runs on another broker.
+They read the `_schemas` topic as the user, so they also work when the registry runs on another broker.
 """
 
 import difflib
@@ -19,7 +19,7 @@ from barnabas.web.console.visit import Row, Visit
 
 DECODE_BYTES_MAX = 1 << 20
 _DIFF_LINES_MAX = 1000
-"""Of the part that differs. difflib can take quadratic time or more."""
+"""Limits the differing part of two schemas, because difflib can take quadratic time or more."""
 
 _CONTEXT_LINES = 3
 
@@ -102,7 +102,7 @@ def _difference(old: list[str], new: list[str]) -> list[str]:
 
 
 class RecordDecoder:
-    """Decodes the keys and values of one page. The registry is read when the first of them needs it."""
+    """Decodes the keys and values of one page, reading the registry on first need."""
 
     def __init__(self, visit: Visit) -> None:
         self._visit = visit
@@ -127,7 +127,10 @@ class RecordDecoder:
         return self._visit.console.parser.parse(bundle)
 
     def part(self, part: Row | None) -> Row | None:
-        """Return a key or value decoded and with its `schema_id`, or else with the `problem`."""
+        """Decode a key or value and add its `schema_id`, or add the `problem` that prevents decoding.
+
+        Without a schema id, it is returned unchanged.
+        """
         schema_id = serde.schema_id(part["data"]) if part and self._is_on else 0
         if (
             part is None

@@ -24,11 +24,11 @@ Row = dict[str, Any]
 
 
 class InputError(Exception):
-    """The request cannot be carried out as given; the message is for the user."""
+    """Invalid user input; the message is shown to the user."""
 
 
 def url(path: str, /, **query: object) -> str:
-    """Return a path with its non-empty query parameters. Names go there: a group may be `..` or `a/b`."""
+    """Return a URL with the non-empty parameters. Names go in the query: a group may be `..` or `a/b`."""
     text = urlencode(
         {key: value for key, value in query.items() if value not in (None, "")}, errors="replace"
     )

@@ -29,7 +29,7 @@ QUANTILES: Final = (
 )
 
 DURATION_BUCKETS_US: Final = tuple(2**exponent for exponent in range(6, 27))
-"""Upper bounds of barnabas_request_duration_seconds, 64 us to 67 s: ends of the broker's own buckets."""
+"""Upper bounds of barnabas_request_duration_seconds, 64 us to 67 s, aligned with the broker's buckets."""
 
 _FETCH: Final = 1
 _PHASE_NAMES: Final = {

@@ -8,12 +8,11 @@ from prometheus_client.metrics_core import Metric
 
 
 class MetricInfo(NamedTuple):
-    """One metric.
+    """A metric's declaration.
 
     Attributes:
-        kind: counter, gauge, summary, histogram, info; unknown for a count whose name Kafka does not end in
-            `total`.
-        bean: type and name of Kafka's bean; empty when Kafka has none.
+        kind: the Prometheus type; "unknown" for a counter whose Kafka name does not end in `total`.
+        bean: Kafka's MBean name, if any.
     """
 
     name: str
@@ -39,15 +38,12 @@ def beans(prefix: str, *rows: tuple[str, str, str]) -> Iterator[MetricInfo]:
 
 
 class Catalogue(dict[str, MetricInfo]):
-    """Declared metrics by name."""
-
     @classmethod
     def of(cls, rows: Iterable[MetricInfo]) -> "Catalogue":
-        """Index declarations by name."""
         return cls((info.name, info) for info in rows)
 
     def family(self, name: str) -> Metric:
-        """Return a family without samples."""
+        """Return an empty metric family."""
         return Metric(name, self[name].help, self[name].kind)
 
     def single(self, name: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:

@@ -68,7 +68,6 @@ _PARTITION_COLUMNS: Final = {
 
 
 def partition_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
-    """Yield traffic by topic, metrics by partition, and the gauges that count partitions."""
     columns = {name: position for position, name in enumerate(statistics["partition_columns"])}
     rows = statistics["partitions"]
     yield from _traffic(columns, rows, statistics["retired_traffic"])

@@ -42,7 +42,6 @@ _METRICS: Final = Catalogue.of(REPLICATION_ROWS)
 
 
 def replication_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
-    """Yield a metric family for each replication statistic of a broker."""
     figures = statistics.get("replication") or dict.fromkeys(_BY_STATISTIC, 0)
     for key, info in zip(_BY_STATISTIC, REPLICATION_ROWS, strict=True):
         yield _METRICS.single(

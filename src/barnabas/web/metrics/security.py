@@ -16,7 +16,6 @@ _METRICS: Final = Catalogue.of(SECURITY_ROWS)
 
 
 def security_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
-    """Yield the metrics, given all of a broker's statistics."""
     yield _METRICS.single("barnabas_authorization_denials", statistics.get("denials", 0))
     for name, key, unit in (
         ("barnabas_throttled_requests", "throttled", 1),

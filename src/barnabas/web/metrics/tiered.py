@@ -47,7 +47,7 @@ _METRICS: Final = Catalogue.of(TIERED_ROWS)
 
 
 def tiered_families(tiered: Mapping[str, Any] | None) -> Iterator[Metric]:
-    """Yield the metrics; none without tiered storage."""
+    """Yield the tiered storage metrics, or none if it is disabled."""
     if tiered is None:
         return
     rows = tiered["partitions"]
