@@ -1,5 +1,5 @@
-"""The error of this package."""
+"""The launcher's exception."""
 
 
 class LaunchError(Exception):
-    """The cluster cannot be started; the text is one line for the user."""
+    """The cluster cannot start; the message is one line for the user."""

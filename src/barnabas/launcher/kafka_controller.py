@@ -19,7 +19,7 @@ JAVA_MIN: Final = 17
 
 
 class Jar(NamedTuple):
-    """A file of a Maven repository."""
+    """A jar in a Maven repository, pinned by checksum."""
 
     sha256: str
     size_bytes: int
@@ -27,7 +27,6 @@ class Jar(NamedTuple):
 
     @property
     def path(self) -> Path:
-        """The jar's path in the cache."""
         home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         return home.absolute() / "barnabas" / "controller-jars" / Path(self.name).name
 
@@ -54,7 +53,7 @@ class Jar(NamedTuple):
 
 
 def pinned_jars() -> list[Jar]:
-    """Return the jars of Apache Kafka 4.4 and its dependencies that a controller loads."""
+    """Return the jars that Apache Kafka 4.4's controller needs."""
     rows = map(str.split, files(__package__).joinpath("controller_jars.txt").read_text().splitlines())
     return [Jar(sha256, int(size), name) for sha256, size, name in rows]
 

@@ -1,4 +1,4 @@
-"""One controller and some brokers as child processes on loopback, each with a directory of its own."""
+"""Runs a controller and brokers as child processes on loopback."""
 
 import os
 import re
@@ -26,7 +26,7 @@ _STOP_TIMEOUT_S: Final = 30
 
 
 class Node:
-    """A running process. `command` starts it again."""
+    """A broker or controller process, started on construction."""
 
     def __init__(self, directory: Path, program: Sequence[str], properties: Mapping[str, object]) -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -80,8 +80,7 @@ class LocalCluster(ExitStack):
     """A controller and brokers on this machine. As a context manager, it stops them in reverse order.
 
     Attributes:
-        nodes: the controller, then the brokers.
-        addresses: of each node.
+        nodes, addresses: the controller first, then the brokers.
     """
 
     def __init__(self) -> None:
@@ -100,8 +99,8 @@ class LocalCluster(ExitStack):
         """Start the controller and the brokers, and wait until all are ready.
 
         Args:
-            controller: its command without the properties file.
-            port: of the first broker; the controller has the one below. 0 takes free ports.
+            controller: the controller's command, without the properties file.
+            port: the first broker's; the controller gets `port - 1`. 0 picks free ports.
         Raises:
             LaunchError, MetadataError, OSError.
         """

@@ -24,7 +24,7 @@ class Repository:
     login: str | None = field(default=None, repr=False)
 
     def request(self, path: str) -> Request:
-        """Return the request for a file. The login is not sent on to the target of a redirect."""
+        """Return the HTTP request for a file. Redirects do not receive the login."""
         request = Request(f"{self.url.rstrip('/')}/{path}")
         if self.login:
             request.add_unredirected_header(
@@ -34,7 +34,7 @@ class Repository:
 
 
 def central_repository() -> Repository:
-    """Return the mirror of Maven Central that Maven would choose, or raise LaunchError."""
+    """Return Maven Central, or the mirror that Maven would choose. Raises LaunchError."""
     paths = [Path.home() / ".m2/settings.xml"]
     if home := os.environ.get("MAVEN_HOME"):
         paths.append(Path(home, "conf/settings.xml"))

@@ -2,11 +2,7 @@
 
 
 class ManualClock:
-    """A clock for tests that moves only when told to. Monotonic time starts at 0.
-
-    Args:
-        wall_ms: milliseconds since 1970 at the start.
-    """
+    """A clock that moves only when advanced. It starts at epoch time `wall_ms` and monotonic time 0."""
 
     __slots__ = ("_monotonic_us", "_wall_us")
 
@@ -28,11 +24,10 @@ class ManualClock:
         self.advance_us(milliseconds * 1000)
 
     def advance_us(self, microseconds: int) -> None:
-        """Advance both clocks by a non-negative duration."""
         assert microseconds >= 0, microseconds
         self._wall_us += microseconds
         self._monotonic_us += microseconds
 
     def set_wall_ms(self, wall_ms: int) -> None:
-        """Set the wall clock forwards or backwards, without changing monotonic time."""
+        """Set the wall clock without changing monotonic time."""
         self._wall_us = wall_ms * 1000

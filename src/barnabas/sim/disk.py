@@ -1,8 +1,7 @@
 """An in-memory file system that simulates power loss.
 
 It keeps two states: what readers see now, and what is durable. A file's writes and truncations become durable
-with `sync`, and a directory's entries with `sync_dir`. `crash` uses a seed to decide the fate of the rest,
-covering everything that a real disk may do:
+with `sync`, and a directory's entries with `sync_dir`. `crash` uses a seed to decide the fate of the rest:
 
 - Each unsynced write is independently kept, dropped or torn, which also reorders writes. A torn write stops
   at some byte, lacks some sectors, or only extends the file with zeros.
@@ -43,8 +42,6 @@ class SeededRandom(Protocol):
 
 
 class _Inode:
-    """A file's current and durable content."""
-
     __slots__ = ("cold_pages", "content", "durable", "locked", "mtime_ms", "pending", "syncs")
 
     def __init__(self, mtime_ms: int) -> None:
@@ -59,15 +56,12 @@ class _Inode:
 
 
 class _Directory:
-    """A directory's current and durable entries."""
-
     __slots__ = ("durable", "entries", "pending")
 
     def __init__(self) -> None:
         self.entries: dict[str, _Inode | _Directory] = {}
         self.durable: dict[str, _Inode | _Directory] = {}
-        # Each change has the entries that it sets (None removes one), and their files' sync count at the
-        # time.
+        # Per unsynced change: the entries that it sets (None removes one), and their files' sync count.
         self.pending: list[tuple[dict[str, _Inode | _Directory | None], int]] = []
 
     def change(self, names: dict[str, "_Inode | _Directory | None"]) -> None:
@@ -218,7 +212,7 @@ class MemoryDisk:
     Attributes:
         on_operation: called before each read, write, truncate, sync, create, make_dirs, rename, unlink,
             sync_dir, sync_volume and bring_in, and for a "stall" and a "refuse" (see `evict`), with
-            (what, path); may raise OSError to make it fail. For failing disks and for counting.
+            (what, path). It may raise OSError to fail the operation.
         syncs_volumes: whether it supports `sync_volume`.
         generation: the number of crashes. Files opened before a crash fail with EIO.
     """
@@ -231,16 +225,15 @@ class MemoryDisk:
         self.syncs_volumes = True
 
     def operation(self, what: str, path: str) -> None:
-        """Call `on_operation`; used by MemoryFile."""
         if self.on_operation is not None:
             self.on_operation(what, path)
 
     def now_ms(self) -> int:
-        """Return the simulated wall time, or 0 without a clock; MemoryFile uses it for mtimes."""
+        """Return the wall time for mtimes, or 0 without a clock."""
         return self._clock.wall_ms() if self._clock is not None else 0
 
     def keep_all(self) -> None:
-        """Make everything durable; for MemoryFile."""
+        """Make all files and directories durable."""
         left: list[_Inode | _Directory] = [self._root]
         while left:
             node = left.pop()
@@ -384,11 +377,10 @@ class MemoryDisk:
     # Crashing ------------------------------------------------------------------------------------
 
     def crash(self, random: SeededRandom, *, keep_all: bool = False) -> None:
-        """Simulate a power loss, or with `keep_all` a process crash. Whatever survives is then durable.
+        """Simulate a power loss, in which `random` decides which unsynced changes survive.
 
-        Args:
-            random: decides the fate of unsynced changes.
-            keep_all: the kernel survives, so every write is kept. Open files and locks are still lost.
+        With `keep_all`, simulate a process crash: every write is kept. Either way, open files and locks are
+        lost, and what survives becomes durable.
         """
         self.generation += 1
         _crash_directory(self._root, random, keep_all, set())
