@@ -41,7 +41,7 @@ def foreign_words() -> re.Pattern[str]:
 
 @functools.cache
 def tracked(*patterns: str) -> list[Path]:
-    """Return the files that git tracks, or would if they were added."""
+    """Return the tracked and the untracked but not ignored files that match `patterns`."""
     command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *patterns]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     return sorted(path for name in set(done.stdout.splitlines()) if (path := ROOT / name).is_file())
@@ -74,7 +74,7 @@ def _wrong_names(page: Path) -> Iterator[str]:
 
 
 def find_named(name: str) -> Path | None:
-    """Resolve a path or a bare file name from a document."""
+    """Return the file that a document's path or bare file name refers to, or None."""
     for place in _PLACES:
         if (ROOT / place / name).is_file():
             return ROOT / place / name
@@ -85,7 +85,7 @@ def find_named(name: str) -> Path | None:
 
 
 def defines(file: Path, dotted: str) -> bool:
-    """Whether a Python file defines a function, class, method or constant."""
+    """Whether a Python file defines every part of a dotted name."""
     text = file.read_text()
     return all(
         re.search(_DEFINITION.format(re.escape(part)), text, re.MULTILINE) for part in dotted.split(".")
@@ -138,7 +138,6 @@ def timed(check: Callable[[], list[str]]) -> tuple[list[str], float]:
 
 
 def main() -> int:
-    """Run all checks; return 1 if any failed."""
     failed = 0
     with ThreadPoolExecutor(max_workers=3) as pool:
         running = {name: pool.submit(timed, check) for name, check in CHECKS.items()}

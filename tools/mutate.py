@@ -79,7 +79,7 @@ def copy_of_source() -> Iterator[Path]:
 
 
 def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
-    """Run a rule's tests on a mutated copy of the source; return a report line and whether one failed."""
+    """Run a rule's tests on a mutated copy of src; return a report line and whether they failed or hung."""
     started = time.monotonic()
     with copy_of_source() as source:
         path = source.parent / broken.file
@@ -100,7 +100,6 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
 
 
 def compile_extension(folder: Path) -> None:
-    """Rebuild the extension in a copy of the source."""
     command = [
         "cc",
         "-shared",
@@ -120,7 +119,7 @@ def quickness(test: str) -> int:
 
 
 def run_tests(source: Path, tests: list[str], *, timeout_s: int) -> tuple[int, str]:
-    """Run tests against the package in `source`; return pytest's exit status and what it printed."""
+    """Run pytest against the package in `source`; return its exit status and output. A timeout fails."""
     environment = {**os.environ, "PYTHONPATH": str(source), "PYTHONDONTWRITEBYTECODE": "1"}
     command = [
         sys.executable, "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", "--no-header", "--tb=short",

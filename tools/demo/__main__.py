@@ -12,7 +12,6 @@ DEMOS = {"stream": "tools.demo.stream", "fetch": "tools.demo.fetch", "console": 
 
 
 def main(arguments: list[str]) -> int:
-    """Run a demo and return the exit code."""
     # Without a subcommand, run `stream`.
     if not arguments or (arguments[0].startswith("-") and arguments[0] not in ("-h", "--help")):
         arguments = ["stream", *arguments]

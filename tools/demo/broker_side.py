@@ -29,12 +29,7 @@ class SentBytes:
 
 
 class BrokerSide:
-    """The broker's own measurements of an experiment.
-
-    Args:
-        data_dir: the first of its log.dirs, which has the admin socket.
-        request_log: its request.log.file.
-    """
+    """Reads the broker's own measurements. `data_dir` is its first log directory."""
 
     def __init__(self, data_dir: Path, request_log: Path, pid: int) -> None:
         self.data_dir = data_dir
@@ -46,11 +41,9 @@ class BrokerSide:
         return found
 
     def delayed_fetches(self) -> int:
-        """Return the number of parked fetches."""
         return int(self.statistics()["waiting"]["fetch_purgatory"]["num_delayed_operations"])
 
     def sent_bytes(self) -> SentBytes:
-        """Return the totals over all listeners."""
         listeners = self.statistics()["reactor"]["listeners"]
         return SentBytes(
             zero_copy=sum(listener["zero_copy_bytes"] for listener in listeners),
@@ -58,7 +51,7 @@ class BrokerSide:
         )
 
     def times_of(self, answer: Answer) -> BrokerTimes | None:
-        """Return a response's times from the request log, which is written after the response is sent."""
+        """Wait for a response's entry in the request log and return its times, or None on timeout."""
         deadline = time.monotonic() + LOG_TIMEOUT_S
         while time.monotonic() < deadline:
             text = self._request_log.read_text() if self._request_log.exists() else ""

@@ -40,7 +40,7 @@ class _Target(NamedTuple):
 
 
 class ExperimentError(AssertionError):
-    """An experiment's expectation did not hold."""
+    """An experiment's check failed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,7 +79,6 @@ class Step:
 
 
 def expect(condition: bool, what: str) -> None:
-    """Raise ExperimentError unless the condition holds."""
     if not condition:
         raise ExperimentError(what)
 
@@ -116,7 +115,7 @@ def _expect_waited(answer: Answer, wait_ms: int, pace: Pace, what: str) -> None:
 
 
 def long_poll(port: int, topic: str, pace: Pace, times_of: TimesOf) -> list[Step]:
-    """Time fetches with default settings, an unreachable min.bytes, and an append in the wait (E1)."""
+    """Time fetches with default settings, an unreachable min.bytes, and an append during the wait (E1)."""
     with FetchClient(port, f"{topic}-setup") as setup:
         topic_id = setup.create_topic(topic)
         setup.append(topic, current_batch(RECORDS, VALUE_BYTES))
@@ -259,8 +258,8 @@ class LargeRead:
     """The measurements of one large Fetch (E3).
 
     Attributes:
-        slice_bytes: the records in the response.
-        counted: the kernel's counters for the broker process.
+        slice_bytes: the size of the response's records.
+        counted: the change in the kernel's counters for the broker process.
         sent: the broker's own counters.
         traced: bytes by system call in a second run; empty without strace.
     """
@@ -273,7 +272,7 @@ class LargeRead:
 
 
 def fill(port: int, topic: str) -> bytes:
-    """Create a topic with 48 MB for the large read, one record a batch, and return its id."""
+    """Create a topic with 48 batches of one 1 MB record, and return its id."""
     batch = current_batch(1, SLICE_VALUE_BYTES)
     with FetchClient(port, f"{topic}-fill") as client:
         topic_id = client.create_topic(topic)
@@ -283,7 +282,7 @@ def fill(port: int, topic: str) -> bytes:
 
 
 def warm_up(port: int, topic: str, tls: ssl.SSLContext | None = None) -> None:
-    """Fetch from a new topic, so that the broker has loaded its code for it."""
+    """Fetch from a new topic, so that the broker has loaded its Fetch code."""
     with FetchClient(port, topic, tls) as client:
         client.create_topic(topic)
 

@@ -40,7 +40,7 @@ def _broker(
 
 
 def run(directory: Path, pace: Pace, tell: Callable[[str], None]) -> list[tuple[str, list[Step]]]:
-    """Run all experiments and return their steps under the settings they ran with."""
+    """Run all experiments on Barnabas; return their result rows, grouped by broker setting."""
     found = []
     for mode in ("mute", "complete"):
         tell(f"E1 with connections.parked.fetch={mode}")
@@ -56,7 +56,7 @@ def run(directory: Path, pace: Pace, tell: Callable[[str], None]) -> list[tuple[
 
 
 def _large_reads(directory: Path, tell: Callable[[str], None]) -> list[Step]:
-    """Run the large Fetch over plaintext and TLS, after a restart so that it uses index and batch headers."""
+    """Run the large Fetch over plaintext and TLS, each on a freshly restarted broker."""
     tell("E3 over plaintext")
     overrides = {"fetch.mode": "zero_copy"}
     with _broker(directory, "e3", overrides) as (broker, _):
@@ -110,7 +110,6 @@ def _on_kafka(directory: Path, pace: Pace) -> list[Step]:
 
 
 def main(options: argparse.Namespace) -> int:
-    """Run the demo and return the exit code."""
     pace = QUICK if options.quick else Pace()
     with tempfile.TemporaryDirectory(prefix="barnabas-demo-") as scratch:
         directory = Path(options.keep or scratch)

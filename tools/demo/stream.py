@@ -27,7 +27,7 @@ IDLE_TIMEOUT_S = 60.0
 
 
 class Digests:
-    """One SHA-256 per partition, over all keys and values in order and their lengths."""
+    """One SHA-256 per partition, over its keys, values and their lengths, in order."""
 
     def __init__(self, partitions: int) -> None:
         self._hashes = [hashlib.sha256() for _ in range(partitions)]
@@ -49,7 +49,7 @@ class Digests:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One line of the table."""
+    """A row of the result table."""
 
     what: str
     seconds: float
@@ -111,8 +111,6 @@ def produce(address: str, partitions: int, bytes_max: int) -> Digests:
 
 
 def read_with_aiokafka(address: str, partitions: int, records: int) -> Digests:
-    """Read everything with aiokafka."""
-
     async def read() -> Digests:
         from aiokafka import AIOKafkaConsumer, TopicPartition
 
@@ -139,7 +137,6 @@ def read_with_aiokafka(address: str, partitions: int, records: int) -> Digests:
 
 
 def read_with_barnabas(address: str, partitions: int, records: int) -> Digests:
-    """Read everything with the client of the `barnabas` command."""
     from barnabas.client.address import parse_bootstrap
     from barnabas.client.cluster import Cluster
     from barnabas.client.consumer import Consumer
@@ -169,7 +166,7 @@ def create_topic(address: str, partitions: int) -> None:
 
 
 def run(broker: BarnabasBroker, partitions: int, bytes_max: int) -> list[Step]:
-    """Run all steps. Each is printed first, because some take seconds."""
+    """Write the records, read them before and after a restart, compare digests, and return the timings."""
     steps: list[Step] = []
 
     def step(what: str, act: Callable[[], object]) -> Digests | None:
@@ -234,7 +231,6 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: argparse.Namespace) -> int:
-    """Run the demo and return the exit code."""
     with tempfile.TemporaryDirectory(prefix="barnabas-demo-") as directory:
         broker = BarnabasBroker(Path(directory))
         try:

@@ -33,14 +33,12 @@ class Answer:
 
     @property
     def record_count(self) -> int:
-        """Records in whole batches."""
+        """The number of records in the complete batches."""
         batches = iter_batches(self.records, allow_partial_tail=True)
         return sum(header.records_count for _, header in batches)
 
 
 class FetchClient(Wire):
-    """A connection that times its fetches."""
-
     def __init__(self, port: int, client_id: str, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(port, 60, client_id=client_id, tls=tls)
         self._fetch_sent = (0, 0.0)
@@ -50,12 +48,10 @@ class FetchClient(Wire):
         return self.receive_fetch()
 
     def send_fetch(self, request: messages.FetchRequest) -> None:
-        """Send a Fetch and start timing it; see `receive_fetch`."""
         since_s = time.perf_counter()
         self._fetch_sent = (self.send(request, FETCH_VERSION), since_s)
 
     def receive_fetch(self) -> Answer:
-        """Return the response to the last Fetch."""
         correlation_id, since_s = self._fetch_sent
         response = self.receive()
         took_ms = (time.perf_counter() - since_s) * 1000

@@ -29,7 +29,6 @@ def sections(command: click.Command, name: str, parent: click.Context | None = N
 
 
 def render() -> str:
-    """Return the command line reference as Markdown."""
     return "\n".join([HEADER, *sections(root, "barnabas")])
 
 

@@ -36,7 +36,7 @@ SUITE = (
     "test_web_consoles.py",
 )
 GROUP_SUITE = ("test_groups.py", "test_group_tools.py", "test_stream_processing.py")
-"""Run with --slow: the other runs leave out most clients."""
+"""Run with --slow, without which they omit most clients."""
 
 FEATURE_TESTS = {
     "interop/test_share_groups.py::test_confluent_kafka": "librdkafka",
@@ -242,7 +242,7 @@ def _kcat_version() -> str:
 
 
 def cases_of(results: Sequence[Path]) -> list[tuple[str, ElementTree.Element]]:
-    """Return the suite's (file, test) pairs. Raise SystemExit if one did not pass or a file is missing."""
+    """Return (module name, JUnit case) pairs. Raise SystemExit if a test is missing or did not pass."""
     cases = [
         (case.get("classname", "").rpartition(".")[2], case)
         for file in results
@@ -267,7 +267,7 @@ def _feature(case: ElementTree.Element) -> str:
 
 
 def features_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, str]) -> str:
-    """Return the table of share groups and SASL."""
+    """Return the Markdown table of each client's share group and SASL support."""
     shares, logins = set(), defaultdict(list)
     for _, case in cases:
         test = _feature(case)
@@ -286,7 +286,7 @@ def features_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, s
 
 
 def rows_of(cases: list[tuple[str, ElementTree.Element]]) -> dict[str, Row]:
-    """Return each client's row."""
+    """Return the tested features by client name."""
     rows: dict[str, Row] = {}
     for file, case in cases:
         found = {one.get("name"): one.get("value", "") for one in case.iter("property")}
@@ -359,7 +359,6 @@ def groups_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, str
 
 
 def consoles_of(cases: list[tuple[str, ElementTree.Element]]) -> str:
-    """Return the section on web consoles."""
     names = [case.get("name", "") for file, case in cases if file == "test_web_consoles"]
     sections = [match[2] for match in map(_PARAMETERS.match, names) if match]
     return CONSOLES_HEAD + textwrap.fill(f"{', '.join(sections)}.", width=112) + "\n"
@@ -390,7 +389,6 @@ def _codecs(found: set[str]) -> str:
 
 
 def write(results: Sequence[Path]) -> None:
-    """Write the page on tested clients from the interop suite's result files."""
     cases, named = cases_of(results), versions()
     clients = page(rows_of(cases), named) + groups_of(cases, named) + features_of(cases, named)
     PAGE.write_text(clients + tools_of(cases) + consoles_of(cases) + FILES)

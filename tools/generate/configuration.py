@@ -25,7 +25,6 @@ AUTHORIZER_KEYS = ("allow.everyone.if.no.acl.found", "super.users")
 
 
 def render() -> str:
-    """Return the configuration reference as Markdown."""
     tables = {"Broker": BROKER, "Topic": TOPIC, "Group": GROUP, "Client metrics": CLIENT_METRICS}
     return "\n".join([INTRODUCTION, *(line for item in tables.items() for line in _section(*item))])
 

@@ -74,14 +74,13 @@ _SCALARS = {
 
 
 def field_type(field: FieldSpec) -> str:
-    """Return the annotation of a field; null in any version makes it optional."""
+    """Return a field's type annotation, optional if any version allows null."""
     element = field.struct.class_name if field.struct is not None else _SCALARS.get(field.type, "int")
     text = f"list[{element}]" if field.is_array else element
     return f"{text} | None" if field.nullable or field.default is None else text
 
 
 def class_stub(struct: StructSpec, base: str) -> str:
-    """Return the stub of one class."""
     lines = [f"class {struct.class_name}({base}):"]
     types = [(field.attribute, field_type(field)) for field in struct.fields]
     lines += [f"    {name}: {text}" for name, text in types]
@@ -93,14 +92,12 @@ def class_stub(struct: StructSpec, base: str) -> str:
 
 
 def message_stub(message: MessageSpec) -> str:
-    """Return the stubs of a message and its nested structs."""
     return "\n".join(
         class_stub(struct, "Message" if struct is message.root else "Struct") for struct in message.structs
     )
 
 
 def stubs() -> str:
-    """Return the text of messages.pyi."""
     parts = [HEADER]
     parts += [message_stub(schema.load(name)) for name in schema.index()]
     return "\n".join(parts)

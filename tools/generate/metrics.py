@@ -13,7 +13,6 @@ kafka_exporter does. Quantiles cover the last five minutes. Type `unknown` is a 
 
 
 def render() -> str:
-    """Return the metrics reference as Markdown."""
     lines = [HEADER]
     for area, rows in AREAS.items():
         lines.append(f"\n## {area}\n\n| Metric | Type | Description | Kafka MBean |\n|---|---|---|---|")

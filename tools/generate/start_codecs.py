@@ -50,7 +50,6 @@ stand the struct formats that its code calls S0, S1, ...
 
 
 def module() -> str:
-    """Return the source of the module with the message classes and codecs that startup needs."""
     lines = [HEADER]
     classes, codecs = [], []
     for name in sorted({*WRITTEN_AND_READ, *READ, *WRITTEN}):
