@@ -17,7 +17,7 @@ def build_batch(
     step_ms: int = 0,
     **fields: Any,
 ) -> bytes:
-    """Return a batch of these values, `step_ms` apart; `fields` are BatchBuilder's arguments."""
+    """Return a batch of `values`, with timestamps `step_ms` apart; `fields` go to BatchBuilder."""
     builder = BatchBuilder(**fields)
     for number, value in enumerate(values):
         builder.append(timestamp=timestamp + number * step_ms, key=key, value=value)

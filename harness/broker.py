@@ -1,8 +1,4 @@
-"""Runs Barnabas as a subprocess through its command line, as users do.
-
-The broker can be stopped, killed and restarted on the same port and directory, for tests of durability and of
-client reconnects.
-"""
+"""Runs Barnabas as a subprocess through its command line. Restarts keep the port and directory."""
 
 import contextlib
 import os
@@ -28,16 +24,14 @@ _LISTENING = re.compile(rb"listening on (\S+):(\d+)")
 RECORDS_STAY = {"log.initial.task.delay.ms": "86400000"}
 """Delays retention. Test records are often years old, and would expire 30 seconds after startup."""
 LONG_RUNNING = {"log.retention.check.interval.ms": "86400000"}
-"""Overrides that also keep those records on a broker that runs for more than five minutes."""
+"""Delays the periodic retention check too, for brokers that run for more than five minutes."""
 
 
 class BarnabasBroker:
-    """A Barnabas process with one directory.
+    """A Barnabas process.
 
     Args:
-        directory: holds broker.log and, by default, `data`; created if missing.
-        data_dir: the log directory, for example one that Apache Kafka wrote.
-        overrides: broker configs.
+        directory: holds broker.log and, by default, the log directory `data`; created if missing.
         program: the `barnabas` command of another installation.
     """
 
@@ -63,7 +57,7 @@ class BarnabasBroker:
 
     @property
     def bootstrap(self) -> str:
-        """HOST:PORT for clients; stays the same over restarts."""
+        """HOST:PORT for clients, stable across restarts."""
         return f"{self.host}:{self.port}"
 
     @property
@@ -76,7 +70,6 @@ class BarnabasBroker:
         return self._process is not None and self._process.poll() is None
 
     def command(self) -> list[str]:
-        """The command line that start() runs."""
         line = [*self._program, "serve", "--data-dir", str(self.data_dir), "--listen", self.bootstrap]
         for name, value in self._overrides.items():
             line += ["--override", f"{name}={value}"]
@@ -86,11 +79,7 @@ class BarnabasBroker:
         return self._confinement.prepare({"log.dirs": str(self.data_dir)} | self._overrides) + self.command()
 
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Start the broker and wait until it prints its address.
-
-        Raises:
-            AssertionError: it exited or timed out; the message includes its log.
-        """
+        """Start the broker and wait until it listens. Raises AssertionError, with its log, if it does not."""
         assert self._process is None, "already running"
         began = time.monotonic()
         with self.log_path.open("ab") as log:
@@ -131,11 +120,7 @@ class BarnabasBroker:
         return said
 
     def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> float:
-        """Shut down cleanly and return the duration in seconds.
-
-        Raises:
-            AssertionError: it timed out or exited with a nonzero status.
-        """
+        """Shut down and return the seconds taken. Raises AssertionError on a timeout or nonzero status."""
         if self._process is None:
             return 0.0
         began = time.monotonic()
@@ -151,14 +136,13 @@ class BarnabasBroker:
         return time.monotonic() - began
 
     def kill(self) -> None:
-        """Send SIGKILL, so that nothing is flushed."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
             self._forget()
 
     def start_and_kill(self, after_s: float) -> None:
-        """Start the broker and send SIGKILL after `after_s` seconds, even during startup."""
+        """Start the broker and send SIGKILL after `after_s`, even during startup."""
         with self.log_path.open("ab") as log:
             process = subprocess.Popen(
                 self._confined_command(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log
@@ -168,7 +152,6 @@ class BarnabasBroker:
         process.wait()
 
     def restart(self) -> None:
-        """Stop cleanly and start again on the same port."""
         self.stop()
         self.start()
 
@@ -180,11 +163,9 @@ class BarnabasBroker:
         self._confinement.check()
 
     def log_tail(self) -> str:
-        """Return the end of its standard error."""
         return self.log_path.read_text(errors="replace")[-LOG_TAIL_CHARS:]
 
     def rss_bytes(self) -> int:
-        """Resident memory now."""
         pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE")
 
@@ -204,6 +185,5 @@ class BarnabasBroker:
 
 @contextlib.contextmanager
 def running(directory: Path, overrides: Mapping[str, str] | None = None) -> Iterator[BarnabasBroker]:
-    """A started BarnabasBroker as a context."""
     with BarnabasBroker(directory, overrides=overrides) as broker:
         yield broker

@@ -12,13 +12,12 @@ NAMES = ("localhost", "127.0.0.1")
 
 
 class Certificates:
-    """An authority, a server's and a client's certificate, in a directory.
+    """A CA, a server certificate and a client certificate, as PEM files in a directory.
 
     Attributes:
-        keystore: PEM file with the server's key and chain.
-        truststore: PEM file with the authority.
-        client_store: PEM file with the client's key and chain.
-        client_pkcs8: the same with the key in PKCS #8, the only kind that Java reads.
+        keystore, client_store: the server's and the client's key and chain.
+        truststore: the CA's certificate.
+        client_pkcs8: `client_store` with a PKCS #8 key, the only kind that Java reads.
     """
 
     def __init__(self, directory: Path, *, name: str = "broker") -> None:
@@ -39,7 +38,6 @@ class Certificates:
         self.client_pkcs8.write_bytes(key + b"".join(pem.bytes() for pem in self.client.cert_chain_pems))
 
     def config(self, client_auth: ClientAuth = ClientAuth.NONE, **more: object) -> TlsConfig:
-        """Return a listener's TLS configuration."""
         return TlsConfig(
             keystore=StoreConfig(prefix="ssl.keystore", type="PEM", location=str(self.keystore)),
             truststore=StoreConfig(prefix="ssl.truststore", type="PEM", location=str(self.truststore)),
@@ -56,7 +54,6 @@ class Certificates:
         return context
 
     def broker_overrides(self) -> dict[str, str]:
-        """Return the broker configs for the PEM files."""
         return {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": str(self.keystore),

@@ -40,18 +40,18 @@ QUICK = {
     **RECORDS_STAY,
     **LONG_RUNNING,
 }
-"""Failures are noticed in seconds, and internal topics are small."""
+"""Broker settings that detect failures in seconds and keep internal topics small."""
 
 _READY = {BARNABAS: b"ready in ", KAFKA: b"Kafka Server started"}
 
 
 def eventually(find: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
-    """Return the first true result of `find`, retrying while a node is unreachable."""
+    """Poll until `find` returns a true value and return it. ClientError is retried."""
     return poll(find, bool, what, timeout_s, retry_on=ClientError, pause_s=0.05)
 
 
 def topic_request(name: str, replicas: Sequence[Sequence[int]], **configs: str) -> m.CreateTopicsRequest:
-    """Return the request for a topic with these replicas per partition; configs with _ for dots."""
+    """Return a CreateTopics request with these replicas per partition. `configs` use _ for dots."""
     topic = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=-1, replication_factor=-1)
     for number, ids in enumerate(replicas):
         assignment = m.CreateTopicsRequestCreatableReplicaAssignment(
@@ -121,7 +121,7 @@ class Node:
             return log.read()
 
     def wait_ready_or_exit(self) -> bool:
-        """Return True when it serves, or False when it has exited; a broker that serves is unfenced."""
+        """Wait until the node is ready (a broker: unfenced) and return True, or False if it exits."""
         process = self.process
         assert process is not None, "not running"
         eventually(
@@ -153,7 +153,6 @@ class Node:
         self.wait_ready()
 
     def stop(self) -> None:
-        """Shut down cleanly."""
         assert self.process is not None, "not running"
         self.process.terminate()
         status, self.process = self.process.wait(TIMEOUT_S), None
@@ -174,7 +173,7 @@ class Node:
         os.kill(self.pid, signal.SIGCONT)
 
     def wipe(self) -> None:
-        """Kill it and delete its data."""
+        """Kill the node and delete its data."""
         self.kill()
         shutil.rmtree(self.data_dir)
 
@@ -190,7 +189,7 @@ class Node:
         return self.log_path.read_text(errors="replace")[-3000:]
 
     def log_bytes(self, topic: str, partition: int) -> bytes:
-        """The batches of a partition as they are on its disk."""
+        """Return a partition's segment files, concatenated."""
         return b"".join(
             path.read_bytes() for path in sorted(self.data_dir.glob(f"{topic}-{partition}/*.log"))
         )
@@ -208,8 +207,7 @@ class Cluster:
     """Brokers 1, 2, ... and controllers 101, ...; a context manager. Change `properties` before entering.
 
     Args:
-        brokers, controllers: the kind of each. A Barnabas controller is the embedded one.
-        overrides: settings for every node, on top of `defaults`.
+        brokers, controllers: BARNABAS or KAFKA for each node.
         namespaces: gives each node a network of its own.
     """
 
@@ -239,7 +237,7 @@ class Cluster:
             self.add_broker(kind)
 
     def reserve_port(self) -> int:
-        """Return a loopback port that stays bound but not listening, so nobody takes it during a restart."""
+        """Reserve a loopback port by binding without listening, so that it survives a node's restart."""
         holder = self._cleanup.enter_context(socket.socket())
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         holder.bind(("127.0.0.1", 0))
@@ -256,7 +254,7 @@ class Cluster:
         return node
 
     def add_broker(self, kind: str = BARNABAS) -> Node:
-        """Return another broker, not started."""
+        """Add a broker without starting it."""
         node = self._node(kind, len(self.brokers) + 1)
         node.properties |= {
             "process.roles": "broker",
@@ -285,7 +283,7 @@ class Cluster:
         return bytes(made.topic_id)
 
     def partitions(self, topic: str | None = None, node: Node | None = None) -> list[Any]:
-        """The Metadata entries of one topic's partitions, or of all, as a broker knows them."""
+        """Return one broker's Metadata entries for the partitions of a topic, or of all topics."""
         wanted = None if topic is None else [m.MetadataRequestMetadataRequestTopic(name=topic)]
         found = (node or self.live[0]).ask(m.MetadataRequest(topics=wanted, allow_auto_topic_creation=False))
         return [p for one in found.topics for p in sorted(one.partitions, key=lambda p: p.partition_index)]

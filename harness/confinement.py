@@ -1,9 +1,9 @@
 """Runs a broker as an unprivileged user who can write only where the broker's settings say.
 
 The user owns nothing but the configured directories, so the kernel refuses other writes and the broker logs
-that. Directories that everybody may write are searched for its files. It may read everything, because the
-interpreter and pytest's directories are often below a private home. A suite that is not root keeps its own
-user, and only the log is checked.
+that. World-writable directories are searched for its files. It may read everything, because the interpreter
+and pytest's directories are often below a private home. Without root, the user stays and only the log is
+checked.
 """
 
 import compileall
@@ -25,7 +25,7 @@ import barnabas
 from harness import toolchain
 
 ENABLED = ContextVar("confinement", default=False)
-"""Whether brokers that are created now are confined. Benchmarks and demos leave it off."""
+"""Whether new brokers are confined. Benchmarks and demos leave it off."""
 
 UID = 20_000 + os.getpid() % 40_000
 """One per test process, and within the 65,536 ids that a container usually maps."""
@@ -66,7 +66,7 @@ def _configured_directories(settings: Mapping[str, str]) -> Iterator[Path]:
 
 
 class Confinement:
-    """The confinement of one broker, across its restarts."""
+    """Confines one broker's writes to its configured directories, across restarts."""
 
     def __init__(self, log_path: Path | None = None) -> None:
         self._is_enabled = ENABLED.get()
@@ -74,7 +74,7 @@ class Confinement:
         self._created_s = time.time()
 
     def prepare(self, settings: Mapping[str, str]) -> list[str]:
-        """Give the configured directories to the user, and return the prefix of the broker's command."""
+        """Chown the configured directories to the unprivileged user; return the command prefix, if any."""
         if not self._is_enabled or not _switch_user():
             return []
         for directory in _configured_directories(settings):

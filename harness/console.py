@@ -1,4 +1,4 @@
-"""A broker with its console, headless Chromium, axe-core and Prometheus."""
+"""Web console test support: a broker, an HTTP client, headless Chromium, axe-core and Prometheus."""
 
 import functools
 import http.client
@@ -66,7 +66,7 @@ class Visitor:
     def __call__(
         self, path: str, form: Mapping[str, object] | bytes | None = None, **headers: str
     ) -> tuple[int, str]:
-        """GET, or POST a form; return the status and body. An empty header is left out."""
+        """Send a GET, or POST `form`; return the status and body. Empty headers are omitted."""
         headers = {
             "Cookie": self.cookie,
             "Origin": "" if form is None else f"http://{self._address}",

@@ -8,11 +8,11 @@ SIMPLE_LOGGER = "-Dorg.slf4j.simpleLogger"
 
 
 def java(main_class: str, *arguments: str, classes: Path | None = None, archive: str = "tool") -> list[str]:
-    """Return the command line of a Java program on Apache Kafka's class path.
+    """Return the command that runs `main_class`.
 
     Args:
-        classes: a folder of compiled classes to add.
-        archive: name of the shared class archive.
+        classes: a folder of compiled classes to add to Apache Kafka's class path.
+        archive: the name of the shared class archive; unused with `classes`.
     """
     classpath = toolchain.kafka_classpath() + (f":{classes}" if classes else "")
     # A shared class archive does not support directories on the class path.

@@ -26,7 +26,7 @@ LOG_TAIL_CHARS = 6000
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports of 127.0.0.1 that were free just now."""
+    """Return currently free loopback ports, without reserving them."""
     with contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
         for sock in sockets:
@@ -35,12 +35,10 @@ def free_ports(count: int) -> list[int]:
 
 
 class ApacheKafka:
-    """An Apache Kafka process with one directory.
+    """An Apache Kafka process.
 
     Args:
-        directory: holds `data` (log.dirs), server.properties and broker.log; created if missing.
-        data_dir: another path for log.dirs, for example one that Barnabas wrote.
-        overrides: additional lines for server.properties.
+        directory: holds server.properties, broker.log and, by default, `data`; created if missing.
     """
 
     def __init__(
@@ -64,12 +62,10 @@ class ApacheKafka:
 
     @property
     def bootstrap(self) -> str:
-        """HOST:PORT for clients."""
         return f"127.0.0.1:{self.port}"
 
     @property
     def pid(self) -> int:
-        """The JVM's process id."""
         assert self._process is not None, "not running"
         return self._process.pid
 
@@ -78,7 +74,6 @@ class ApacheKafka:
         return (self.data_dir / "meta.properties").exists()
 
     def write_properties(self) -> None:
-        """Write server.properties for the current ports."""
         properties = {
             "process.roles": "broker,controller",
             "node.id": str(self.node_id),
@@ -107,11 +102,7 @@ class ApacheKafka:
         self.properties_path.write_text(text)
 
     def format(self, *arguments: str) -> None:
-        """Run kafka-storage format.
-
-        Args:
-            arguments: additional arguments, for example ("--feature", "kraft.version=1").
-        """
+        """Run `kafka-storage format` with extra arguments, such as "--feature", "kraft.version=1"."""
         self.write_properties()
         done = shared_tools().run(
             STORAGE,
@@ -126,7 +117,6 @@ class ApacheKafka:
         assert done.status == 0, f"kafka-storage format failed:\n{done.out}{done.err}"
 
     def command(self) -> list[str]:
-        """The command line that start() runs."""
         command = java("kafka.Kafka", str(self.properties_path), archive="broker")
         command.insert(1, f"{SIMPLE_LOGGER}.log.org.apache.kafka=info")
         command.insert(1, f"{SIMPLE_LOGGER}.log.kafka=info")
@@ -134,11 +124,7 @@ class ApacheKafka:
         return command
 
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Format the directory if necessary, start the broker and wait until it responds.
-
-        Raises:
-            AssertionError: it exited or timed out; the message ends with its log.
-        """
+        """Format if necessary, start the broker and wait until it responds, or raise AssertionError."""
         assert self._process is None, "already running"
         if not self.formatted:
             self.format()
@@ -160,7 +146,7 @@ class ApacheKafka:
             raise AssertionError(f"Apache Kafka exited with {process.returncode}:\n{self.log_tail()}")
 
     def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
-        """Shut down cleanly; kill when that takes too long."""
+        """Shut down cleanly, or kill the broker after `timeout_s`."""
         if self._process is None:
             return
         self._process.send_signal(signal.SIGTERM)
@@ -174,7 +160,6 @@ class ApacheKafka:
         toolchain.publish_archives()
 
     def kill(self) -> None:
-        """Send SIGKILL."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -187,7 +172,6 @@ class ApacheKafka:
             self._log_file = None
 
     def log_tail(self) -> str:
-        """The end of the broker's own log."""
         return self.log_path.read_text(errors="replace")[-LOG_TAIL_CHARS:]
 
     def __enter__(self) -> "ApacheKafka":
@@ -237,7 +221,6 @@ def running(directory: Path, **options: object) -> Iterator[ApacheKafka]:
 
 
 def alive(pid: int) -> bool:
-    """Whether a process exists."""
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

@@ -43,8 +43,6 @@ _FALSE_GAP = re.compile(r"^Non-consecutive offsets in .*\n  -1 is followed by \d
 
 
 class ToolResult(NamedTuple):
-    """A tool's exit status and output."""
-
     status: int
     out: str
     err: str
@@ -66,7 +64,7 @@ class KafkaTools:
     def run(
         self, name: str, *arguments: str, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S
     ) -> ToolResult:
-        """Run a main class. A name without dots is ours; a leading dot stands for org.apache.kafka.tools."""
+        """Run a main class in the shared JVM. A leading dot in `name` stands for org.apache.kafka.tools."""
         main_class = f"org.apache.kafka.tools{name}" if name.startswith(".") else name
         words = [base64.b64encode(word.encode()).decode() for word in (stdin, main_class, *arguments)]
         with self._turn:
@@ -100,7 +98,6 @@ class KafkaTools:
         return self._process
 
     def close(self) -> None:
-        """Stop the JVM."""
         if self._process is None:
             return
         try:
@@ -113,11 +110,7 @@ class KafkaTools:
 
 @functools.cache
 def shared_tools() -> KafkaTools:
-    """Return the KafkaTools shared by this process, which are closed at exit.
-
-    Raises:
-        ToolchainMissingError: no Java, or no jars.
-    """
+    """Return this process's KafkaTools, closed at exit. Raises ToolchainMissingError."""
     tools = KafkaTools()
     atexit.register(tools.close)
     return tools
@@ -126,7 +119,7 @@ def shared_tools() -> KafkaTools:
 def run_tool(
     main_class: str, *arguments: str, stdin: str | None = None, timeout_s: float = TOOL_TIMEOUT_S
 ) -> subprocess.CompletedProcess[str]:
-    """Run one of Apache Kafka's command line tools, by its class name, in a JVM of its own."""
+    """Run an Apache Kafka tool in its own JVM."""
     done = subprocess.run(
         java(main_class, *arguments),
         input=stdin,

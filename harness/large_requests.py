@@ -1,4 +1,4 @@
-"""Requests of any API with one of their arrays filled to a chosen size, built from the message catalogue."""
+"""Builds requests of any API with an array filled to a chosen size."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -38,8 +38,8 @@ def filled(
     """Return a request with `counts[n]` entries in each array at `path[n]`.
 
     Args:
-        text: gives the strings of the entry with this number.
-        values: by field name; a callable receives the entry's number.
+        text: maps an entry's index to the value of its string fields.
+        values: field name -> value, or a function of the entry's index.
     """
 
     def make(struct: schema.StructSpec, level: int, count: int) -> list[Any]:

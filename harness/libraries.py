@@ -15,7 +15,7 @@ PROGRAMS = {"java": "mvn", "go": "go", "node": "npm"}
 
 
 def environment() -> dict[str, str]:
-    """Return the variables of a user who has this `barnabas` on the PATH."""
+    """Return the environment for builds, with this `barnabas` on the PATH."""
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"], "/usr/local/go/bin"])
     quiet = {"npm_config_audit": "false", "npm_config_fund": "false", "NO_COLOR": "1"}
     short_lived = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -DargLine=-XX:TieredStopAtLevel=1"
@@ -36,7 +36,7 @@ class Clone:
         return cls(path)
 
     def shell(self, command: str, folder: Path | str, *, code: int = 0) -> str:
-        """Run a command in a folder, absolute or of the clone. Check its exit code and return its output."""
+        """Run a shell command in `folder` (clone-relative); check the exit code and return the output."""
         done = subprocess.run(
             ["sh", "-ec", command],
             cwd=self.path / folder,
@@ -50,7 +50,7 @@ class Clone:
         return done.stdout
 
     def install(self, language: str, project: Path) -> None:
-        """Add a library to a project with the command of its guide, or raise ToolchainMissingError."""
+        """Install a language's testing library with its guide's command, or raise ToolchainMissingError."""
         if shutil.which(PROGRAMS[language], path=environment()["PATH"]) is None:
             raise toolchain.ToolchainMissingError(f"there is no {PROGRAMS[language]}")
         guide = (ROOT / f"docs/guides/testing-{language}.md").read_text()

@@ -1,4 +1,4 @@
-"""A network namespace for each node on one bridge, to cut nodes off. Needs root and iproute2."""
+"""Simulates network partitions between nodes. Needs root and iproute2."""
 
 import os
 import subprocess
@@ -42,7 +42,7 @@ class Namespaces(ExitStack):
 
     @contextmanager
     def cut(self, node_id: int, others: Iterable[int]) -> Iterator[None]:
-        """Silently drop what a node sends to the others. Clients still reach everybody."""
+        """Drop the packets that a node sends to `others` during the block. Clients are unaffected."""
         with ExitStack() as healing:
             for other in others:
                 neighbor, entry = (

@@ -28,11 +28,10 @@ _RESUMED = re.compile(r"<\.\.\. \w+ resumed>")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessCounters:
-    """One reading of a process's I/O, CPU time and thread count.
+    """One reading of a process's counters.
 
     Attributes:
-        read_bytes: through read(2) and its like, sendfile included.
-        written_bytes: through write(2) and its like, sendfile included.
+        read_bytes, written_bytes: `rchar` and `wchar`; both include sendfile.
         cpu_s: user and system time.
     """
 
@@ -52,7 +51,7 @@ class ProcessCounters:
 
 
 def read_counters(pid: int) -> ProcessCounters:
-    """Read the counters of a process of the same user."""
+    """Read the counters of a process, which must run as the same user."""
     io = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
     # Only the process name, in parentheses, can contain spaces.
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
@@ -71,8 +70,7 @@ class Strace:
     sendfile to /dev/null, which only loads pages, is not counted.
 
     Attributes:
-        bytes_by_call: set on exit; empty if strace is missing or cannot attach.
-        available: whether strace attached.
+        available: whether strace attached; if so, `bytes_by_call` is set on exit.
     """
 
     def __init__(self, pid: int, output: Path) -> None:
@@ -119,7 +117,7 @@ class Strace:
 
 
 def count_calls(lines: Iterable[str]) -> Counter[str]:
-    """Return bytes by system call from the lines of `strace -f -y -o`, each after its thread's id."""
+    """Return the bytes transferred per system call in the output of `strace -f -y -o`."""
     counted: Counter[str] = Counter()
     begun: dict[str, str] = {}
     for line in lines:

@@ -1,6 +1,6 @@
 """Reads the rules in tests/rules, one TOML file each, and finds their tests by name.
 
-A test proves the rules that its name opens with: `test_f22_f42_...` proves F22 and F42. A rule's
+A test covers the rules that its name starts with: `test_f22_f42_...` covers F22 and F42. A rule's
 file can add whole test files or single tests under `tests`. Replication rules have no `says`, since
 docs/internals/replication.md states them. `rows` names the rows of data-safety.md or limits.md that a rule
 covers, by their first cell.
@@ -53,14 +53,13 @@ class Rule:
 
 
 def order(name: str) -> tuple[str, int, str]:
-    """Sort F2 before F2b before F10."""
+    """Return a rule id's sort key: F2 before F2b before F10."""
     match = re.fullmatch(r"([A-Z])(\d+)(b?)", name)
     assert match is not None, f"{name} is no rule's name"
     return match[1], int(match[2]), match[3]
 
 
 def load_rules() -> list[Rule]:
-    """Return all rules in order."""
     rules = []
     for path in sorted(RULES.glob("*.toml"), key=lambda path: order(path.stem)):
         told = tomllib.loads(path.read_text())
@@ -78,7 +77,7 @@ def load_rules() -> list[Rule]:
 
 @cache
 def proofs_of_rules() -> dict[str, list[str]]:
-    """Return the tests that name each rule, in order of file and line."""
+    """Return, by rule id, the pytest node ids of the tests whose names start with it."""
     found: dict[str, list[str]] = {}
     for path in sorted((ROOT / "tests").rglob("test_*.py")):
         owner = ""

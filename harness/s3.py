@@ -30,8 +30,6 @@ REGION = "us-east-1"
 
 @dataclass(frozen=True)
 class S3:
-    """The address, bucket and credentials of a test S3 server."""
-
     port: int
     bucket: str = BUCKET
     secret_key: str = SECRET_KEY
@@ -68,7 +66,7 @@ class S3:
         }
 
     def program(self, *arguments: str) -> list[str]:
-        """A Python command, by default `barnabas`, with these credentials and no other AWS settings."""
+        """Return a Python command, by default `barnabas`, whose only AWS variables are these credentials."""
         unset = [
             f"-u{name}" for name in os.environ if name.startswith("AWS_") or name.upper().endswith("_PROXY")
         ]
@@ -78,7 +76,7 @@ class S3:
 
 @contextlib.contextmanager
 def running(directory: Path) -> Iterator[S3]:
-    """Run a server with one empty bucket."""
+    """Run MinIO with one empty bucket."""
     minio = toolchain.conda_program("minio-server", "minio")
     (directory / "data" / BUCKET).mkdir(parents=True, exist_ok=True)
     environment = {
@@ -116,12 +114,12 @@ def _is_ready(port: int) -> bool:
 
 
 class Proxy:
-    """Forwards connections to the server.
+    """A TCP proxy to the S3 server that injects latency and outages.
 
     Attributes:
         s3: the server, reached through the proxy.
         latency_s: added to each GET.
-        is_down: close every connection that is used.
+        is_down: closes each connection that carries data.
         flowing: while cleared, requests hang.
     """
 

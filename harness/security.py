@@ -31,7 +31,7 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS;User:admin",
 }
-"""Plaintext listeners are unrestricted, for setting a test up."""
+"""Enables ACLs. Anonymous clients are super users, for test setup."""
 
 
 def jaas(mechanism: str, **options: str) -> str:
@@ -69,7 +69,7 @@ def write_properties(path: Path, properties: dict[str, str]) -> str:
 
 
 def log_in(wire: Wire, who: Credentials | str) -> Wire:
-    """Log a connection in with SASL and return it. A plain user name means PLAIN with PASSWORD."""
+    """Authenticate a connection with SASL and return it. A user name alone means PLAIN with PASSWORD."""
     login, result = (Credentials("PLAIN", who, PASSWORD) if isinstance(who, str) else who).login(), None
     with suppress(StopIteration):
         while True:
@@ -115,7 +115,7 @@ def add_acls(wire: Wire, *rules: str) -> None:
 
 
 def quota_request(entity: dict[str, str | None], **values: float | None) -> m.AlterClientQuotasRequest:
-    """Return an AlterClientQuotas request. A None name is the default entity; a None value removes."""
+    """Return an AlterClientQuotas request. A None name is the default entity; a None value deletes."""
     entry = m.AlterClientQuotasRequestEntryData(
         entity=[
             m.AlterClientQuotasRequestEntityData(entity_type=kind, entity_name=name)
@@ -158,7 +158,7 @@ class IdentityProvider:
         }
 
     def rotate(self) -> None:
-        """Replace the key."""
+        """Replace the signing key."""
         self.key, self.key_id = rsa.generate_private_key(65537, 2048), f"{self.key_id}k"
         public = jwt.algorithms.RSAAlgorithm.to_jwk(self.key.public_key(), as_dict=True)
         self.path.write_text(json.dumps({"keys": [public | {"kid": self.key_id}]}))
@@ -178,7 +178,7 @@ class IdentityProvider:
 
     @contextmanager
     def serving(self) -> Iterator["IdentityProvider"]:
-        """GET returns the keys; POST returns a token for the client `alice` with PASSWORD as its secret."""
+        """Serve HTTP: GET returns the keys, and POST a token for the client `alice` with secret PASSWORD."""
         provider = self
 
         class Handler(BaseHTTPRequestHandler):

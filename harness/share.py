@@ -54,7 +54,7 @@ def _batches(make: Any, acks: Iterable[Sequence[int]]) -> list[Any]:
 
 
 def acquired(response: m.ShareFetchResponse) -> list[tuple[int, int, int]]:
-    """Return (first offset, last offset, delivery count) of what a response delivers."""
+    """Return (first offset, last offset, delivery count) for each acquired range of a ShareFetch response."""
     return [
         (one.first_offset, one.last_offset, one.delivery_count)
         for topic in response.responses

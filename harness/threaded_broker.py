@@ -11,7 +11,7 @@ from harness.wire import Wire
 
 
 class ThreadedBroker:
-    """A started broker; `parts` go to Broker. `clean` is whether it shut down cleanly, None while it runs."""
+    """A broker on a thread; `parts` go to Broker. `clean` is whether shutdown was clean, None until then."""
 
     def __init__(self, log_dirs: Path | str, *overrides: str, **parts: Any) -> None:
         defaults = [f"log.dirs={log_dirs}", "listeners=PLAINTEXT://127.0.0.1:0"]

@@ -82,7 +82,7 @@ class TieredWire(Wire):
         )
 
     def scan(self, topic: str, offset: int = 0, end: int | None = None, **options: int) -> Iterator[bytes]:
-        """Fetch from `offset` to `end`, retrying storage errors; yield each batch after its epoch field."""
+        """Yield the batches from `offset` to `end` without their first 16 bytes; retry storage errors."""
         end, deadline = end or self.end_offset(topic), time.monotonic() + 60
         while offset < end:
             fetched = self.fetch(topic, offset, **options)

@@ -1,4 +1,4 @@
-"""Installs what tests need besides Python: a JVM, Apache Kafka's jars and compiled test programs.
+"""Installs what tests need besides Python, such as Apache Kafka's jars and compiled test programs.
 
 Everything is fetched once into a cache outside the checkout, under a lock file. A missing toolchain skips the
 test, or fails it with BARNABAS_INTEROP=required, so that CI cannot pass without comparing anything. A Docker
@@ -50,7 +50,7 @@ def required() -> bool:
 
 
 def unavailable(reason: str) -> NoReturn:
-    """Skip the running test, or fail it where real clients are required."""
+    """Skip the running test, or fail it with BARNABAS_INTEROP=required."""
     if required():
         pytest.fail(f"BARNABAS_INTEROP=required, but {reason}", pytrace=False)
     pytest.skip(reason)
@@ -80,11 +80,7 @@ def _locked(name: str) -> Iterator[None]:
 
 @functools.cache
 def java_command() -> str:
-    """Return the path of a java of at least JAVA_MAJOR_MIN.
-
-    Raises:
-        ToolchainMissingError: there is none, or it is too old.
-    """
+    """Return the path of Java JAVA_MAJOR_MIN or later, or raise ToolchainMissingError."""
     home = os.environ.get("JAVA_HOME")
     java = shutil.which("java", path=f"{home}/bin") if home else None
     java = java or shutil.which("java")
@@ -101,16 +97,11 @@ def java_command() -> str:
 
 @functools.cache
 def java_version(java: str) -> str:
-    """Return what `java -version` prints."""
     return subprocess.run([java, "-version"], capture_output=True, text=True, check=True, timeout=60).stderr
 
 
 def kafka_jars() -> Path:
-    """Return the folder with Apache Kafka's jars, fetched by Maven the first time.
-
-    Raises:
-        ToolchainMissingError: no Maven, or the download failed.
-    """
+    """Return the folder of Apache Kafka's jars, fetched once by Maven. Raises ToolchainMissingError."""
     return _jars("kafka-jars", POM)
 
 
@@ -160,14 +151,7 @@ def registry_classpath() -> str:
 
 
 def compiled_java(folder: Path, classpath: Callable[[], str] = kafka_classpath) -> Path:
-    """Compile all .java files of a folder; return the folder with the classes.
-
-    Args:
-        classpath: gives what they are compiled against; Apache Kafka's jars.
-
-    Raises:
-        ToolchainMissingError: there is no javac.
-    """
+    """Compile a folder's .java files once; return the class folder. Raises ToolchainMissingError."""
     sources = sorted(folder.glob("*.java"))
     own_pom = {streams_classpath: STREAMS_POM, registry_classpath: REGISTRY_POM}.get(classpath)
     poms = POM.read_bytes() + (own_pom.read_bytes() if own_pom else b"")
@@ -226,11 +210,7 @@ GO_BUILD_TIMEOUT_S = 600
 
 
 def built_go(folder: Path) -> Path:
-    """Build a Go program and return its path; the modules are fetched the first time.
-
-    Raises:
-        ToolchainMissingError: there is no go, it is too old, or the modules could not be fetched.
-    """
+    """Build a Go program once and return its path. Raises ToolchainMissingError."""
     sources = sorted([*folder.glob("*.go"), folder / "go.mod", folder / "go.sum"])
     digest = hashlib.sha256(b"\0".join(source.read_bytes() for source in sources)).hexdigest()[:12]
     target = cache_dir() / f"go-{folder.name}-{digest}"
@@ -263,16 +243,12 @@ def built_go(folder: Path) -> Path:
 NPM_TIMEOUT_S = 900
 
 NATIVE_DEBIAN_PACKAGES = ("g++", "make", "pkg-config", "zlib1g-dev", "libzstd-dev", "libssl-dev")
-"""What librdkafka is built with."""
+"""The Debian packages needed to build librdkafka."""
 
 
 @functools.cache
 def conda_program(package: str, program: str) -> Path:
-    """Return a program from conda-forge, installed the first time.
-
-    Raises:
-        ToolchainMissingError: no micromamba, or the installation failed.
-    """
+    """Return the path of a conda-forge program, installed once. Raises ToolchainMissingError."""
     target = cache_dir() / f"conda-{package}"
     with _locked(target.name):
         if not (target / "installed").exists():
@@ -309,13 +285,9 @@ def has_header(name: str) -> bool:
 
 
 def installed_node(folder: Path, name: str) -> Path:
-    """Install the packages of NAME.package.json, copy the folder's scripts there, and return NAME.js.
+    """Install NAME.package.json's packages and the folder's scripts in the cache; return NAME.js there.
 
-    Native modules are built against the Node.js of the system when no binary is to be had; that takes
-    minutes, once.
-
-    Raises:
-        ToolchainMissingError: there is no node or npm, or the packages could not be fetched or built.
+    Building native modules that have no binary takes minutes, once. Raises ToolchainMissingError.
     """
     package = folder / f"{name}.package.json"
     programs = sorted(folder.glob("*.js"))
@@ -374,12 +346,9 @@ LIBRDKAFKA_BUILD_TIMEOUT_S = 1800
 
 
 def built_librdkafka_tests(node_folder: Path) -> Path:
-    """Build librdkafka's own test program and return its folder; Confluent's npm package has its sources.
+    """Build librdkafka's test program from Confluent's npm package, and return its folder.
 
-    It takes minutes, once.
-
-    Raises:
-        ToolchainMissingError: no compiler, or the sources could not be fetched or built.
+    It takes minutes, once. Raises ToolchainMissingError.
     """
     program = installed_node(node_folder, "confluent")
     package = program.parent / "node_modules" / "@confluentinc" / "kafka-javascript"
@@ -432,11 +401,7 @@ def _build(command: list[str], folder: Path) -> None:
 
 
 def installed_python(*requirements: str) -> Path:
-    """Return a folder for PYTHONPATH with other versions of packages than this environment has.
-
-    Raises:
-        ToolchainMissingError: they could not be installed.
-    """
+    """Install `requirements` once and return their folder for PYTHONPATH. Raises ToolchainMissingError."""
     target = cache_dir() / "-".join(("python", *requirements))
     with _locked("python-packages"):
         if not target.is_dir():
@@ -450,11 +415,7 @@ def installed_python(*requirements: str) -> Path:
 
 
 def kafka_python_sources() -> Path:
-    """Return the folder of kafka-python's source distribution, in the version that is installed.
-
-    Raises:
-        ToolchainMissingError: it could not be fetched.
-    """
+    """Return the unpacked sdist of the installed kafka-python version. Raises ToolchainMissingError."""
     version = importlib.metadata.version("kafka-python")
     target = cache_dir() / f"kafka-python-{version}"
     with _locked("kafka-python"):

@@ -46,7 +46,7 @@ def poll(
 def wait_until(
     holds: Callable[[], Found], what: str | Callable[[], object], timeout_s: float = TIMEOUT_S
 ) -> Found:
-    """Return the first true result of `holds`."""
+    """Poll until `holds` returns a true value, and return it."""
     return poll(holds, bool, what, timeout_s)
 
 

@@ -25,7 +25,7 @@ def frame_of(request: m.Message, version: int, correlation_id: int = 1, client_i
 
 
 def decode_response(frame: bytes, key: int, version: int) -> Any:
-    """Decode a response frame, given without its length, to its last byte."""
+    """Decode a response frame without its length prefix, and assert that no bytes remain."""
     _, body = decode_response_header(memoryview(frame), key, version)
     response, end = m.BY_KEY[key].response.decode_from(frame, version, body)
     assert end == len(frame), f"{len(frame) - end} bytes after the response"
@@ -60,7 +60,6 @@ class Wire:
         self._in_flight: deque[tuple[int, int, int]] = deque()
 
     def ask(self, request: m.Message, version: int) -> Any:
-        """Send a request and return its response."""
         self.send(request, version)
         return self.receive()
 
@@ -119,7 +118,7 @@ class Wire:
         return True
 
     def make_topic(self, name: str, partitions: int = 1, **configs: str) -> bytes:
-        """Create a topic and return its id; configs with _ for dots."""
+        """Create a topic and return its id. `configs` use _ for dots."""
         topic = m.CreateTopicsRequestCreatableTopic(
             name=name,
             num_partitions=partitions,
@@ -138,11 +137,11 @@ class Wire:
         assert deleted.responses[0].error_code == 0, deleted
 
     def produce_values(self, topic: str, values: Iterable[bytes], partition: int = 0) -> int:
-        """Produce one batch of these values and return the error code."""
+        """Produce one batch of values and return the error code."""
         return self.produce(topic, build_batch(values), partition).error_code
 
     def append(self, topic: str, records: bytes) -> None:
-        """Produce to partition 0, which must succeed."""
+        """Produce to partition 0 and assert success."""
         produced = self.produce(topic, records)
         assert produced.error_code == 0, produced
 
@@ -156,7 +155,7 @@ class Wire:
         return answer.responses[0].partitions[0]
 
     def end_offset(self, topic: str, partition: int = 0) -> int:
-        """The high watermark."""
+        """Return the high watermark."""
         one = m.ListOffsetsRequestListOffsetsPartition(partition_index=partition, timestamp=-1)
         asked = m.ListOffsetsRequestListOffsetsTopic(name=topic, partitions=[one])
         answer = self.ask(m.ListOffsetsRequest(replica_id=-1, topics=[asked]), 7)

@@ -35,9 +35,9 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
- * The calls that web consoles make to show a cluster, each printed as lines that two brokers can share.
+ * Makes the calls that web consoles make, and prints the results so that two brokers can be compared.
  *
- * AKHQ, Kafka UI and Kafdrop use this very client; Redpanda Console sends the same requests with another.
+ * AKHQ, Kafka UI and Kafdrop use this client; Redpanda Console sends the same requests with another.
  * Arguments: bootstrap server, topic.
  */
 public class ConsoleCalls {
@@ -180,7 +180,7 @@ public class ConsoleCalls {
     private static void logDirs(String topic) throws Exception {
         Map<String, LogDirDescription> dirs =
             admin.describeLogDirs(List.of(1)).allDescriptions().get().get(1);
-        // How large a log is depends on how the producer's records fell into batches.
+        // A log's size depends on batching, so it is not printed.
         Map<String, String> lines = new TreeMap<>();
         for (LogDirDescription dir : dirs.values()) {
             say("error " + dir.error() + ", total " + dir.totalBytes().isPresent() + ", usable "

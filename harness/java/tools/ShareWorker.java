@@ -4,8 +4,8 @@ import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * BOOTSTRAP TOPIC_AND_GROUP COUNT ACQUIRE_MODE: prints COUNT deliveries as value:count. A record's value is
- * how it is acknowledged; a renewed one is accepted when it comes back.
+ * BOOTSTRAP TOPIC_AND_GROUP COUNT ACQUIRE_MODE: prints COUNT deliveries as value:count. A record's value names
+ * its AcknowledgeType; a renewed record is accepted when it is returned again.
  */
 public class ShareWorker {
     public static void main(String[] args) {

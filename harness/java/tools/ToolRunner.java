@@ -14,13 +14,13 @@ import java.util.List;
 import org.apache.kafka.common.utils.internals.Exit;
 
 /**
- * Runs main methods one after the other, so that twenty tools cost one start of a JVM.
+ * Runs tools' main methods in sequence, so that they share one JVM startup.
  *
- * A command is a line of tab-separated base64: what the tool reads, its class, its arguments. The answer is a
- * line, too: exit status, standard output, standard error.
+ * A request is a line of tab-separated base64: standard input, class name, arguments. The response is a
+ * line too: exit status, then standard output and standard error in base64.
  */
 public class ToolRunner {
-    /** Unwinds a tool that ends itself. Some catch it and end once more: the first status counts. */
+    /** Thrown in place of an exit. Some tools catch it and exit again; the first status counts. */
     private static final class Stop extends Error {
         private static final long serialVersionUID = 1L;
 
