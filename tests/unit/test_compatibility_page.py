@@ -17,7 +17,7 @@ TITLES = {
 """Name in the suite -> on the page, where they differ."""
 
 
-def test_every_client_of_the_suite_has_a_line() -> None:
+def test_every_client_of_the_interop_suite_has_a_row_on_the_clients_page() -> None:
     suite = re.search(r"^CLIENTS = \(([^)]*)\)", (INTEROP / "matrix.py").read_text(), re.MULTILINE)
     assert suite is not None
     names = [*re.findall(r'"([^"]+)"', suite[1]), "kafkajs", "kcat"]
@@ -25,7 +25,7 @@ def test_every_client_of_the_suite_has_a_line() -> None:
     assert missing == [], "run python -m tools.generate.clients"
 
 
-def test_pinned_versions_are_those_of_the_page() -> None:
+def test_the_clients_page_names_the_pinned_client_versions() -> None:
     pinned = re.findall(r"^\tgithub\.com/(?:IBM|segmentio|twmb)/([\w-]+) v(\S+)$",
                         (INTEROP / "go" / "go.mod").read_text(), re.MULTILINE)  # fmt: skip
     for package in (INTEROP / "node").glob("*.package.json"):
@@ -50,14 +50,14 @@ def test_apache_kafkas_tools_and_web_consoles_are_listed() -> None:
     assert "Redpanda Console" in PAGE
 
 
-def test_every_client_but_kcat_has_admin_coverage() -> None:
+def test_every_client_row_except_kcats_mentions_admin() -> None:
     table = PAGE.split("\n## ", 1)[0]
     rows = [line for line in table.splitlines() if line.startswith("| ")][1:]
     assert len(rows) >= 10
     assert [row for row in rows if "admin" not in row and not row.startswith("| kcat ")] == []
 
 
-def test_the_client_without_an_idempotent_producer_is_named() -> None:
+def test_the_kafka_go_row_says_that_it_has_no_idempotent_producer() -> None:
     table = PAGE.split("\n## ", 1)[0]
     (row,) = [line for line in table.splitlines() if line.startswith("| segmentio kafka-go ")]
     assert "no idempotent producer" in row

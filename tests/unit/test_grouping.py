@@ -7,7 +7,7 @@ import pytest
 
 @pytest.mark.xdist_group("grouping")
 @pytest.mark.parametrize("number", range(12))
-def test_a_group_runs_on_one_worker(
+def test_tests_of_one_xdist_group_run_on_one_worker(
     number: int, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     if "PYTEST_XDIST_WORKER" not in os.environ or not request.config.getoption("loadgroup"):

@@ -64,7 +64,7 @@ def outcome(engine, pattern):
     return [name for name in NAMES if matches(name)]
 
 
-def test_both_engines_agree():
+def test_the_rust_and_re2_engines_accept_and_match_the_same_random_patterns():
     rng = random.Random(1)
     for _ in range(1500):
         pattern = rng.choice(["%s", "%s", "[%s]", "(%s)*"]) % "".join(
@@ -73,7 +73,7 @@ def test_both_engines_agree():
         assert outcome(_rust_matcher, pattern) == outcome(_re2_matcher, pattern), pattern
 
 
-def test_without_re2_nothing_backtracks_or_explodes(monkeypatch):
+def test_without_re2_nested_repeats_finish_and_oversized_or_malformed_patterns_are_refused(monkeypatch):
     monkeypatch.setitem(sys.modules, "re2", None)
     assert full_matcher(r"\Qorders.\E\w{1,200}")("orders.eu")
     assert not full_matcher("(a+)+b")("a" * 249)

@@ -56,5 +56,5 @@ def test_no_rule_lists_a_test_twice() -> None:
         assert len(set(rule.tests)) == len(rule.tests), f"two tests of {rule.name} have one name"
 
 
-def test_the_page_is_up_to_date() -> None:
+def test_the_fetch_rules_page_is_up_to_date() -> None:
     assert PAGE.read_text() == page(), "run python -m tools.generate.fetch_rules"

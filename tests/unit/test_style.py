@@ -37,7 +37,7 @@ def trees() -> dict[str, ast.Module]:
     return {relative(path): ast.parse(path.read_text()) for path in FILES}
 
 
-def test_every_file_opens_with_its_purpose(trees: dict[str, ast.Module]) -> None:
+def test_every_python_file_has_a_module_docstring(trees: dict[str, ast.Module]) -> None:
     silent = [name for name, tree in trees.items() if tree.body and not ast.get_docstring(tree)]
     assert not silent, "no docstring at the top: " + ", ".join(silent)
 

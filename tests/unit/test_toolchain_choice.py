@@ -27,6 +27,6 @@ def test_the_whole_suite_gets_every_toolchain():
     assert prepared_for("-x") == prepared_for(str(TESTS)) == [one.name for one in run.TOOLCHAINS]
 
 
-def test_the_table_names_existing_tests_and_every_package():
+def test_toolchains_name_existing_test_paths_and_need_exactly_the_listed_debian_packages():
     assert [user for one in run.TOOLCHAINS for user in one.users if not (TESTS / user).exists()] == []
     assert {name for one in run.TOOLCHAINS for name in one.needs} == run.DEBIAN_PACKAGES.keys()

@@ -45,7 +45,7 @@ def compare(folder, rates, warm_up=0):
     return events, render(Results(path))
 
 
-def test_brokers_alternate(tmp_path):
+def test_the_broker_that_is_measured_first_alternates_between_runs(tmp_path):
     events, _ = compare(tmp_path, {OURS: [1, 1, 1], PEER: [1, 1, 1]})
     assert events == [PEER, OURS, OURS, PEER, PEER, OURS, "cleanup", "cleanup"]
 
@@ -59,7 +59,7 @@ def test_brokers_alternate(tmp_path):
         ([9000], "failed | 1,000 ±0% | ≥ 1.5: not measured"),
     ],
 )
-def test_report_row(tmp_path, ours, row):
+def test_a_report_row_shows_rates_spread_and_whether_the_target_is_met(tmp_path, ours, row):
     _, report = compare(tmp_path, {OURS: [5, *ours], PEER: [5, 1000, 1000, 1000]}, warm_up=1)
     assert f"| Empty fetch † | {row} |" in report
 
@@ -73,11 +73,11 @@ def test_report_row(tmp_path, ours, row):
         ([9] * 6, 0.5, False),
     ],
 )
-def test_flatness(rates, jit_share, flat):
+def test_warm_up_is_flat_only_with_enough_steady_rates_and_little_jit_activity(rates, jit_share, flat):
     assert is_flat(rates, jit_share) == flat
 
 
-def test_no_target_is_met_against_a_cold_kafka(tmp_path):
+def test_without_a_warm_up_the_target_is_reported_as_not_measured(tmp_path):
     _, report = compare(tmp_path, {OURS: [9, 9, 9], PEER: [1, 1, 1]})
     assert "| Empty fetch † | 9 ±0% | 1 ±0% | ≥ 1.5: not measured |" in report
 
@@ -96,13 +96,13 @@ def test_publishing_replaces_only_what_was_measured(tmp_path):
         assert section in twice or section.startswith((WORKLOADS["headline"].title, "Run "))
 
 
-def test_every_target_is_measured():
+def test_every_target_names_an_existing_workload_case_and_metric():
     for workload, case, metric in TARGETS:
         assert case in WORKLOADS[workload].cases
         assert metric in WORKLOADS[workload].metrics
 
 
-def test_former_names_are_accepted(capsys):
+def test_former_broker_and_workload_names_are_accepted_as_options(capsys):
     options = parse(["--brokers=compiled,barnabas,nginx", "--workloads=kafka-tools,small-requests"])
     assert (options.brokers, options.workloads) == (["barnabas"], ["headline", "java"])
     assert capsys.readouterr().err.count("nginx is no longer measured") == 1

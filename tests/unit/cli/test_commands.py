@@ -20,11 +20,11 @@ from tools.generate import cli as reference
 UNREACHABLE = ["-b", "127.0.0.1:1", "--timeout", "0.1"]
 
 
-def test_version() -> None:
+def test_the_version_option_prints_the_version() -> None:
     assert CliRunner().invoke(root, ["--version"]).output == f"barnabas, version {__version__}\n"
 
 
-def test_the_reference_is_current() -> None:
+def test_the_cli_reference_page_is_current() -> None:
     assert reference.PAGE.read_text() == reference.render(), "run python -m tools.generate.cli"
 
 
@@ -96,7 +96,7 @@ def test_usage_errors_exit_with_2(line: str) -> None:
 @pytest.mark.parametrize(
     "line", ["topics list", "produce t", "consume t", "configs list", "configs describe topics t"]
 )
-def test_an_unreachable_broker_prints_one_line_and_exits_with_1(line: str) -> None:
+def test_an_unreachable_broker_is_reported_without_a_traceback_and_exits_with_1(line: str) -> None:
     result = CliRunner().invoke(root, [*line.split(), *UNREACHABLE])
     assert result.exit_code == 1
     assert result.stderr.splitlines()[-1].startswith("barnabas: cannot reach 127.0.0.1:1: ")
@@ -159,7 +159,7 @@ def test_progress_prints_only_the_total_without_a_terminal(monkeypatch: pytest.M
         (10**13, "10.0 TB"),
     ],
 )
-def test_sizes(size: int, text: str) -> None:
+def test_byte_sizes_are_formatted_with_decimal_units(size: int, text: str) -> None:
     assert size_text(size) == text
 
 
@@ -167,14 +167,14 @@ NAME = "[bold]:smile:\x1b[2J\x9b\n\\"
 SHOWN = "[bold]:smile:\\x1b[2J\\x9b\\n\\"
 
 
-def test_names_stay_literal_in_a_terminal_table(capsys, monkeypatch):
+def test_terminal_tables_escape_control_characters_and_do_not_interpret_markup(capsys, monkeypatch):
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     print_table([Column(heading="Group")], [[NAME]], title=NAME)
     assert capsys.readouterr().out.split().count(SHOWN) == 2
 
 
 @pytest.mark.parametrize("line", ["doctor", "dump-log", "dump-log --files", "explain fetch t 0 0 --data-dir"])
-def test_paths_stay_literal(line, tmp_path, monkeypatch):
+def test_printed_paths_have_control_characters_escaped_and_markup_uninterpreted(line, tmp_path, monkeypatch):
     monkeypatch.setenv("BARNABAS_BOOTSTRAP_SERVER", "127.0.0.1:1")  # must not conflict with --data-dir
     folder = tmp_path / NAME
     folder.mkdir()
@@ -186,7 +186,7 @@ def test_paths_stay_literal(line, tmp_path, monkeypatch):
     assert json.loads(printed)["file"] == str(folder / "meta.properties")
 
 
-def test_a_path_that_the_locale_cannot_show(tmp_path):
+def test_a_path_that_the_locale_cannot_encode_is_printed_with_escapes(tmp_path):
     file = tmp_path / "🍵"
     file.touch()
     invoke = CliRunner(charset="latin-1").invoke

@@ -98,7 +98,7 @@ def invoke(line: str) -> Result:
     return CliRunner().invoke(root, ["configs", *line.split()])
 
 
-def test_all_four_operations_go_in_one_request(cluster: FakeCluster) -> None:
+def test_set_delete_append_and_subtract_go_in_one_request(cluster: FakeCluster) -> None:
     assert invoke("alter topics t --set a=1=2 --delete b --append c=x --subtract d=y").output == (
         "altered topic t\n"
     )
@@ -125,7 +125,7 @@ def test_all_four_operations_go_in_one_request(cluster: FakeCluster) -> None:
         ("describe groups g", "any", "g"),
     ],
 )
-def test_requests_for_one_brokers_configs_go_to_that_broker(
+def test_config_requests_go_to_the_named_broker_the_controller_or_any_broker(
     cluster: FakeCluster, line: str, whom: str, name: str
 ) -> None:
     assert invoke(line).exit_code == 0
@@ -188,7 +188,9 @@ def test_brokers_are_listed_in_the_order_of_their_numbers(cluster: FakeCluster) 
     assert [one["name"] for one in json.loads(invoke("list brokers -o json").output)] == ["9", "10"]
 
 
-def test_names_are_completed_from_the_cluster(monkeypatch: pytest.MonkeyPatch, cluster: FakeCluster) -> None:
+def test_shell_completion_gets_topic_names_from_the_cluster(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeCluster
+) -> None:
     cluster.answers[LIST] = messages.ListConfigResourcesResponse(
         config_resources=[
             messages.ListConfigResourcesResponseConfigResource(resource_name=name, resource_type=2)

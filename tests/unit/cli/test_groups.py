@@ -31,7 +31,7 @@ NEVER = PartitionOffsets(start=10, end=20, committed=None)
         ("by_duration", 1, HELD, 19, 19),
     ],
 )
-def test_a_reset_offset_is_clamped_to_the_partitions_range(
+def test_each_reset_strategy_gives_its_offset_clamped_to_the_partitions_range(
     strategy: str, value: int, held: PartitionOffsets, since: int, new: int
 ) -> None:
     assert new_offset(strategy, value, held, since) == new
@@ -51,7 +51,7 @@ def test_shift_by_requires_a_committed_offset() -> None:
         ("PT90M", 5_400_000),
     ],
 )
-def test_durations(text: str, ms: int) -> None:
+def test_iso_8601_durations_are_converted_to_milliseconds(text: str, ms: int) -> None:
     assert Duration().convert(text, None, None) == ms
 
 
@@ -61,7 +61,7 @@ def test_invalid_durations_are_rejected(text: str) -> None:
         Duration().convert(text, None, None)
 
 
-def test_topics_with_and_without_partitions() -> None:
+def test_a_topic_argument_is_parsed_with_an_optional_partition_list() -> None:
     assert TopicPartitions().convert("orders", None, None) == ("orders", None)
     assert TopicPartitions().convert("orders:0,12", None, None) == ("orders", (0, 12))
     for text in ("orders:", "orders:a", ":1", "orders:1,"):
@@ -80,7 +80,7 @@ def _assignment(version: int, *topics: tuple[str, list[int]]) -> bytes:
 
 
 @pytest.mark.parametrize("version", [0, 1, 3, 9])
-def test_assignments_of_every_version_are_decoded(version: int) -> None:
+def test_assignments_of_known_and_future_versions_are_decoded(version: int) -> None:
     data = _assignment(version, ("b", [1, 0]), ("a", [2]))
     assert decode_assignment("consumer", data) == (("a", 2), ("b", 0), ("b", 1))
 

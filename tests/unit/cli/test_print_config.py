@@ -26,7 +26,9 @@ def value_and_source(entry: dict[str, Any]) -> tuple[str | None, str]:
     return entry["value"], entry["source"]
 
 
-def test_every_source_is_named(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_value_names_the_file_variable_option_or_default_that_it_came_from(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     file = home / "server.properties"
     file.write_text("num.partitions=3\nlog.retention.hours=24\nlog.segment.bytes=2000000\n")
     monkeypatch.setenv("KAFKA_LOG_RETENTION_HOURS", "48")
@@ -89,7 +91,7 @@ def test_each_key_has_a_status():
     assert found["zookeeper.connect"]["reason"] == "ZooKeeper is not used"
 
 
-def test_a_file_argument_and_a_port_alone(home):
+def test_serve_accepts_a_positional_config_file_and_a_bare_port_to_listen_on(home):
     (home / "f").write_text("num.partitions=3")
     found = shown(str(home / "f"), "--listen", "9093")
     assert found["num.partitions"]["value"] == "3"

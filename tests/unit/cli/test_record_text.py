@@ -30,7 +30,7 @@ def record(key: bytes | None = b"k", value: bytes | None = b"v", headers: tuple 
 
 
 @given(contents, contents, st.lists(st.tuples(header_names, contents), max_size=3))
-def test_json_lines_lose_no_byte(
+def test_records_round_trip_through_json_lines(
     key: bytes | None, value: bytes | None, headers: list[tuple[str, bytes | None]]
 ) -> None:
     line = record_to_json(record(key, value, tuple(headers)))
@@ -78,7 +78,7 @@ def test_records_do_not_depend_on_chunk_boundaries(
     assert found + ([rest] if rest else []) == (expected if expected[-1] else expected[:-1])
 
 
-def test_templates() -> None:
+def test_a_template_renders_record_fields_nulls_and_escapes() -> None:
     render = compile_template(
         r"{topic}/{partition}@{offset} {timestamp_ms} {key}={value} {{}}\t{headers}\xff\n", b"NULL"
     )
@@ -93,7 +93,7 @@ def test_bad_templates_are_refused(template: str) -> None:
         compile_template(template, b"")
 
 
-def test_times() -> None:
+def test_timestamps_are_formatted_as_iso_8601_and_parsed_from_it_or_milliseconds() -> None:
     assert timestamp_text(1_700_000_000_123) == "2023-11-14T22:13:20.123Z"
     assert timestamp_text(-1) == "-"
     assert timestamp_text(2**63 - 1) == str(2**63 - 1)
@@ -104,7 +104,7 @@ def test_times() -> None:
         parse_time("yesterday")
 
 
-def test_lines_with_headers_and_keys() -> None:
+def test_a_line_is_split_into_headers_key_and_value() -> None:
     lines = LineFormat(key_separator=b"|", headers_separator=b"\t", null=b"NUL")
     assert lines.parse(b"a:1,b:NUL\tkey|val|ue") == InputRecord(
         key=b"key", value=b"val|ue", headers=(("a", b"1"), ("b", None))
@@ -119,7 +119,7 @@ def test_lines_without_their_separators_are_refused(line: bytes) -> None:
         LineFormat(key_separator=b"|", headers_separator=b"\t").parse(line)
 
 
-def test_escapes() -> None:
+def test_backslash_escapes_are_decoded_to_bytes() -> None:
     assert unescape_bytes(r"a\t\n\0\\\xff") == b"a\t\n\0\\\xff"
 
 

@@ -219,7 +219,7 @@ def test_an_interrupt_while_modules_are_imported_prints_no_traceback(
 
 
 class _Checked:
-    """The progress of a startup that recovers two logs."""
+    """A fake RecoveryProgress with two logs left to recover."""
 
     logs_left: ClassVar[dict[str, int]] = {"/a": 1, "/b": 1}
     segments_left: ClassVar[dict[str, int]] = {"/a": 3, "/b": 1}

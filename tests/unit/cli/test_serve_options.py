@@ -90,7 +90,7 @@ def test_serve_imports_neither_click_nor_rich() -> None:
     assert found.stdout.strip() == "[]"
 
 
-def test_an_ignored_file_and_an_empty_directory_are_warned_about():
+def test_a_repeated_config_option_and_an_empty_data_dir_value_are_warned_about():
     line = ["--config", "tls.properties", "--config", "/dev/null", "--data-dir", ""]
     assert parse_serve_options(line) is None
     result = CliRunner().invoke(root, ["serve", *line, "--print-config"])

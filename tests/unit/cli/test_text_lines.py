@@ -1,4 +1,4 @@
-"""Text gives the same lines however it was saved and however it arrives; binary data is not changed."""
+"""Splitting input into lines, whatever its encoding, line endings and chunk size."""
 
 import contextlib
 
@@ -18,7 +18,7 @@ def split(data, size):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
-def test_encodings_and_line_endings(encoding, ending):
+def test_text_with_a_bom_becomes_the_same_utf_8_lines_for_any_encoding_and_line_ending(encoding, ending):
     lines = ["上:🍵", "", " thé\u2028 "]
     for last in ("", ending):
         data = f"\ufeff{ending.join(lines)}{last}".encode(encoding)
@@ -29,7 +29,7 @@ def test_encodings_and_line_endings(encoding, ending):
 @pytest.mark.parametrize(
     "data", [b"\xff\xfe\x00\x01\n", b"\xff\xfea\n", b"\0\r\na\r\n", b"th\xe9\n", b"a\rb\n"]
 )
-def test_other_bytes_are_kept(data):
+def test_binary_data_is_split_at_newlines_and_otherwise_unchanged(data):
     assert split(data, 1) == split(data, 100) == data.split(b"\n")[:-1]
 
 

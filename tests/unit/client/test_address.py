@@ -15,7 +15,9 @@ from barnabas.client.address import address_text, parse_address, parse_bootstrap
         ("[::1]", ("::1", 9092)),
     ],
 )
-def test_addresses(text: str, expected: tuple[str, int]) -> None:
+def test_an_address_is_parsed_into_host_and_port_with_9092_as_the_default(
+    text: str, expected: tuple[str, int]
+) -> None:
     assert parse_address(text) == expected
 
 
@@ -27,16 +29,16 @@ def test_invalid_addresses_are_rejected(text: str) -> None:
         parse_address(text)
 
 
-def test_a_port_can_be_compulsory() -> None:
+def test_a_missing_port_is_rejected_when_there_is_no_default() -> None:
     with pytest.raises(ValueError, match="no port"):
         parse_address("host", default_port=None)
 
 
-def test_bootstrap_lists() -> None:
+def test_a_bootstrap_list_is_split_at_commas_and_must_not_be_empty() -> None:
     assert parse_bootstrap("a:1, :2,[::1]:3,") == [("a", 1), ("localhost", 2), ("::1", 3)]
     with pytest.raises(ValueError):
         parse_bootstrap(" , ")
 
 
-def test_text_has_brackets_where_needed() -> None:
+def test_only_ipv6_hosts_are_formatted_with_brackets() -> None:
     assert [address_text("::1", 1), address_text("h", 2)] == ["[::1]:1", "h:2"]

@@ -131,7 +131,7 @@ def test_the_position_skips_offsets_removed_by_compaction() -> None:
     assert consumer.positions == {0: 30}
 
 
-def test_a_flipped_bit_is_found() -> None:
+def test_a_crc_mismatch_raises_unless_crc_checks_are_off() -> None:
     broken = bytearray(batch(0, b"hello"))
     broken[-3] ^= 1
     with pytest.raises(ClientError, match="t-0: the batch at offset 0 fails its CRC"):
@@ -165,7 +165,7 @@ def test_a_fetch_from_inside_an_aborted_transaction_does_not_hide_the_next_one()
     assert consumer.positions == {0: 7}
 
 
-def test_stopping_in_the_middle_leaves_the_position_there() -> None:
+def test_breaking_out_of_a_poll_leaves_the_position_at_the_current_record() -> None:
     consumer = consumer_of(batch(0, b"a", b"b", b"c"))
     for record in consumer.poll():
         if record.offset == 1:
@@ -173,7 +173,7 @@ def test_stopping_in_the_middle_leaves_the_position_there() -> None:
     assert consumer.positions == {0: 1}
 
 
-def test_an_unassigned_partition_yields_no_more() -> None:
+def test_unassigning_a_partition_during_a_poll_drops_its_remaining_records() -> None:
     consumer = consumer_of(batch(0, b"a", b"b"))
     seen = []
     for record in consumer.poll():
@@ -194,7 +194,7 @@ def test_a_fetch_is_retried_after_not_leader_or_follower() -> None:
     assert [offsets(consumer), offsets(consumer)] == [[], [0]]
 
 
-def test_giving_up_names_the_cause() -> None:
+def test_the_broker_error_is_raised_when_fetch_retries_time_out() -> None:
     refused = (int(ErrorCode.NOT_LEADER_OR_FOLLOWER), b"", [])
     consumer = Consumer(OneFetch(*[refused] * 50), "t", {0: 0})  # type: ignore[arg-type]
 
@@ -210,7 +210,9 @@ def test_giving_up_names_the_cause() -> None:
     ("at", "read_committed", "records", "recovers"),
     [(5, False, b"", False), (5, True, b"", True), (9, False, b"", True), (0, False, batch(0, b"a"), True)],
 )
-def test_only_records_or_the_log_end_reset_the_timeout(at, read_committed, records, recovers):
+def test_only_receiving_records_or_reaching_the_end_resets_the_retry_timeout(
+    at, read_committed, records, recovers
+):
     cluster = OneFetch(*[(ErrorCode.KAFKA_STORAGE_ERROR, b"", []), (0, records, [])] * 50)
     consumer = Consumer(cluster, "t", {0: at}, read_committed=read_committed)
     with suppress(BrokerError):

@@ -4,7 +4,7 @@ import pytest
 
 from barnabas.client.partitioner import murmur2, partition_of
 
-# As Java's producers hash them.
+# Key -> its murmur2 hash in the Java producer.
 JAVA = {
     b"21": -973932308,
     b"foobar": -790332482,

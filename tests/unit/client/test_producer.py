@@ -124,7 +124,7 @@ def accept(partition: int, batch: bytes) -> int:
     return 0
 
 
-def test_everything_arrives_in_order() -> None:
+def test_all_records_are_delivered_in_order_per_partition() -> None:
     producer, cluster = producer_over(accept)
     send_numbers(producer, 40)
     assert [cluster.values(0), cluster.values(1)] == [numbers(0, 40), numbers(1, 40)]
@@ -219,7 +219,7 @@ def test_sequences_wrap_to_zero() -> None:
     assert [parse_header(batch.records).base_sequence for batch in batches if batch] == [0x7FFFFFFF, 0]
 
 
-def test_put_back_keeps_order_and_bytes() -> None:
+def test_batches_put_back_are_taken_first_in_order_and_count_as_ready_bytes() -> None:
     accumulator = Accumulator(1)
     first, second, third = (PendingBatch(partition=0, records=bytes(i), count=1) for i in (1, 2, 3))
     accumulator.put_back([third])

@@ -24,7 +24,7 @@ def test_a_burst_of_one_window_is_allowed_and_then_the_steady_rate() -> None:
     assert [take(rate, now_ms + 200 * step) for step in range(1, 6)] == [1] * 5
 
 
-def test_the_rate_holds_over_any_time() -> None:
+def test_a_minute_of_connections_stays_within_the_rate_plus_one_burst() -> None:
     rate = CreationRate(7, WINDOW_MS)
     taken = sum(take(rate, 1_000_000 + now_ms) for now_ms in range(0, 60_000, 10))
     assert 7 * 60 <= taken <= 7 * 70
@@ -37,7 +37,7 @@ def test_idle_time_accumulates_at_most_one_window_of_credit() -> None:
     assert take(rate, 9_000_000) == 50
 
 
-def test_unlimited_and_zero_rates() -> None:
+def test_an_unlimited_rate_never_waits_and_a_zero_rate_waits_forever() -> None:
     assert CreationRate(UNLIMITED).wait_ms(0) == 0
     assert CreationRate(0).wait_ms(10**12) == NEVER_MS
 

@@ -1,4 +1,4 @@
-"""The released quota for moves between log directories."""
+"""MoveQuota, kept for compatibility: the rate limit for moves between log directories."""
 
 from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_moves.quota import DELAY_MS_MAX, MoveQuota

@@ -41,7 +41,7 @@ def test_a_long_sleep_can_be_aborted() -> None:
     assert clock.monotonic_ms() <= 5 * SLEEP_MS_MAX
 
 
-def test_a_cleaning_counts_reads_and_writes() -> None:
+def test_compaction_is_throttled_by_bytes_read_plus_bytes_written() -> None:
     log = CompactedLog(LogMaker(3).make())
     result = log.clean(io_bytes_per_second_max=1000.0, io_buffer_bytes=512)
     statistics = result.statistics

@@ -110,7 +110,9 @@ def test_a_topic_is_described_as_apache_kafka_describes_it() -> None:
         ({"log.retention.hours": "-1"}, -1),
     ],
 )
-def test_finer_units_win(static: dict[str, str], retention_ms: int) -> None:
+def test_retention_ms_overrides_minutes_and_minutes_override_hours(
+    static: dict[str, str], retention_ms: int
+) -> None:
     brokers = BrokerConfigs(broker={}, cluster={}, static=static)
     assert topic_log_config({}, brokers).retention_ms == retention_ms
     assert topic_log_config({"retention.ms": "9"}, brokers).retention_ms == 9
@@ -127,7 +129,7 @@ def test_dynamic_values_win_over_static_ones() -> None:
     assert topic_value("segment.bytes", {"segment.bytes": " 1048576 "}, brokers)[0] == 1_048_576
 
 
-def test_defaults_are_those_of_the_log() -> None:
+def test_default_topic_configs_equal_the_log_config_defaults() -> None:
     assert topic_log_config({}, NOTHING) == type(topic_log_config({}, NOTHING))()
 
 

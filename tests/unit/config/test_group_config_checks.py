@@ -1,4 +1,4 @@
-"""Configs of groups against the broker's limits."""
+"""Validation of group configs against the broker's limits."""
 
 import pytest
 

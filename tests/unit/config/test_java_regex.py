@@ -77,7 +77,7 @@ def test_a_pattern_without_an_exact_translation_is_refused(pattern):
         compile_java(pattern)
 
 
-def test_random_patterns_fail_cleanly():
+def test_random_patterns_compile_or_raise_value_error():
     assert 200 < len(translated_at_random(1000)) < 900
 
 

@@ -18,7 +18,7 @@ from barnabas.config.listeners import (
 PROTOCOLS = parse_protocol_map(["INSIDE:PLAINTEXT"])
 
 
-def test_several_named_and_ipv6():
+def test_listeners_with_custom_names_and_ipv6_hosts_are_parsed():
     inside, six = parse_listeners(["inside://10.0.0.1:9092", "PLAINTEXT://[::1]:0"], PROTOCOLS)
     assert (inside.name, inside.host, inside.port) == ("INSIDE", "10.0.0.1", 9092)
     assert (six.host, six.port, str(six)) == ("::1", 0, "PLAINTEXT://[::1]:0")

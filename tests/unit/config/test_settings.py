@@ -25,7 +25,7 @@ def _load(text="", **given):
     return load_settings(files=["server.properties"], read_text=lambda path: FILES.get(path, text), **given)
 
 
-def test_defaults_are_kafkas():
+def test_common_settings_have_kafkas_defaults():
     settings = load_settings()
     assert settings.integer("num.partitions") == 1
     assert settings.integer("fetch.max.bytes") == 57671680
@@ -34,7 +34,7 @@ def test_defaults_are_kafkas():
     assert settings.node_id == 1
 
 
-def test_the_later_source_wins():
+def test_overrides_win_over_the_environment_and_the_environment_over_the_file():
     text = "num.partitions=2\nnum.io.threads=2\nbackground.threads=2\n"
     environ = {"KAFKA_NUM_IO_THREADS": "3", "KAFKA_BACKGROUND_THREADS": "3"}
     settings = _load(text, environ=environ, overrides=["background.threads=4"])
@@ -80,7 +80,7 @@ def test_launcher_variables_are_not_treated_as_settings(caplog):
      "SESSION_TIMEOUT_MS",
      "NUM_PARTITION", "MAX_MESSAGE_BYTES", "CONFLUENT_LICENSE", "SSL_KEYSTORE_FILENAME", "CFG_PORT"],
 )  # fmt: skip
-def test_a_foreign_variable_is_ignored_with_one_warning(caplog, name):
+def test_a_kafka_variable_that_is_no_broker_config_is_ignored_with_one_warning(caplog, name):
     assert _load(environ={f"KAFKA_{name}": "hunter2"}).statuses() == {}
     (line,) = caplog.messages
     assert line.startswith(f"KAFKA_{name} is ignored")
@@ -138,7 +138,9 @@ def test_settings_without_effect_log_one_warning(caplog, text, words):
         ),
     ],
 )
-def test_derived_values(caplog, text, variables, name, value):
+def test_values_are_derived_from_aliases_docker_variables_and_config_providers(
+    caplog, text, variables, name, value
+):
     settings = _load(text, environ=dict(pair.split("=") for pair in variables.split()))
     assert settings.value(name) == value
     assert "hunter2" not in f"{list(settings.entries())}{caplog.text}"
@@ -155,7 +157,9 @@ def test_derived_values(caplog, text, variables, name, value):
         ("IN://::1:2,OUT://[fe80::1%lo]:3", "", None, "IN://[::1]:2,OUT://[fe80::1%lo]:3"),
     ],
 )
-def test_effective_listeners(listeners, advertised, listen, bound):
+def test_bound_listeners_are_derived_from_listeners_advertised_listeners_and_the_listen_option(
+    listeners, advertised, listen, bound
+):
     environ = {"KAFKA_LISTENERS": listeners, "KAFKA_ADVERTISED_LISTENERS": advertised}
     settings = _load(
         "listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT", environ=environ, listen=listen
@@ -165,7 +169,7 @@ def test_effective_listeners(listeners, advertised, listen, bound):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
-def test_encodings_and_line_endings(tmp_path, caplog, encoding, newline):
+def test_a_properties_file_loads_in_common_encodings_and_line_endings(tmp_path, caplog, encoding, newline):
     (tmp_path / "f").write_text("# ü\nbroker.rack : Zü\\\n  rich\\:1 \n", encoding, newline=newline)
     assert load_settings(files=[str(tmp_path / "f")]).text("broker.rack") == "Zürich:1"
     assert caplog.messages == []
@@ -287,12 +291,12 @@ def test_client_auth_without_its_prefix_is_refused():
 
 
 @pytest.mark.parametrize("key", ["listeners", "advertised.listeners", "listener.security.protocol.map"])
-def test_listener_errors_hide_a_providers_value(key):
+def test_listener_errors_hide_a_value_from_a_config_provider(key):
     with pytest.raises(SettingsError, match=key) as raised:
         _load(PROVIDERS + key + "=${env:MY_X}", environ={"MY_X": "hunter2"})
     assert "hunter2" not in str(raised.value)
 
 
-def test_a_replication_factor_above_one_is_warned_about(caplog):
+def test_an_offsets_topic_replication_factor_above_one_is_warned_about(caplog):
     _load("offsets.topic.replication.factor=3")
     assert "offsets.topic.replication.factor is above 1" in caplog.text

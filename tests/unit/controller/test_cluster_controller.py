@@ -177,7 +177,9 @@ ALL_DOWN = "fence 3; fence 2; fence 1"
         ("unregister 1", 2, (2, 3), (), 0),
     ],
 )
-def test_elections(cluster, steps, leader, isr, elr, recovering):
+def test_leader_isr_and_elr_follow_fencing_rejoining_and_elections(
+    cluster, steps, leader, isr, elr, recovering
+):
     for name, *arguments in map(str.split, steps.split(";")):
         getattr(cluster, name)(*(int(one) if one.isdigit() else one for one in arguments))
     now = cluster.partition
@@ -196,7 +198,7 @@ def test_elections(cluster, steps, leader, isr, elr, recovering):
         (100, {}, E.INVALID_REGISTRATION),
     ],
 )
-def test_refused_registrations(cluster, broker, fields, error):
+def test_invalid_broker_registrations_get_their_error_codes(cluster, broker, fields, error):
     assert cluster.register(broker, **fields).error_code == error
 
 
@@ -208,7 +210,7 @@ def test_a_repeated_registration_keeps_its_epoch(cluster):
     assert not cluster.beat(5).is_fenced
 
 
-def test_silent_brokers_are_fenced_also_after_a_restart(cluster):
+def test_brokers_without_heartbeats_are_fenced_after_a_controller_restart(cluster):
     cluster.node.stop()
     cluster.start()
     cluster.advance(8000)
@@ -219,7 +221,7 @@ def test_silent_brokers_are_fenced_also_after_a_restart(cluster):
     assert cluster.partition.leader == 3
 
 
-def test_controlled_shutdown_waits_for_the_other_brokers(cluster):
+def test_controlled_shutdown_waits_until_the_other_brokers_have_the_new_metadata(cluster):
     for other in (2, 3, 4):
         assert not cluster.beat(1, want_shut_down=True).should_shut_down
         assert cluster.partition.leader == 2
@@ -244,14 +246,16 @@ def test_controlled_shutdown_waits_for_the_other_brokers(cluster):
         ((2, 4), {}, E.INVALID_REQUEST),
     ],
 )
-def test_refused_isr_proposals(cluster, members, fields, error):
+def test_invalid_alter_partition_requests_fail_and_leave_the_partition_unchanged(
+    cluster, members, fields, error
+):
     cluster.fence(1)
     before = cluster.partition
     assert cluster.isr(*members, **fields) == error
     assert cluster.partition == before
 
 
-def test_reassignment(cluster):
+def test_a_reassignment_can_be_cancelled_and_completes_when_the_new_replica_joins_the_isr(cluster):
     assert [cluster.move(4), cluster.move(), cluster.move()] == [0, 0, E.NO_REASSIGNMENT_IN_PROGRESS]
     assert cluster.partition.replicas == (1, 2, 3)
     for _ in range(2):
@@ -293,7 +297,7 @@ def test_producer_id_blocks_do_not_overlap(cluster):
     assert [(one.producer_id_start, one.producer_id_len) for one in blocks] == [(0, 1000), (1000, 1000)]
 
 
-def test_metadata_fetch(cluster):
+def test_a_metadata_log_fetch_checks_epochs_and_waits_for_records_or_max_wait(cluster):
     [first] = cluster.fetch(0, 0, 0)
     assert (first.error_code, first.current_leader.leader_id) == (E.FENCED_LEADER_EPOCH, 100)
     end = cluster.controller.log.end_offset
@@ -322,7 +326,7 @@ def test_a_new_observer_loads_the_snapshot(cluster):
     assert replayed(content).topics == cluster.image.topics
 
 
-def test_envelope(cluster):
+def test_an_envelope_runs_a_valid_forwarded_request_and_rejects_malformed_ones(cluster):
     def forward(data, principal=PRINCIPAL, address=bytes(4)):
         return cluster.ask(
             m.EnvelopeRequest(request_data=data, request_principal=principal, client_host_address=address)

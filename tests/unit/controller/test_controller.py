@@ -42,7 +42,7 @@ def controller() -> Controller:
     return made
 
 
-def test_a_new_log_begins_as_apache_kafkas_does() -> None:
+def test_a_new_metadata_log_has_kafkas_feature_levels_and_an_unfenced_broker() -> None:
     image = Node().start().image
     assert list(image.features.items()) == [
         ("metadata.version", 33),
@@ -317,7 +317,7 @@ def test_invalid_feature_updates_return_kafkas_messages(
 
 
 def administer(controller: Controller) -> None:
-    """Run each kind of operation that writes metadata records."""
+    """Create, expand, configure and delete topics, allocate producer ids and downgrade a feature."""
     controller.create_topics([TopicCreation(name=f"t{i}", num_partitions=3) for i in range(5)])
     controller.create_partitions([PartitionsCreation(name="t1", count=7)])
     controller.delete_topics(names=["t2"])
@@ -405,7 +405,7 @@ def test_subscribers_are_notified_after_the_image_is_updated() -> None:
     assert heard[1].partitions_changed == {}
 
 
-def test_a_topic_named_by_name_and_id_is_not_deleted() -> None:
+def test_deleting_a_topic_by_both_name_and_id_is_an_invalid_request() -> None:
     controller = Node().start()
     topic_id = controller.create_topics([TopicCreation(name="t")])[0].topic_id
     results = controller.delete_topics(names=["t"], ids=[topic_id])

@@ -57,7 +57,7 @@ def test_every_partition_goes_to_one_subscriber(name: str, seed: int) -> None:
         members.pop(draw.choice(list(members)))
 
 
-def test_uniform_is_even_to_one_partition_over_all_topics() -> None:
+def test_uniform_partition_counts_differ_by_at_most_one_across_topics() -> None:
     members = {name: spec(T, U) for name in "abcd"}
     targets = ASSIGNORS["uniform"](members, True, {T: 5, U: 5})
     assert sorted(sizes(targets)) == [2, 2, 3, 3]
@@ -130,5 +130,5 @@ def test_range_puts_static_members_first_in_the_order_of_their_instance_ids() ->
     assert targets == {"c": {T: frozenset({0})}, "b": {T: frozenset({1})}, "a": {T: frozenset({2})}}
 
 
-def test_range_gives_nothing_to_members_beyond_the_partitions() -> None:
+def test_range_leaves_extra_members_without_partitions() -> None:
     assert sizes(ASSIGNORS["range"]({name: spec(T) for name in "abc"}, True, {T: 2})) == [1, 1, 0]

@@ -39,7 +39,7 @@ def commit_error(
     return ErrorCode.NONE
 
 
-def test_members_commit_in_their_generation(driver: ClassicDriver) -> None:
+def test_a_commit_needs_a_known_member_id_and_the_current_generation(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     assert commit_error(driver.group, name, 1) is ErrorCode.NONE
     assert commit_error(driver.group, name, 2) is ErrorCode.ILLEGAL_GENERATION
@@ -112,7 +112,7 @@ def test_a_dead_group_rejects_commits_fetches_and_deletions(driver: ClassicDrive
             check()
 
 
-def test_subscriptions_are_those_of_all_members(driver: ClassicDriver) -> None:
+def test_a_group_subscribes_to_the_union_of_its_members_topics(driver: ClassicDriver) -> None:
     names = driver.stable(2, protocols=[("range", subscription("a"))])
     driver.join(names[0], protocols=[("range", subscription("a", "b"))])
     driver.join(names[1], protocols=[("range", subscription("c"))])
@@ -154,7 +154,7 @@ def test_offsets_without_members_expire_from_their_commit(driver: ClassicDriver)
     assert driver.groups["simple"] is group
 
 
-def test_transitions_outside_the_table_are_rejected() -> None:
+def test_an_illegal_group_state_transition_fails_an_assertion() -> None:
     group = ClassicGroup("g", ManualClock())
     with pytest.raises(AssertionError):
         group.transition_to(ClassicGroupState.STABLE, 0)
@@ -162,7 +162,7 @@ def test_transitions_outside_the_table_are_rejected() -> None:
     assert {after for _, after in TRANSITIONS} == set(ClassicGroupState)
 
 
-def test_the_documentation_shows_the_table() -> None:
+def test_the_documentation_lists_every_group_state_transition() -> None:
     documentation = (Path(__file__).parents[3] / "docs/concepts/groups.md").read_text()
     for (before, after), when in TRANSITIONS.items():
         assert f"| {before.value} | {after.value} | {when} |" in documentation
@@ -185,13 +185,13 @@ def test_only_protocols_that_all_members_support_get_votes() -> None:
         (("sticky", "cooperative-sticky"), "sticky"),
     ],
 )
-def test_a_tie_is_decided_as_apache_kafka_does(tied: tuple[str, str], chosen: str) -> None:
+def test_a_tied_protocol_vote_is_decided_as_in_apache_kafka(tied: tuple[str, str], chosen: str) -> None:
     both = [wishes(*tied), wishes(*reversed(tied))]
     assert select_protocol(set(tied), both) == chosen
 
 
 @pytest.mark.parametrize("version", [0, 1, 2, 3])
-def test_topics_are_read_out_of_every_version(version: int) -> None:
+def test_topics_are_decoded_from_every_subscription_version(version: int) -> None:
     assert subscribed_topics([subscription("a", "b", version=version)]) == {"a", "b"}
 
 

@@ -21,7 +21,7 @@ PROTOCOLS = ([("range", b"r")], [("sticky", b"s"), ("range", b"r")], [("range", 
 
 
 class RandomRun:
-    """One random run: a group, the known member ids and all requests sent so far."""
+    """Sends seeded random requests to one group, and keeps their pending responses."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)

@@ -88,17 +88,21 @@ def test_an_empty_group_id_is_invalid(driver: ClassicDriver) -> None:
 
 
 @pytest.mark.parametrize("session_ms", [5_999, 1_800_001])
-def test_session_timeouts_have_bounds(driver: ClassicDriver, session_ms: int) -> None:
+def test_session_timeouts_outside_the_configured_range_are_rejected(
+    driver: ClassicDriver, session_ms: int
+) -> None:
     assert driver.join(session_ms=session_ms).error is ErrorCode.INVALID_SESSION_TIMEOUT
     assert GROUP not in driver.groups
 
 
 @pytest.mark.parametrize("session_ms", [6_000, 1_800_000])
-def test_session_timeouts_at_the_bounds_are_fine(driver: ClassicDriver, session_ms: int) -> None:
+def test_the_minimum_and_maximum_session_timeouts_are_accepted(
+    driver: ClassicDriver, session_ms: int
+) -> None:
     assert driver.join(session_ms=session_ms).error is ErrorCode.MEMBER_ID_REQUIRED
 
 
-def test_a_first_member_needs_a_protocol(driver: ClassicDriver) -> None:
+def test_a_first_member_needs_a_protocol_type_and_a_protocol(driver: ClassicDriver) -> None:
     assert driver.join(protocols=[]).error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     assert driver.join(protocol_type="").error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     assert GROUP not in driver.groups
@@ -111,7 +115,7 @@ def test_a_member_without_a_common_protocol_is_rejected(driver: ClassicDriver) -
     assert driver.join(protocols=[("sticky", b""), ("range", b"")]).error is ErrorCode.MEMBER_ID_REQUIRED
 
 
-def test_an_unused_id_expires_after_the_session_timeout(driver: ClassicDriver) -> None:
+def test_a_pending_member_id_expires_after_the_session_timeout(driver: ClassicDriver) -> None:
     member_id = driver.join(session_ms=10_000).response.member_id
     driver.advance(9_999)
     assert member_id in driver.group.pending_join
@@ -157,7 +161,7 @@ def test_the_first_rebalance_waits_no_longer_than_the_rebalance_timeout(driver: 
     assert len(driver.group.members) == 7
 
 
-def test_a_lone_member_waits_for_one_delay_only(driver: ClassicDriver) -> None:
+def test_a_lone_member_waits_for_one_initial_rebalance_delay(driver: ClassicDriver) -> None:
     driver.configure(group_initial_rebalance_delay_ms=3_000)
     _, first = driver.join_new()
     driver.advance(2_999)
@@ -214,7 +218,7 @@ def test_version_0_uses_the_session_timeout_as_rebalance_timeout(driver: Classic
     assert driver.group.rebalance_timeout_ms == 12_000
 
 
-def test_a_group_has_room_for_group_max_size_members(driver: ClassicDriver) -> None:
+def test_a_group_at_group_max_size_rejects_new_members_but_accepts_rejoins(driver: ClassicDriver) -> None:
     names = driver.stable(2)
     driver.configure(group_max_size=2)
     assert driver.join().error is ErrorCode.GROUP_MAX_SIZE_REACHED

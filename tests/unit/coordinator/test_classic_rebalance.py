@@ -26,7 +26,7 @@ def test_members_that_miss_the_rebalance_timeout_are_removed(driver: ClassicDriv
     assert driver.heartbeat(absent) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_the_longest_rebalance_timeout_counts(driver: ClassicDriver) -> None:
+def test_a_rebalance_waits_for_the_longest_rebalance_timeout_of_its_members(driver: ClassicDriver) -> None:
     leader, _ = driver.stable(2, session_ms=300_000)
     driver.join_new(session_ms=300_000, rebalance_ms=90_000)
     leading = driver.join(leader, session_ms=300_000)

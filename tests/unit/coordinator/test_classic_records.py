@@ -41,7 +41,9 @@ def test_members_get_a_full_session_after_a_restart(driver: ClassicDriver) -> No
     assert driver.group.state is ClassicGroupState.EMPTY
 
 
-def test_a_restart_forgets_a_rebalance_and_members_begin_one_again(driver: ClassicDriver) -> None:
+def test_a_restart_during_a_rebalance_restores_the_stable_group_without_the_new_member(
+    driver: ClassicDriver,
+) -> None:
     leader, follower = driver.stable(2)
     newcomer, _ = driver.join_new()
     driver.restart()
@@ -112,7 +114,7 @@ def test_a_leader_that_is_no_member_is_replaced(driver: ClassicDriver) -> None:
     assert driver.group.leader_id == "m1"
 
 
-def test_a_tombstone_ends_a_group_and_its_timers(driver: ClassicDriver) -> None:
+def test_a_tombstone_deletes_a_group_and_cancels_its_timers(driver: ClassicDriver) -> None:
     driver.leave(*driver.stable(1))
     driver.join()
     driver.append(Outcome(records=driver.group.tombstones()))

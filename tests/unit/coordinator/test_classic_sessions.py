@@ -36,7 +36,7 @@ def test_heartbeats_move_the_deadline_by_a_whole_session(driver: ClassicDriver) 
     assert driver.group.state is ClassicGroupState.EMPTY
 
 
-def test_heartbeats_do_not_move_timers(driver: ClassicDriver) -> None:
+def test_a_heartbeat_does_not_reschedule_the_session_timer(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     timer_ms = driver.member(name).session_timer_ms
     driver.advance(5_000)
@@ -102,7 +102,9 @@ def test_a_member_that_waits_for_its_assignment_does_not_expire(driver: ClassicD
     assert follower not in driver.group.members
 
 
-def test_a_new_member_is_kept_for_five_minutes_whatever_its_session(driver: ClassicDriver) -> None:
+def test_a_new_members_pending_join_expires_after_five_minutes_whatever_its_session_timeout(
+    driver: ClassicDriver,
+) -> None:
     (leader,) = driver.stable(1, session_ms=1_000_000, rebalance_ms=1_000_000)
     name, answer = driver.join_new(session_ms=6_000, rebalance_ms=1_000_000)
     driver.advance(299_000)

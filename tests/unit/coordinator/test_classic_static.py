@@ -81,7 +81,7 @@ def test_the_new_member_id_is_persisted_on_rejoin(driver: ClassicDriver) -> None
     assert follower not in {member.member_id for member in record.members}
 
 
-def test_an_id_that_could_not_be_written_changes_nothing(driver: ClassicDriver) -> None:
+def test_a_static_rejoin_whose_append_fails_keeps_the_old_member(driver: ClassicDriver) -> None:
     _, follower = stable(driver, "a", "b")
     driver.refuses = ErrorCode.COORDINATOR_NOT_AVAILABLE
     answer = driver.join(instance="b", protocols=[("range", b"new")])

@@ -94,7 +94,7 @@ def test_the_group_recovers_after_a_failed_assignment_append(driver: ClassicDriv
     assert driver.sync(names[1]).response.assignment == b"f"
 
 
-def test_a_rebalance_sends_waiting_members_back_to_join(driver: ClassicDriver) -> None:
+def test_a_new_rebalance_fails_pending_syncs_with_rebalance_in_progress(driver: ClassicDriver) -> None:
     _, follower = completing(driver)
     waiting = driver.sync(follower)
     driver.join_new()

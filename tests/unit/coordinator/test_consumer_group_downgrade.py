@@ -33,7 +33,9 @@ def reconciling(members: Classic) -> tuple[str, str]:
     return old, late
 
 
-def test_no_partition_is_assigned_twice_while_a_downgrade_is_uncommitted(members: Classic) -> None:
+def test_a_sync_during_an_uncommitted_downgrade_gets_rebalance_in_progress_and_no_assignment(
+    members: Classic,
+) -> None:
     _, late = reconciling(members)
     generation = members.group.group_epoch
     members.host.commit_delay_ms = lambda: COMMIT_MS
@@ -70,7 +72,7 @@ def test_a_downgraded_groups_timers_run_before_its_records_are_committed(
     assert members.classic_group.is_empty
 
 
-def test_no_partition_is_assigned_twice_after_a_downgrade_and_restart(members: Classic) -> None:
+def test_a_group_downgraded_while_reconciling_still_rebalances_after_a_crash(members: Classic) -> None:
     old, late = reconciling(members)
     generation = members.group.group_epoch
     members.beat("consumer", -1)
@@ -91,7 +93,9 @@ def test_a_generation_that_follows_a_downgrade_is_stable_after_a_restart(members
     assert members.classic_group.state is ClassicGroupState.STABLE
 
 
-def test_no_partition_is_assigned_twice_when_a_static_member_rejoins_as_classic(members: Classic) -> None:
+def test_a_static_member_rejoining_as_classic_while_reconciling_downgrades_into_a_rebalance(
+    members: Classic,
+) -> None:
     old = members.form_classic()
     members.join("consumer", instance_id="i")
     back = members.join_classic(group_instance_id="i")

@@ -220,7 +220,7 @@ def test_before_version_4_a_classic_member_joins_a_consumer_group_without_an_id(
     assert members.join_classic(version=3).error_code == 0
 
 
-def test_with_migration_disabled_no_classic_member_gets_in() -> None:
+def test_with_migration_disabled_a_classic_member_cannot_join_a_consumer_group() -> None:
     members = Classic(group_consumer_migration_policy="disabled")
     members.join("new")
     assert members.join_classic("x").error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -246,7 +246,9 @@ def test_invalid_classic_joins_to_a_consumer_group_are_rejected(
     assert list(members.group.members) == ["new"]
 
 
-def test_requests_of_members_are_checked(members: Classic) -> None:
+def test_classic_heartbeats_and_syncs_to_a_consumer_group_check_member_id_and_generation(
+    members: Classic,
+) -> None:
     old = members.form_classic()
     members.join("new")
     assert members.classic_beat("nobody", 1) == ErrorCode.UNKNOWN_MEMBER_ID
@@ -371,14 +373,14 @@ def test_a_group_larger_than_group_max_size_does_not_become_classic() -> None:
     assert sorted(members.group.members) == ["x", "y"]
 
 
-def test_the_rack_of_a_classic_member_is_known(members: Classic) -> None:
+def test_a_classic_members_rack_is_taken_from_its_subscription(members: Classic) -> None:
     members.join("new")
     message = messages.ConsumerProtocolSubscription(topics=["t"], rack_id="r")
     members.join_classic("x", metadata=b"\0\3" + message.encode(3))
     assert members.group.members["x"].rack_id == "r"
 
 
-def test_after_a_restart_a_classic_member_has_its_own_session(members: Classic) -> None:
+def test_after_a_restart_a_classic_member_expires_at_its_own_session_timeout(members: Classic) -> None:
     members.join("new")
     members.join_classic("x")
     members.sync("x", members.group.members["x"].member_epoch)

@@ -33,7 +33,7 @@ def member(**fields: object) -> ConsumerGroupMember:
     return replace(ConsumerGroupMember(member_id="m", member_epoch=5, previous_member_epoch=4), **fields)
 
 
-def test_a_stable_member_in_its_epoch_stays_as_it_is() -> None:
+def test_a_stable_member_at_the_target_epoch_is_unchanged() -> None:
     before = member(assigned={T: {0: 5}})
     assert reconcile(before, goal(5, {T: {0}}), {T: [0]}) is before
 
@@ -85,12 +85,12 @@ def test_a_partition_pending_revocation_can_be_reassigned_to_the_same_member() -
     assert (after.state, after.assigned) == (MemberState.STABLE, {T: {1: 6}})
 
 
-def test_a_temporarily_absent_static_member_keeps_its_partitions() -> None:
+def test_a_partition_held_by_an_absent_static_member_is_not_given_to_another() -> None:
     after = reconcile(member(), goal(6, {T: {0}}, held={(T, 0): -2}), {})
     assert (after.state, after.assigned) == (MemberState.UNRELEASED_PARTITIONS, {})
 
 
-def test_a_target_of_a_topic_that_is_no_longer_subscribed_to_is_not_taken() -> None:
+def test_target_partitions_of_an_unsubscribed_topic_are_not_assigned() -> None:
     after = reconcile(member(), goal(6, {T: {0}, U: {0}}, topic_ids=frozenset({U})), {})
     assert after.assigned == {U: {0: 6}}
 

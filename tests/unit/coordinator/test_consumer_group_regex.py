@@ -71,7 +71,7 @@ def test_an_invalid_regex_fails_the_heartbeat_and_changes_nothing(members: Membe
     assert members.group.members["a"].subscribed_topic_regex == ""
 
 
-def test_a_topic_created_later_is_found_but_not_within_ten_seconds(members: Members) -> None:
+def test_a_new_topic_is_matched_only_ten_seconds_after_the_last_regex_resolution(members: Members) -> None:
     join(members, "a", "orders-.*")
     members.host.advance_ms(5_000)
     members.host.make_topic("orders-3", 1)
@@ -86,7 +86,7 @@ def test_a_topic_created_later_is_found_but_not_within_ten_seconds(members: Memb
     assert members.settle("a")["a"] == {"orders-1": [0], "orders-2": [0], "orders-3": [0]}
 
 
-def test_without_new_topics_it_is_resolved_again_when_the_refresh_interval_is_over(members: Members) -> None:
+def test_without_new_topics_a_regex_is_resolved_again_after_the_refresh_interval(members: Members) -> None:
     join(members, "a", "orders-.*")
     members.host.advance_ms(0)
     members.settle("a")
@@ -137,7 +137,7 @@ def test_an_unused_regex_gets_a_tombstone(members: Members) -> None:
     assert members.settle("a")["a"] == {"other": [0]}
 
 
-def test_the_result_for_a_group_that_is_gone_is_dropped(members: Members) -> None:
+def test_a_regex_resolution_writes_nothing_after_its_only_subscriber_left(members: Members) -> None:
     join(members, "a", "orders-.*")
     members.beat("a", -1)
     members.written()

@@ -76,7 +76,7 @@ def commit(
         ("b", 5, 0, ErrorCode.NONE),
     ],
 )
-def test_an_older_epoch_can_commit_partitions_owned_since_that_epoch(
+def test_a_commit_needs_the_member_epoch_or_an_older_one_at_which_the_partition_was_already_owned(
     group: ConsumerGroup, member_id: str, epoch: int, partition: int, expected: ErrorCode
 ) -> None:
     assert commit(group, member_id, epoch, partition) == expected
@@ -105,7 +105,7 @@ def test_consumer_protocol_members_need_offset_commit_v9(group: ConsumerGroup) -
         (None, 5, ErrorCode.UNKNOWN_MEMBER_ID),
     ],
 )
-def test_members_fetch_offsets_in_their_epoch(
+def test_a_members_offset_fetch_needs_its_current_epoch(
     group: ConsumerGroup, member_id: str | None, epoch: int, expected: ErrorCode
 ) -> None:
     if expected is ErrorCode.NONE:
@@ -147,7 +147,9 @@ def test_the_state_follows_epochs_and_members(group: ConsumerGroup) -> None:
     assert (group.state, group.is_empty) == (ConsumerGroupState.EMPTY, True)
 
 
-def test_no_partition_is_held_twice(group: ConsumerGroup) -> None:
+def test_assigning_a_partition_that_another_member_holds_at_the_same_epoch_raises(
+    group: ConsumerGroup,
+) -> None:
     with pytest.raises(ValueError, match="still held at epoch 5"):
         group.update_member(ConsumerGroupMember(member_id="c", member_epoch=5, assigned={T: {0: 5}}))
 
@@ -180,7 +182,7 @@ def replay_all(groups: dict[str, Group], made: list[CoordinatorRecord]) -> None:
         replay(groups, record.key, record.value)
 
 
-def test_the_tombstones_of_a_group_end_it(group: ConsumerGroup) -> None:
+def test_replaying_a_groups_tombstones_deletes_it(group: ConsumerGroup) -> None:
     groups: dict[str, Group] = {"g": group}
     group.set_target("a", {T: frozenset({0})})
     group.set_regex("u.*", ResolvedRegex(topics=frozenset({"u"})))
@@ -196,7 +198,7 @@ def test_tombstones_for_an_unknown_group_are_skipped() -> None:
     assert not groups
 
 
-def test_contradictory_records_are_rejected() -> None:
+def test_a_tombstone_for_a_member_with_an_assignment_or_a_group_with_members_is_rejected() -> None:
     groups: dict[str, Group] = {"g": ConsumerGroup("g")}
     replay_all(
         groups, [records.member_record("g", CONSUMER), records.current_assignment_record("g", CONSUMER)]
@@ -232,7 +234,7 @@ def test_a_record_without_assignment_epochs_uses_the_member_epoch() -> None:
     assert member.state is MemberState.UNKNOWN
 
 
-def test_a_record_of_partition_metadata_is_deleted_at_the_next_change() -> None:
+def test_a_group_tracks_its_partition_metadata_record_until_the_tombstone_is_replayed() -> None:
     groups: dict[str, Group] = {}
     key = messages.ConsumerGroupPartitionMetadataKey(group_id="g")
     replay(groups, key, messages.ConsumerGroupPartitionMetadataValue())

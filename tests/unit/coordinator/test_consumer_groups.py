@@ -195,7 +195,7 @@ def test_a_recreated_topic_is_assigned_under_its_new_id() -> None:
     assert list(members.group.members["a"].assigned) == [b"another topic id"]
 
 
-def test_a_group_has_room_for_group_consumer_max_size_members() -> None:
+def test_a_group_at_group_consumer_max_size_rejects_new_members_but_accepts_rejoins() -> None:
     members = Members(group_consumer_max_size=1)
     members.join("a")
     assert members.join("b").error_code == ErrorCode.GROUP_MAX_SIZE_REACHED
@@ -254,7 +254,7 @@ def test_a_static_member_can_rejoin_with_the_same_member_id(members: Members) ->
     assert not members.group.members
 
 
-def test_an_instance_id_in_use_is_refused_and_its_old_client_fenced(members: Members) -> None:
+def test_another_member_id_cannot_join_or_heartbeat_with_an_instance_id_in_use(members: Members) -> None:
     members.join("a", instance_id="i")
     assert members.join("b", instance_id="i").error_code == ErrorCode.UNRELEASED_INSTANCE_ID
     assert members.beat("b", 2, instance_id="i").error_code == ErrorCode.FENCED_INSTANCE_ID
@@ -365,7 +365,7 @@ def test_a_consumer_group_replaces_an_empty_classic_group(members: Members) -> N
     assert members.group.members
 
 
-def test_without_the_feature_consumer_groups_are_not_served(members: Members) -> None:
+def test_with_group_version_0_heartbeat_and_describe_get_unsupported_version(members: Members) -> None:
     members.host.image.features["group.version"] = 0
     assert members.join("a").error_code == ErrorCode.UNSUPPORTED_VERSION
     described = members.ask(messages.ConsumerGroupDescribeRequest(group_ids=[GROUP]), 1).groups[0]

@@ -61,7 +61,7 @@ def test_an_epoch_found_in_a_partition_log_is_not_reissued() -> None:
     assert world.broker.partition(0).log.log_end_offset == before + 1
 
 
-def test_the_bumped_epoch_survives_a_later_clean_restart() -> None:
+def test_an_epoch_recovered_after_power_loss_survives_another_restart() -> None:
     world = Transactions()
     who = world.begun(P0)
     for _ in range(3):
@@ -124,7 +124,7 @@ def test_a_resumed_commit_does_not_commit_the_next_lost_transaction() -> None:
 
 
 def test_unknown_transactions_are_aborted_as_soon_as_all_shards_are_loaded() -> None:
-    """It cannot be postponed, because a later clean restart would not check again."""
+    """The abort cannot wait, because a later clean restart would not check again."""
     world = Transactions()
     world.produce(world.begun(P0))
     partition_of = world.coordinator.partition_of

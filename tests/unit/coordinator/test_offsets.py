@@ -140,7 +140,7 @@ def test_a_member_that_is_unknown_may_not_commit() -> None:
     assert fetched(groups) == {0: 5}
 
 
-def test_metadata_above_the_limit_fails_its_partition_alone() -> None:
+def test_commit_metadata_above_the_limit_gets_offset_metadata_too_large() -> None:
     groups = Groups(GroupConfig(offset_metadata_max_bytes=4))
     assert codes(commit(groups, {0: 1}, metadata="12345")) == [ErrorCode.OFFSET_METADATA_TOO_LARGE]
     assert fetched(groups) == {}
@@ -155,13 +155,13 @@ def test_the_limit_of_metadata_counts_utf_16_units() -> None:
     ]
 
 
-def test_null_metadata_is_empty_metadata() -> None:
+def test_null_commit_metadata_is_stored_as_an_empty_string() -> None:
     groups = Groups()
     commit(groups, {0: 1}, metadata=None)
     assert groups.shard(G).offsets.committed.get(G, T, 0).metadata == ""  # type: ignore[union-attr]
 
 
-def test_a_commits_records_have_every_field() -> None:
+def test_an_offset_commit_record_has_the_offset_metadata_timestamp_and_topic_id() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     outcome = commit_offsets(groups.shard(G).offsets, commit_request({3: 7}, metadata="m"), 9, 1234)
@@ -170,7 +170,7 @@ def test_a_commits_records_have_every_field() -> None:
     assert outcome.records == [CoordinatorRecord(key, value, 4)]
 
 
-def test_the_state_size_is_the_same_after_a_restart() -> None:
+def test_the_memory_charged_for_offsets_is_the_same_after_a_restart() -> None:
     groups = Groups()
     for producer_id, metadata in enumerate(["", "", "a", "b", "c" * 100, "d" * 100]):
         commit(groups, {0: 1, 1: 1}, topic_id=NULL_UUID, metadata=metadata)
@@ -181,7 +181,7 @@ def test_the_state_size_is_the_same_after_a_restart() -> None:
         assert groups.coordinator._runtime.state_limit.used_bytes == live > 0
 
 
-def test_a_commit_keeps_the_topics_id() -> None:
+def test_a_committed_offset_keeps_its_topic_id_across_a_restart() -> None:
     groups = Groups()
     commit(groups, {0: 1})
     groups.restart()
@@ -211,7 +211,7 @@ def test_an_offset_with_another_topic_id_is_hidden() -> None:
 # Deleting
 
 
-def test_fetches_fail_once_the_response_budget_is_exceeded() -> None:
+def test_offset_fetches_fail_once_their_shared_response_size_limit_is_exceeded() -> None:
     groups = Groups()
     commit(groups, {0: 1, 1: 1})
     everything = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=G, topics=None)
@@ -227,7 +227,7 @@ def test_fetches_fail_once_the_response_budget_is_exceeded() -> None:
     assert ask().error == "INVALID_REQUEST"
 
 
-def test_metadata_is_charged_to_the_budget_for_each_repetition() -> None:
+def test_a_repeated_partitions_metadata_counts_each_time_towards_the_response_size_limit() -> None:
     groups = Groups()
     commit(groups, {0: 1}, metadata="m" * 1000)
     topic = messages.OffsetFetchRequestOffsetFetchRequestTopics(name=T, partition_indexes=[0] * 6)
@@ -250,7 +250,7 @@ def delete(groups: Groups, *numbers: int) -> Replies:
     return groups.write(G, lambda shard, now_ms: delete_offsets(shard.offsets, request))
 
 
-def test_deleted_offsets_are_gone_and_stay_so() -> None:
+def test_deleted_offsets_stay_deleted_after_a_restart() -> None:
     groups = Groups()
     commit(groups, {0: 1, 1: 2})
     assert codes(delete(groups, 0, 5)) == [0, 0]
@@ -327,7 +327,7 @@ def test_a_members_transactional_commit_to_a_missing_group_is_rejected(version: 
     assert answers.error == error
 
 
-def test_pending_offsets_leave_nothing_behind() -> None:
+def test_dropping_or_taking_pending_offsets_removes_their_group_entry() -> None:
     pending = PendingOffsets()
     offset = CommittedOffset(messages.OffsetCommitValue(offset=1, metadata="", commit_timestamp=1), 0)
     for producer_id in (1, 2):

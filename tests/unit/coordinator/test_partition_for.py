@@ -22,7 +22,7 @@ def test_the_hash_is_javas(text: str, code: int) -> None:
     assert java_hash_code(text) == code
 
 
-def test_the_smallest_integer_counts_as_zero() -> None:
+def test_a_key_whose_hash_is_the_minimum_int32_maps_to_partition_0() -> None:
     assert partition_for("polygenelubricants", 50) == 0
 
 

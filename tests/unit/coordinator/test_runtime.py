@@ -26,7 +26,7 @@ OTHER = 2
 
 
 def records_of(log: Any) -> list[list[Any]]:
-    """The records of each batch."""
+    """Return the records of each batch in the log."""
     found = log.read(0, log.log_end_offset_metadata, 1 << 20).records
     if found is None:
         return []
@@ -109,7 +109,7 @@ def test_a_failing_replayed_callback_gives_unknown_server_error(caplog: pytest.L
     assert toy.read("a").reply == "1"
 
 
-def test_an_operation_that_refuses_changes_nothing() -> None:
+def test_an_operation_that_raises_an_api_error_returns_it_and_appends_nothing() -> None:
     toy = ToyCoordinator()
 
     def refuse(shard: Any, now_ms: int) -> Outcome[str]:
@@ -168,7 +168,7 @@ def test_keys_of_different_partitions_have_different_shards() -> None:
 # Appends that fail
 
 
-def test_a_batch_above_max_message_bytes_changes_nothing() -> None:
+def test_a_batch_above_max_message_bytes_fails_and_is_not_replayed() -> None:
     broker = Broker(partitions=0)
     broker.configs[OFFSETS_TOPIC] = LogConfig(max_message_bytes=200)
     broker.create(OFFSETS_TOPIC, OFFSETS_TOPIC_ID, PARTITIONS)
@@ -247,7 +247,7 @@ def replicate(toy: ToyCoordinator, key: str) -> None:
     toy.broker.settle()
 
 
-def test_responses_wait_until_the_log_is_committed() -> None:
+def test_responses_wait_until_the_records_are_replicated() -> None:
     toy = two_replicas()
     first, second = toy.put("a", "1"), toy.put("a", "2")
     seen, looked = toy.read("a"), toy.write("a", lambda shard, now_ms: Outcome(response="looked"))
@@ -307,7 +307,7 @@ def test_a_partition_that_is_not_led_here_gives_not_coordinator() -> None:
     assert ToyCoordinator(broker).put("a", "1").error == "NOT_COORDINATOR"
 
 
-def test_deleting_the_topic_unloads_and_a_new_one_starts_empty() -> None:
+def test_deleting_the_topic_unloads_the_shard_and_a_recreated_topic_starts_empty() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     shard = toy.shard("a")
@@ -319,7 +319,7 @@ def test_deleting_the_topic_unloads_and_a_new_one_starts_empty() -> None:
     assert toy.read("a").reply == ""
 
 
-def test_a_failed_log_directory_unloads() -> None:
+def test_a_failed_log_directory_unloads_the_shard() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     toy.broker.logs.directory.failed(OSError("disk"), "testing")
@@ -341,7 +341,7 @@ def test_a_new_leader_epoch_reloads_the_shard() -> None:
     assert toy.shard("a") is not before
 
 
-def test_the_partition_count_changes_only_with_the_topic_id() -> None:
+def test_keys_are_remapped_to_a_new_partition_count_only_when_the_topic_id_changes() -> None:
     toy = ToyCoordinator()
     toy.runtime.set_topic(OFFSETS_TOPIC_ID, 4)
     before = [toy.runtime.partition_of(key) for key in "abcdefgh"]
@@ -431,7 +431,7 @@ def test_unloading_cancels_the_shards_timers() -> None:
     assert toy.runtime.statistics().timers == 0
 
 
-def test_statistics_count() -> None:
+def test_statistics_count_appends_records_and_active_shards() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     toy.write("a", lambda shard, now_ms: Outcome(records=[entry("a", "2"), entry("b", "2")]))

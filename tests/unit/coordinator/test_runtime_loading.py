@@ -265,7 +265,7 @@ def test_transactions_are_replayed_with_their_producer_and_their_end() -> None:
     assert toy.shard("a").story == ["0:a=1 by 7", "7 committed", "7 aborted", "loaded"]
 
 
-def test_a_live_transaction_is_one_batch_of_its_producer() -> None:
+def test_a_transactional_write_is_one_batch_with_the_producer_id_and_epoch() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1", producer=(7, 3))
     assert toy.shard("a").story[-1] == "0:a=1 by 7"
@@ -313,7 +313,7 @@ class FakeWorkers:
             done(None)
 
 
-def test_a_load_never_waits_for_the_disk() -> None:
+def test_loading_reads_uncached_data_on_worker_threads_without_blocking_the_event_loop() -> None:
     toy = ToyCoordinator()
     for key in "abcdefgh":
         for number in range(20):

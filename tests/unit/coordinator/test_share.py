@@ -10,7 +10,7 @@ from barnabas.coordinator.assignors.simple import assign_simple
 from barnabas.coordinator.share.state_batches import as_entries, merge
 
 
-def test_merging_keeps_the_highest_rank_of_each_offset_in_the_fewest_batches():
+def test_merging_keeps_each_offsets_highest_delivery_count_and_state_in_the_fewest_batches():
     rng = random.Random(1)
     batches, model, start = [], {}, 0
     for _ in range(3000):
@@ -26,7 +26,7 @@ def test_merging_keeps_the_highest_rank_of_each_offset_in_the_fewest_batches():
         assert all(left[1] + 1 < right[0] or left[2] != right[2] for left, right in pairwise(batches))
 
 
-def test_a_write_full_of_overlaps_is_merged_in_one_pass():
+def test_merging_24000_overlapping_batches_keeps_the_highest_state_of_each_offset():
     overlapping = [(2 * n, 2 * n, (1, 2)) for n in range(12_000)] + [(0, 23_999, (1, 0))] * 12_000
     merged = merge([], as_entries(overlapping, SimpleNamespace), 0)
     assert merged == [(n, n, (1, 0 if n % 2 else 2)) for n in range(24_000)]

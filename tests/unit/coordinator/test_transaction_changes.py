@@ -104,13 +104,17 @@ OTHER = {True: False, False: True}
         (S.ONGOING, "prepare", "prepare"),
     ],
 )
-def test_end_txn_in_the_empty_and_ongoing_states(state: S, same: str, other: str, *, commit: bool) -> None:
+def test_before_kip_890_end_txn_is_invalid_when_empty_and_accepted_when_ongoing(
+    state: S, same: str, other: str, *, commit: bool
+) -> None:
     assert end(metadata(state), (7, 3), commit=commit, version=0) == same
     assert end(metadata(state), (7, 3), commit=OTHER[commit], version=0) == other
 
 
 @pytest.mark.parametrize("commit", [True, False])
-def test_end_txn_in_the_prepare_and_complete_states(*, commit: bool) -> None:
+def test_before_kip_890_end_txn_is_concurrent_when_prepared_and_must_match_the_result_when_complete(
+    *, commit: bool
+) -> None:
     prepare = S.PREPARE_COMMIT if commit else S.PREPARE_ABORT
     complete = S.COMPLETE_COMMIT if commit else S.COMPLETE_ABORT
     assert end(metadata(prepare), (7, 3), commit=commit, version=0) == "CONCURRENT_TRANSACTIONS"
@@ -168,7 +172,7 @@ def test_the_epoch_distinguishes_an_end_txn_retry_from_a_new_end_txn(
     assert end(metadata(state), (7, epoch), commit=commit, version=2) == comes_to
 
 
-def test_every_end_txn_bumps_the_epoch() -> None:
+def test_a_kip_890_commit_bumps_the_producer_epoch() -> None:
     decided = changes.prepared(
         metadata(S.ONGOING), commit=True, client_version=2, now_ms=NOW, new_producer_id=count().__next__
     )
@@ -239,14 +243,14 @@ def test_an_illegal_transaction_state_transition_is_rejected() -> None:
         changes.with_partitions(metadata(S.PREPARE_COMMIT), frozenset([P0]), client_version=2, now_ms=NOW)
 
 
-def test_the_table_names_every_state_once() -> None:
+def test_every_transaction_state_is_a_source_and_a_target_in_the_transition_table() -> None:
     assert set(TRANSITIONS) == set(S)
     reachable = {to for follows in TRANSITIONS.values() for to in follows}
     assert reachable == set(S)
     assert state_name(S.PREPARE_EPOCH_FENCE) == "PrepareEpochFence"
 
 
-def test_the_documentation_shows_the_table() -> None:
+def test_the_documented_transaction_transitions_equal_the_transition_table() -> None:
     documentation = (Path(__file__).parents[3] / "docs/concepts/transactions.md").read_text()
     table = re.sub(r" \(.*?\)", "", documentation.partition("## States")[2].partition("## ")[0])
     told = {

@@ -57,7 +57,7 @@ def test_partitions_are_null_in_the_empty_state_and_an_empty_list_when_complete(
     assert record.value.transaction_partitions == []
 
 
-def test_bytes_of_an_ongoing_transaction() -> None:
+def test_an_ongoing_transactions_record_encodes_to_the_expected_bytes() -> None:
     key, value = RecordCodec(RECORD_FILE).encode(
         record_of(metadata(partitions=frozenset([P0, P1])), server_version=2)
     )
@@ -81,7 +81,7 @@ def test_an_unknown_transaction_state_is_a_decode_error() -> None:
         metadata_of(messages.TransactionLogKey(transactional_id="t"), value)
 
 
-def test_each_step_is_one_record() -> None:
+def test_a_committed_transaction_writes_one_record_per_state() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     transactions.end(who)

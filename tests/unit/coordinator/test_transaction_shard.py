@@ -204,7 +204,7 @@ def test_a_marker_gets_log_append_time_only_where_the_topic_uses_it() -> None:
     assert [bool(header.attributes & TIMESTAMP_TYPE_BIT) for header in headers] == [False, True]
 
 
-def test_the_next_transaction_begins_at_once() -> None:
+def test_the_next_transaction_can_begin_right_after_end_txn() -> None:
     transactions = Transactions()
     who = transactions.begun(P0)
     for round_number in range(3):

@@ -42,7 +42,7 @@ def test_f24_completion_reads_again_and_includes_later_appends() -> None:
     assert outcome.results[0].high_watermark == 4
 
 
-def test_f24_nothing_of_the_first_read_is_held_while_parked() -> None:
+def test_f24_a_parked_fetch_holds_no_segment_lease() -> None:
     broker = Broker()
     broker.append()
     segment = broker.partition().log.segments.active
@@ -91,7 +91,7 @@ def test_f26_the_completion_check_does_not_read_the_log(monkeypatch: pytest.Monk
     assert broker.parked == 1
 
 
-def test_f26_a_throttled_follower_does_not_count_and_a_consumer_does() -> None:
+def test_f26_an_append_wakes_a_consumer_but_not_a_throttled_follower() -> None:
     throttled = {2}
     broker = Broker(0, is_throttled=lambda partition, replica: replica in throttled)
     broker.create("events", TOPIC_ID, 1, replicas=[1, 2], isr=[1])
@@ -112,7 +112,7 @@ def parked(broker: Broker, offset: int = 0, **asked: Any) -> list[FetchOutcome]:
     return outcomes
 
 
-def test_f27_case_a_leadership_moves_away() -> None:
+def test_f27_case_a_losing_leadership_completes_the_fetch_with_not_leader() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, replicas=[1, 2])
     outcomes = broker.fetch(ask(0), min_bytes=1 << 20, client_metadata=None)
@@ -135,7 +135,7 @@ def test_f12_a_version_11_consumer_keeps_waiting_when_the_leader_becomes_a_follo
     assert outcomes == []
 
 
-def test_f27_case_b_this_broker_is_no_longer_a_replica() -> None:
+def test_f27_case_b_losing_the_replica_completes_the_fetch_with_not_leader() -> None:
     broker = Broker()
     outcomes = parked(broker)
     broker.replay(broker.partition_record(0, leader=2, leader_epoch=1, partition_epoch=1, replicas=[2]))
@@ -172,7 +172,7 @@ def test_f27_case_c_a_recreated_topic_fails_with_inconsistent_topic_id() -> None
     assert the_one(outcomes).results[0].error_code == ErrorCode.INCONSISTENT_TOPIC_ID
 
 
-def test_f27_case_d_a_failed_log_directory_releases_its_fetches() -> None:
+def test_f27_case_d_a_failed_log_directory_completes_the_fetch_with_a_storage_error() -> None:
     broker = Broker()
     broker.append()
     outcomes = parked(broker)
@@ -194,7 +194,7 @@ def test_f27_case_e_a_new_leader_epoch_fences() -> None:
     assert outcome.results[0].error_code == ErrorCode.FENCED_LEADER_EPOCH
 
 
-def test_f27_case_f_the_log_was_truncated_below_the_offset() -> None:
+def test_f27_case_f_truncation_below_the_fetch_offset_completes_with_offset_out_of_range() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -208,7 +208,7 @@ def test_f27_case_f_the_log_was_truncated_below_the_offset() -> None:
     assert outcome.results[0].error_code == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-def test_f27_case_f_the_bound_moved_to_a_newer_segment() -> None:
+def test_f27_case_f_the_fetch_completes_when_the_high_watermark_moves_to_a_newer_segment() -> None:
     broker = Broker(config=LogConfig(segment_bytes=2 * BATCH_BYTES))
     broker.append()
     outcomes = parked(broker, 0)
@@ -233,7 +233,7 @@ def test_f27_equal_offsets_on_different_segments_after_a_roll_do_not_trigger_cas
     assert the_one(outcomes).reason is FetchReason.CASE_F_OTHER_SEGMENT
 
 
-def test_f27_case_g_enough_bytes() -> None:
+def test_f27_case_g_the_fetch_completes_when_min_bytes_is_reached() -> None:
     broker = Broker()
     outcomes = broker.fetch(ask(0), min_bytes=2 * BATCH_BYTES)
     broker.append()
@@ -244,7 +244,7 @@ def test_f27_case_g_enough_bytes() -> None:
     assert outcome.records_bytes == 2 * BATCH_BYTES
 
 
-def test_f27_case_h_the_epoch_diverged_while_waiting() -> None:
+def test_f27_case_h_a_log_that_diverges_while_parked_completes_with_the_diverging_epoch() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -329,7 +329,7 @@ def test_f31_ten_thousand_parked_fetches_schedule_no_event_loop_work() -> None:
     assert broker.wheel.next_deadline_ms() is None
 
 
-def test_wakeups_are_capped_per_iteration_and_follow_the_produce_response() -> None:
+def test_wakeups_are_deferred_after_an_append_and_capped_per_event_loop_iteration() -> None:
     broker = Broker(tries_max_per_turn=50)
     answered: list[str] = []
     outcomes = [broker.fetch(ask(0)) for _ in range(1_000)]
@@ -382,7 +382,7 @@ def test_an_internal_error_during_completion_returns_unknown_server_error(
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_f28_exactly_once_under_append_timer_deletion_leadership_and_disconnect(seed: int) -> None:
+def test_f28_under_random_events_each_fetch_completes_exactly_once_unless_disconnected(seed: int) -> None:
     rng = random.Random(seed)
     broker = Broker(3, tries_max_per_turn=rng.choice((1, 3, 64)))
     answers: dict[int, list[FetchOutcome]] = {}

@@ -208,7 +208,7 @@ def test_f38_a_follower_evicts_another_follower_only_if_it_is_old_and_smaller():
     assert opener.open(size=4, privileged=True)
 
 
-def test_f38_a_steady_session_survives_a_flood():
+def test_f38_an_active_session_is_not_evicted_by_many_new_ones_that_are_no_larger():
     opener = Opener(1)
     steady = opener.open(size=4)
     for number in range(300):

@@ -183,7 +183,7 @@ def test_f26_bytes_of_previously_unchanged_partitions_count_towards_min_bytes(
     for number in (3, 0, 3):
         broker.append(number)
         assert outcomes == []
-    # The session, and the two that changed.
+    # The fetch watches the session and the two partitions that changed.
     assert broker.manager.waiting_statistics().fetch_purgatory.purgatory_size == 3
     broker.append(0)
     (outcome,) = outcomes

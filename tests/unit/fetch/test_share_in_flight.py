@@ -49,7 +49,7 @@ def random_log(rng):
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_every_record_is_finished_once_and_never_held_twice(seed):
+def test_random_deliveries_finish_every_record_and_never_lock_one_for_two_members(seed):
     rng = random.Random(seed)
     log, live, end = random_log(rng)
     aborted = {offset for offsets in log for offset in offsets} - live
@@ -108,7 +108,7 @@ def test_renewal_extends_only_the_named_locks():
     assert [(one.first, one.deadline_ms) for one in state.locked()] == [(0, 30_000), (1, 30_500), (3, 30_000)]
 
 
-def test_a_cold_header_locks_nothing():
+def test_an_uncached_batch_header_raises_cold_read_error_and_acquires_no_records():
     state = InFlight(0, [(0, 1, AVAILABLE, 1)])
     with pytest.raises(ColdReadError):
         state.acquire(batches(batch(range(2)) + batch(range(2, 4)), 1), Demand("a", 9, 9, False), CONFIG, 0)
@@ -136,5 +136,5 @@ def test_corrupt_headers_give_an_error_or_ascending_batches():
     ],
     ids=lambda value: str(value)[:24],
 )
-def test_reset_timestamp(text, timestamp):
+def test_by_duration_resets_to_now_minus_the_duration_but_not_below_zero(text, timestamp):
     assert ShareGroupConfig(auto_offset_reset=text).reset_timestamp(10**9) == timestamp

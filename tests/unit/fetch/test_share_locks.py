@@ -10,7 +10,7 @@ from barnabas.fetch.share.service import ShareService
 from barnabas.sim.clock import ManualClock
 
 
-def test_nothing_new_is_read_while_the_window_is_full():
+def test_no_new_offset_is_fetched_at_the_limit_of_in_flight_records():
     state = InFlight(0, [(0, 9, AVAILABLE, 1)])
     assert state.fetch_offset(10) == 0
     state.ranges[0].state = ACQUIRED

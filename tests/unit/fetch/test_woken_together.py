@@ -90,7 +90,9 @@ DIFFERENT: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("different", DIFFERENT.values(), ids=DIFFERENT)
-def test_f24_each_is_read_with_its_own_parameters(different: tuple[dict[str, Any], dict[str, Any]]) -> None:
+def test_f24_fetches_woken_together_are_each_read_with_their_own_parameters(
+    different: tuple[dict[str, Any], dict[str, Any]],
+) -> None:
     broker = Broker()
     asked, params = different
     waiting = [broker.fetch(ask(0)), broker.fetch(ask(0, **asked), **params), broker.fetch(ask(0))]
@@ -145,7 +147,7 @@ def test_f27_only_fetches_parked_on_an_older_segment_complete_with_case_f() -> N
 
 
 def changes() -> dict[str, Callable[[Broker], object]]:
-    """Changes that can occur while a group of fetches is being completed and that affect a read."""
+    """Return, by name, changes that affect a read and can occur between woken responses."""
     return {
         "an append": lambda broker: broker.append(settle=False),
         "deleted records": lambda broker: broker.partition().delete_records(1),
@@ -166,7 +168,7 @@ def changes() -> dict[str, Callable[[Broker], object]]:
 
 @pytest.mark.parametrize("change", changes().values(), ids=changes())
 @pytest.mark.parametrize("version_11", [True, False])
-def test_f24_a_change_in_between_shows_in_later_responses(
+def test_f24_a_log_change_between_woken_responses_shows_in_the_later_ones(
     change: Callable[[Broker], object], version_11: bool
 ) -> None:
     """Four fetches wait, and the second response changes the log. The last two must see the change."""
@@ -190,7 +192,7 @@ def test_f24_a_change_in_between_shows_in_later_responses(
     assert found[2] == found[3] == told(now)
 
 
-def test_every_woken_fetch_gets_the_error() -> None:
+def test_deleting_a_topic_fails_every_fetch_parked_on_it() -> None:
     broker = Broker()
     waiting = [broker.fetch(ask(0)) for _ in range(3)]
     broker.replay(messages.RemoveTopicRecord(topic_id=TOPIC_ID))

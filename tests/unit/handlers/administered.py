@@ -1,4 +1,4 @@
-"""A broker without a network: real controller, replicas and logs in two in-memory directories."""
+"""A broker without a network: a real controller, replicas and logs in two in-memory directories."""
 
 from types import MappingProxyType
 

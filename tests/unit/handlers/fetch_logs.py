@@ -50,7 +50,7 @@ class FakeLogs:
 
     Attributes:
         parks: whether fetches wait for `answer_parked`.
-        asked: of each fetch, the (topic, partition) in the order they were to be read.
+        asked: for each fetch, its (topic, partition) pairs in read order.
     """
 
     selects_replicas = False
@@ -172,7 +172,7 @@ class Reader:
         """Send a fetch and return its response, or None if it parked.
 
         Args:
-            forget: (name, partition)s.
+            forget: (topic name, partition) pairs to remove from the session.
         """
         return self.peer.send(self.request(session_id, epoch, *topics, forget=forget, **fields), self.version)
 

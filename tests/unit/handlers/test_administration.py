@@ -56,19 +56,19 @@ def _grow(*topics, validate_only=False):
 
 
 @pytest.mark.parametrize("version", _versions(ApiKey.CREATE_PARTITIONS))
-def test_partitions_are_added_and_led(peer, services, version):
+def test_create_partitions_adds_partitions_that_this_broker_leads(peer, services, version):
     (result,) = peer.send(_grow(("alpha", 5)), version).results
     assert (result.name, result.error_code) == ("alpha", 0)
     assert [p.leader for p in services.image.topics["alpha"].partitions.values()] == [1] * 5
     assert services.replicas.partitions.get("alpha", 4).is_leader
 
 
-def test_validating_adds_no_partition(peer, services):
+def test_create_partitions_with_validate_only_adds_no_partition(peer, services):
     assert peer.send(_grow(("alpha", 5), validate_only=True), 3).results[0].error_code == 0
     assert len(services.image.topics["alpha"].partitions) == 3
 
 
-def test_each_topic_grows_or_fails_alone(peer, services):
+def test_create_partitions_fails_only_the_duplicate_and_unknown_topics(peer, services):
     results = peer.send(_grow(("alpha", 9), ("missing", 2), ("beta", 5), ("alpha", 4)), 3).results
     assert {r.name: r.error_code for r in results} == {
         "alpha": ErrorCode.INVALID_REQUEST,
@@ -129,7 +129,7 @@ def test_public_configs_are_documented(peer, kind, name):
     assert [config.name for config in told if not config.documentation] == []
 
 
-def test_topics_share_a_description_only_with_equal_overrides(peer):
+def test_topics_described_together_each_get_their_own_config_values(peer):
     peer.send(_alter(TOPIC, "beta", ("retention.ms", 0, "1")), 1)
     request = _describe((TOPIC, "alpha"), (TOPIC, "beta"), (TOPIC, "alpha"), keys=["retention.ms"])
     told = [(r.resource_name, r.configs[0].value) for r in peer.send(request, 4).results]
@@ -144,7 +144,7 @@ def test_sensitive_config_values_are_null(peer):
     assert [synonym.value for synonym in config.synonyms] == [None]
 
 
-def test_altering_replaces_everything_and_incrementally_only_what_is_named(peer, services):
+def test_alter_configs_replaces_all_overrides_and_incremental_alter_only_the_named_ones(peer, services):
     resource = m.AlterConfigsRequestAlterConfigsResource(
         resource_type=TOPIC,
         resource_name="alpha",
@@ -158,7 +158,7 @@ def test_altering_replaces_everything_and_incrementally_only_what_is_named(peer,
     assert dict(config) == {"retention.ms": "5", "flush.ms": "7"}
 
 
-def test_a_config_reaches_the_logs(peer, services):
+def test_topic_and_broker_config_changes_apply_to_open_logs(peer, services):
     log = services.replicas.partitions.get("alpha", 2).log
     peer.send(_alter(TOPIC, "alpha", ("retention.ms", 0, "5")), 1)
     assert log.config.retention_ms == 5
@@ -167,7 +167,7 @@ def test_a_config_reaches_the_logs(peer, services):
     assert log.config.retention_ms == 6
 
 
-def test_validating_changes_nothing(peer, services):
+def test_incremental_alter_configs_with_validate_only_changes_nothing(peer, services):
     request = _alter(TOPIC, "alpha", ("retention.ms", 0, "5"), validate_only=True)
     assert peer.send(request, 1).responses[0].error_code == 0
     assert services.image.config(ConfigResourceType.TOPIC, "alpha") == {}
@@ -308,13 +308,13 @@ EVERYTHING = [("alpha", n) for n in range(3)] + [("beta", n) for n in range(4)]
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 4, 5])
 @pytest.mark.parametrize("names", [(), ("beta", "alpha")])
-def test_pages_give_each_partition_once(peer, names, limit):
+def test_describe_topic_partitions_pages_list_each_partition_once(peer, names, limit):
     pages = list(_pages(peer, names, limit))
     assert [entry for page in pages for entry in page] == EVERYTHING
     assert max(map(len, pages)) <= limit
 
 
-def test_the_broker_limits_a_page_too(peer):
+def test_the_brokers_partition_limit_caps_a_describe_topic_partitions_page(peer):
     assert [len(page) for page in _pages(peer)] == [5, 2]
 
 
@@ -340,7 +340,7 @@ def test_describe_producers_needs_the_partition_leader(peer, services):
 
 
 @pytest.mark.parametrize("version", _versions(ApiKey.DESCRIBE_QUORUM))
-def test_the_quorum_is_this_node(peer, services, version):
+def test_describe_quorum_reports_this_node_as_leader_and_only_voter(peer, services, version):
     part = m.DescribeQuorumRequestPartitionData(partition_index=0)
     topic = m.DescribeQuorumRequestTopicData(topic_name="__cluster_metadata", partitions=[part])
     response = peer.send(m.DescribeQuorumRequest(topics=[topic]), version)

@@ -27,7 +27,7 @@ def test_p5_api_versions_lists_the_supported_apis(peer, version):
     assert set(told) == set(ROUTES)
 
 
-def test_api_versions_leaves_out_minimum_zero_below_version_4(peer):
+def test_api_versions_below_version_4_omits_features_whose_minimum_level_is_0(peer):
     three = {f.name for f in peer.send(_software(), 3).supported_features}
     four = {f.name for f in peer.send(_software(), 4).supported_features}
     assert three == {"metadata.version"}
@@ -46,7 +46,7 @@ def test_api_versions_reports_finalized_features(peer, services):
 
 
 @pytest.mark.parametrize("name", ["", "-x", "x-", "a b", "x" * 3 + "/"])
-def test_kip511_software_must_look_like_a_name(peer, name):
+def test_kip511_a_malformed_client_software_name_or_version_is_an_invalid_request(peer, name):
     assert peer.send(_software(client_software_name=name), 3).error_code == ErrorCode.INVALID_REQUEST
     assert peer.send(_software(client_software_version=name), 3).error_code == ErrorCode.INVALID_REQUEST
 
@@ -74,7 +74,7 @@ def _asked(*names):
 
 
 @pytest.mark.parametrize("version", range(14))
-def test_metadata_of_all_topics(peer, version):
+def test_metadata_for_all_topics_returns_the_broker_topic_and_partitions(peer, version):
     request = messages.MetadataRequest(topics=None if version else [])
     response = peer.send(request, version)
     assert [(b.node_id, b.host, b.port) for b in response.brokers] == [(1, "broker.example", 9092)]
@@ -90,11 +90,11 @@ def test_metadata_of_all_topics(peer, version):
         assert topic.topic_id == TOPIC_ID
 
 
-def test_metadata_of_no_topics(peer):
+def test_metadata_for_an_empty_topic_list_returns_no_topics(peer):
     assert peer.send(messages.MetadataRequest(topics=[]), 1).topics == []
 
 
-def test_metadata_of_an_unknown_topic_without_creation(peer):
+def test_metadata_without_auto_creation_fails_only_the_unknown_topic(peer):
     request = messages.MetadataRequest(topics=_asked("nope", "events"), allow_auto_topic_creation=False)
     first, second = peer.send(request, 9).topics
     assert (first.name, first.error_code, first.partitions) == (
@@ -105,7 +105,7 @@ def test_metadata_of_an_unknown_topic_without_creation(peer):
     assert second.error_code == 0
 
 
-def test_metadata_by_id(peer):
+def test_metadata_by_topic_id_returns_the_name_or_unknown_topic_id(peer):
     asked = [
         messages.MetadataRequestMetadataRequestTopic(name=None, topic_id=TOPIC_ID),
         messages.MetadataRequestMetadataRequestTopic(name=None, topic_id=bytes(15) + b"\x77"),
@@ -115,7 +115,7 @@ def test_metadata_by_id(peer):
     assert (unknown.name, unknown.error_code) == (None, ErrorCode.UNKNOWN_TOPIC_ID)
 
 
-def test_metadata_operations_only_when_asked(peer):
+def test_metadata_includes_authorized_operations_only_on_request(peer):
     asked = messages.MetadataRequest(
         topics=_asked("events"),
         include_topic_authorized_operations=True,
@@ -130,7 +130,7 @@ def test_metadata_operations_only_when_asked(peer):
 
 
 @pytest.mark.parametrize("version", range(3))
-def test_describe_cluster(peer, version):
+def test_describe_cluster_returns_the_cluster_id_controller_and_broker(peer, version):
     response = peer.send(messages.DescribeClusterRequest(), version)
     assert (response.cluster_id, response.controller_id) == ("cluster", 1)
     assert [(b.broker_id, b.host, b.port) for b in response.brokers] == [(1, "broker.example", 9092)]
@@ -146,7 +146,7 @@ def test_kip919_only_brokers_can_be_described(peer, endpoint_type, code):
 
 
 @pytest.mark.parametrize("version", range(6))
-def test_producer_ids_are_given_once(peer, version):
+def test_init_producer_id_returns_consecutive_ids(peer, version):
     ids = [
         peer.send(messages.InitProducerIdRequest(transactional_id=None), version).producer_id
         for _ in range(3)
@@ -172,12 +172,12 @@ def test_producer_ids_continue_with_the_next_block(services, peer):
         ({"transactional_id": "t", "producer_id": 5}, ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_init_producer_id_refusals(peer, fields, code):
+def test_init_producer_id_rejects_an_empty_transactional_id_or_only_one_of_id_and_epoch(peer, fields, code):
     response = peer.send(messages.InitProducerIdRequest(**fields), 4)
     assert (response.error_code, response.producer_id, response.producer_epoch) == (code, -1, -1)
 
 
-def test_null_topic_id_is_no_id(peer):
+def test_metadata_looks_a_topic_up_by_name_when_its_id_is_the_null_uuid(peer):
     asked = [messages.MetadataRequestMetadataRequestTopic(name="events", topic_id=NULL_UUID)]
     assert peer.send(messages.MetadataRequest(topics=asked), 12).topics[0].name == "events"
 
@@ -215,6 +215,6 @@ def test_metadata_distinguishes_invalid_topic_names_from_unknown_ones(peer, name
     assert errors == {name: ErrorCode.INVALID_TOPIC_EXCEPTION, "nope": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
 
 
-def test_unstable_versions_are_neither_served_nor_advertised():
+def test_init_producer_id_is_served_and_advertised_only_up_to_stable_version_5():
     assert ROUTES[22].versions.stop - 1 == 5
     assert ROUTES[22].advertised.stop - 1 == 5

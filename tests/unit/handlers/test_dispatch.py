@@ -87,15 +87,15 @@ class TestParkedFetch:
     def _waiting(self, peer, request, version):
         peer.dispatcher.request_waiting(peer.connection, peer.frame(request, version))
 
-    def test_f33_another_request_completes_it(self, peer, replicas):
+    def test_f33_a_non_fetch_request_completes_the_parked_fetch(self, peer, replicas):
         self._waiting(peer, messages.MetadataRequest(), 9)
         assert replicas.calls == [("complete_parked_fetches", peer.connection)]
 
-    def test_f33_a_following_fetch_leaves_it_alone(self, peer, replicas):
+    def test_f33_a_following_fetch_does_not_complete_the_parked_fetch(self, peer, replicas):
         self._waiting(peer, messages.FetchRequest(session_id=0, session_epoch=-1), 12)
         assert replicas.calls == []
 
-    def test_f33_a_fetch_that_closes_the_session_completes_it(self, peer, replicas):
+    def test_f33_a_fetch_that_closes_the_session_completes_the_parked_fetch(self, peer, replicas):
         self._waiting(peer, messages.FetchRequest(session_id=8, session_epoch=-1), 12)
         assert replicas.calls == [("complete_parked_fetches", peer.connection)]
 

@@ -1,4 +1,4 @@
-"""An internal error after a wait ends the request: the dispatcher is no longer there to respond."""
+"""An internal error in a delayed request must end in an error response or a disconnect, never a hang."""
 
 from contextlib import suppress
 from functools import partial
@@ -89,7 +89,9 @@ def test_the_session_of_a_failed_response_is_closed(broker, peer, monkeypatch):
     assert continued.error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_a_failed_read_that_was_responded_to_keeps_its_connection(broker, peer, monkeypatch):
+def test_an_internal_error_in_a_woken_fetchs_read_is_returned_and_keeps_the_connection(
+    broker, peer, monkeypatch
+):
     assert peer.send(fetch(BATCHES), 17) is None
     monkeypatch.setattr(type(broker.fetches.reader), "read", broken)
     end_waits(broker)
@@ -98,7 +100,9 @@ def test_a_failed_read_that_was_responded_to_keeps_its_connection(broker, peer, 
 
 
 @pytest.mark.parametrize("offset", [60, BATCHES], ids=["disk wait", "long poll"])
-def test_a_fetch_that_cannot_be_responded_to_is_disconnected(broker, peer, monkeypatch, offset):
+def test_an_internal_error_before_a_delayed_fetch_responds_closes_the_connection(
+    broker, peer, monkeypatch, offset
+):
     before = leases(broker)
     assert peer.send(fetch(offset), 17) is None
     monkeypatch.setattr(service, "count_out", broken)

@@ -118,7 +118,7 @@ def test_f34_explaining_reports_session_changes_without_making_them() -> None:
     assert made.services.fetch_sessions.statistics().created == 0
 
 
-def test_a_zstd_topic_is_served_to_old_versions() -> None:
+def test_a_fetch_of_a_zstd_topic_is_explained_the_same_for_versions_9_and_10() -> None:
     made = Explained(config=LogConfig(compression_type="zstd"))
     made.replicas.append()
     old, new = made.explain(version=9), made.explain(version=10)
@@ -127,7 +127,7 @@ def test_a_zstd_topic_is_served_to_old_versions() -> None:
     assert new["answer"]["records"]["length"] > 0
 
 
-def test_f4_the_brokers_limit_is_named() -> None:
+def test_f4_the_explanation_names_fetch_max_bytes_when_it_caps_the_request() -> None:
     made = Explained()
     made.broker = ExplainedBroker(
         **{name: getattr(made.broker, name) for name in ExplainedBroker.__slots__ if name != "settings"},

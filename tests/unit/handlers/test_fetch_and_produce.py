@@ -123,7 +123,7 @@ def test_f8_unknown_topic_ids_precede_unknown_partitions(peer, replicas):
     ]
 
 
-def test_f9_unknown_names_and_ids(peer, replicas):
+def test_f9_unknown_topic_ids_names_and_partitions_get_their_error_codes(peer, replicas):
     replicas.fetch_outcome = _outcome()
     by_id = peer.send(_fetch(_topic("", 0, topic_id=UNKNOWN_ID), version=13), 13)
     assert by_id.responses[0].partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_ID
@@ -172,7 +172,9 @@ def test_f1_replica_id_and_isolation_level_determine_the_fetch_isolation(
 
 
 @pytest.mark.parametrize(("version", "has_client"), [(10, False), (11, True)])
-def test_f12_only_from_version_11_a_follower_may_serve(peer, replicas, version, has_client):
+def test_f12_client_metadata_for_follower_fetching_is_passed_only_from_version_11(
+    peer, replicas, version, has_client
+):
     replicas.fetch_outcome = _outcome(_result())
     peer.send(_fetch(_topic("events", 0), version=version), version)
     assert (replicas.calls[-1][1][0].client_metadata is not None) == has_client
@@ -317,14 +319,16 @@ def _list(*partitions):
 
 
 @pytest.mark.parametrize("version", range(1, 12))
-def test_list_offsets_every_version(peer, replicas, version):
+def test_list_offsets_returns_the_offset_in_every_version(peer, replicas, version):
     replicas.list_offsets_results = [ListOffsetsResult(timestamp=-1, offset=8, leader_epoch=3)]
     (answer,) = peer.send(_list((0, -2)), version).topics[0].partitions
     assert (answer.error_code, answer.offset) == (0, 8)
 
 
 @pytest.mark.parametrize(("timestamp", "first"), [(-3, 7), (-4, 8), (-5, 9), (-6, 11), (-7, 99)])
-def test_list_offsets_special_timestamps_have_a_first_version(peer, replicas, timestamp, first):
+def test_list_offsets_rejects_a_special_timestamp_below_the_version_that_added_it(
+    peer, replicas, timestamp, first
+):
     replicas.list_offsets_results = [ListOffsetsResult(offset=8)]
     for version in range(1, 12):
         asked = peer.send(_list((0, timestamp)), version).topics[0].partitions[0]
@@ -363,7 +367,7 @@ def test_f11_fenced_leader_epoch_is_returned_in_every_version(peer, replicas, ve
 
 
 @pytest.mark.parametrize("epoch", [-2, -(2**31)])
-def test_f11_f16_negative_epochs_are_absent_ones(peer, replicas, epoch):
+def test_f11_f16_any_negative_epoch_is_treated_as_minus_1(peer, replicas, epoch):
     topic = _topic("events", 1)
     topic.partitions[0].current_leader_epoch = topic.partitions[0].last_fetched_epoch = epoch
     replicas.fetch_outcome = _outcome(_result())

@@ -54,7 +54,7 @@ def test_f34_the_session_is_created_at_response_time(reader):
     assert reader.peer.decode("Fetch", reader.version).session_id == session_id
 
 
-def test_f34_epoch_minus_1_opens_none(reader):
+def test_f34_epoch_minus_1_opens_no_session(reader):
     for _ in range(2):
         response = reader.fetch(0, -1, reader.topic("a", 0))
         assert (response.session_id, reader.summary(response)) == (0, [("a", 0, 0, 0, 0)])
@@ -132,14 +132,14 @@ def test_f35_an_unknown_session_id_gets_fetch_session_id_not_found(reader, epoch
 
 
 @pytest.mark.parametrize("epoch", [2, 9, -2, EPOCH_MAX])
-def test_f35_a_wrong_epoch_changes_nothing(reader, epoch):
+def test_f35_a_wrong_session_epoch_is_rejected_and_leaves_the_session_unchanged(reader, epoch):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, epoch, reader.topic("b", 0), forget=[("a", 0)])
     assert (response.error_code, response.session_id, response.responses) == (71, 0, [])
     assert (live(reader)[session_id].epoch, live(reader)[session_id].size) == (1, 1)
 
 
-def test_f35_names_and_ids_do_not_mix(reader):
+def test_f35_switching_between_topic_names_and_ids_in_a_session_is_rejected(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.version = 12 if reader.with_ids else 13
     response = reader.fetch(session_id, 1, reader.topic("b", 0))
@@ -229,7 +229,7 @@ def test_f35_a_parked_fetch_completes_after_its_session_is_closed(reader):
     assert reader.summary(response) == [("a", 0, 0, 1, 1)]
 
 
-def test_f33_only_a_fetch_that_closes_its_session_completes_a_parked_one(reader):
+def test_f33_only_a_fetch_with_a_session_id_and_epoch_minus_1_counts_as_closing_its_session(reader):
     def request_waiting(session_id, epoch):
         frame = reader.peer.frame(reader.request(session_id, epoch), reader.version)
         header = frames.decode_request_header(frame)
@@ -340,7 +340,7 @@ def test_f21_f37_no_partition_starves_under_the_shared_limit(reader):
     assert seen == turns * 2
 
 
-def test_f37_a_topic_made_later_appears(reader):
+def test_f37_a_topic_created_after_the_session_is_an_error_until_it_exists_and_is_then_returned(reader):
     unknown = b"later----------\x01"
     reader.announce("later", unknown)
     session_id = opened(reader, reader.topic("later", 0))
@@ -353,15 +353,15 @@ def test_f37_a_topic_made_later_appears(reader):
     assert reader.summary(reader.fetch(session_id, 4)) == []
 
 
-def test_f37_a_partition_made_later_appears(reader):
+def test_f37_a_missing_partition_keeps_its_error_after_an_unrelated_metadata_change(reader):
     session_id = opened(reader, reader.topic("a", 0, 5))
     told = [("a", 5, 3, -1, 0)]
     assert reader.summary(reader.fetch(session_id, 1)) == told
-    reader.make("c")  # the metadata changed, this partition not
+    reader.make("c")  # changes the metadata, but not this partition
     assert reader.summary(reader.fetch(session_id, 2)) == told
 
 
-def test_f37_a_topic_deleted_and_made_again(reader):
+def test_f37_a_recreated_topic_is_served_by_name_but_by_id_only_once_the_session_has_the_new_id(reader):
     session_id = opened(reader, reader.topic("a", 0))
     reader.delete("a")
     for epoch in (1, 2):

@@ -169,7 +169,7 @@ def test_a_broker_without_groups_lists_none(host):
     assert (answer.error_code, answer.groups) == (ErrorCode.NONE, [])
 
 
-def test_each_group_is_deleted_by_itself(host):
+def test_delete_groups_returns_a_result_per_group_and_deletes_only_the_empty_one(host):
     commit(host, "empty")
     join(host, "members")
     host.loading.add("loading")

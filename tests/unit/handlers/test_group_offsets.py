@@ -225,7 +225,7 @@ def test_a_multi_group_fetch_has_a_result_per_group_in_request_order(peer: Peer,
 def test_not_coordinator_is_reported_at_the_level_that_the_version_supports(
     peer: Peer, services: Services, version: int
 ) -> None:
-    """`__consumer_offsets` has not been created."""
+    """There is no coordinator because `__consumer_offsets` has not been created."""
     code = ErrorCode.NOT_COORDINATOR
     if version >= 8:
         group = m.OffsetFetchRequestOffsetFetchRequestGroup(group_id="g", topics=None)

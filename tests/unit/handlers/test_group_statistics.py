@@ -46,7 +46,7 @@ def test_statistics_are_null_before_a_group_is_used():
     assert reported(None) is None
 
 
-def test_groups_and_offsets_are_rows():
+def test_statistics_have_a_row_per_group_and_per_committed_offset():
     host = GroupHost({"six": 6}, GroupConfig())
     host.statistics = runtime_statistics
     commit(host, "b", p0=3, p1=4)

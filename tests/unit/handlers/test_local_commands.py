@@ -161,6 +161,6 @@ def test_a_streaming_command_that_fails_midway_returns_an_error(commands):
     assert peer.answer == {"error": "gone"}
 
 
-def test_every_command_of_the_table_is_there(commands):
+def test_every_registered_command_name_resolves_to_a_function(commands):
     for name in local_commands.COMMANDS:
         assert callable(commands._command(name))

@@ -86,7 +86,7 @@ def fetch_entry(log):
     return RequestLogEntry(log, request, 7)
 
 
-def test_f46_a_line_of_a_fetch(log, turn, tmp_path):
+def test_f46_a_fetch_is_logged_as_one_json_line_with_request_response_and_times(log, turn, tmp_path):
     entry = fetch_entry(log)
     result = FetchPartitionResult(ErrorCode.NONE, 11, 11, 0, records=SimpleNamespace(length=74))
     partition = FetchPartition("orders", bytes(16), 2, 10, 100)

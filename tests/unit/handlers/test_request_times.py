@@ -60,7 +60,7 @@ def test_a_parked_requests_wait_counts_as_remote_time():
     assert reported.requests == 1
 
 
-def test_short_and_long_ones_are_counted_alike():
+def test_durations_from_zero_to_one_second_are_counted_in_their_buckets():
     times = RequestTimes(0, 9)
     for total_us in (0, 1, 7, 1_023, 1_024, 1_000_000):
         count_request(times, 0, -1, total_us, total_us)
@@ -72,7 +72,7 @@ def test_short_and_long_ones_are_counted_alike():
     assert reported.send.buckets == ((0, 6),)
 
 
-def test_a_clock_that_stands_still_breaks_nothing():
+def test_a_zero_duration_is_counted_in_the_first_bucket():
     assert counted(2_000, -1, 2_000, 2_000).total.buckets == ((0, 1),)
 
 

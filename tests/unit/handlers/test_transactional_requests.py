@@ -50,7 +50,7 @@ def producer(peer: Peer) -> Producer:
 
 
 def fetched(peer: Peer, *, require_stable: bool) -> tuple[int, int]:
-    """Return offset and error of the group's partition 0."""
+    """Return the group's committed offset and error code for partition 0."""
     topics = [m.OffsetFetchRequestOffsetFetchRequestTopics(name=T, partition_indexes=[0])]
     group = m.OffsetFetchRequestOffsetFetchRequestGroup(group_id=GROUP, topics=topics)
     answer = peer.send(m.OffsetFetchRequest(groups=[group], require_stable=require_stable), 9)
@@ -201,7 +201,7 @@ def test_older_clients_add_the_groups_offsets_themselves(peer, producer, version
     assert fetched(peer, require_stable=True) == (7, 0)
 
 
-def test_topics_go_by_id_since_version_6(peer, producer, services):
+def test_txn_offset_commit_identifies_topics_by_id_from_version_6(peer, producer, services):
     known = producer.commit_offset(6, 7, topic_id=services.image.topics[T].topic_id, partitions=[0, 9])
     assert {one.partition_index: one.error_code for one in known.partitions} == {
         0: 0,
@@ -213,7 +213,7 @@ def test_topics_go_by_id_since_version_6(peer, producer, services):
     assert fetched(peer, require_stable=True) == (7, 0)
 
 
-def test_a_topic_that_does_not_exist_begins_nothing(producer):
+def test_txn_offset_commit_for_an_unknown_topic_fails_and_starts_no_transaction(producer):
     answer = producer.commit_offset(5, 7, topic="nowhere")
     assert answer.partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert producer.end(commit=True) == ErrorCode.INVALID_TXN_STATE

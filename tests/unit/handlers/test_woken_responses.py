@@ -112,7 +112,7 @@ def test_f41_each_response_has_its_own_slice() -> None:
 
 
 @pytest.mark.parametrize("version", [11, 17])
-def test_f37_sessions_differ_only_in_their_id(version: int) -> None:
+def test_f37_responses_of_sessions_woken_together_differ_only_in_the_session_id(version: int) -> None:
     connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     ids = []

@@ -53,7 +53,7 @@ def test_the_bootstrap_checkpoint_matches_apache_kafkas() -> None:
     assert [e.offset for e in ours] == [e.offset for e in theirs]
 
 
-def test_formatting_happens_once() -> None:
+def test_only_new_directories_are_formatted_and_existing_ids_are_kept() -> None:
     disk = MemoryDisk()
     first = open_dirs(disk, "/a", "/b")
     assert set(first.formatted) == {"/a", "/b"}
@@ -65,7 +65,7 @@ def test_formatting_happens_once() -> None:
     assert added.cluster_id == first.cluster_id
 
 
-def test_refusals_name_the_directory_and_change_nothing() -> None:
+def test_mismatched_unformatted_or_malformed_log_directories_are_refused_with_the_reason() -> None:
     disk = MemoryDisk()
     open_dirs(disk, "/a")
     with pytest.raises(MetadataError, match=r"/a belongs to node.id 1"):
@@ -170,7 +170,9 @@ def _foreign_batch(offset: int) -> bytes:
         ("a=x\\", {"a": "x"}),
     ],
 )
-def test_java_properties(text: str, values: dict[str, str]) -> None:
+def test_java_properties_separators_comments_continuations_and_escapes_are_parsed(
+    text: str, values: dict[str, str]
+) -> None:
     assert parse_properties(text) == values
 
 

@@ -1,4 +1,4 @@
-"""Doubles of a connection's loop, transport, handler and files; no sockets."""
+"""Test doubles for a connection's event loop, transport, handler and files."""
 
 import errno
 from collections import deque
@@ -171,7 +171,7 @@ class ScriptedLoop:
 
 
 class RecordingHandler:
-    """Responds with `answer(connection, frame)`, or leaves the request in flight if that is None."""
+    """Records requests and passes each to `answer`; without `answer`, they stay in flight."""
 
     def __init__(self, answer: Callable[[Connection, bytes], None] | None = None) -> None:
         self.answer = answer
@@ -226,7 +226,7 @@ class Bench:
         )
 
     def arrive(self, *pieces: bytes | OSError) -> None:
-        """Let pieces arrive, one readable event each, as long as the connection reads."""
+        """Queue the pieces as input, and deliver one readable event for each."""
         self.transport.incoming.extend(pieces)
         for _ in pieces:
             self.poll(EPOLLIN)

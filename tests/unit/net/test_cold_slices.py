@@ -202,7 +202,7 @@ def test_f44_a_cached_range_is_not_checked_again() -> None:
     assert bench.reads.statistics().misses == 0
 
 
-def test_f44_residency_is_checked_again_after_a_slow_peer() -> None:
+def test_f44_the_page_cache_is_checked_again_after_a_long_wait_for_the_peer() -> None:
     bench = ColdBench(SHARED_TURN_BYTES)
     bench.file.heat(0, SHARED_TURN_BYTES)
     bench.transport.rooms.extend([4 + 4, 1000])

@@ -60,7 +60,7 @@ def test_pipelined_requests_are_capped_per_iteration() -> None:
     assert len(bench.answers) == REQUESTS_PER_TURN_MAX + 5
 
 
-def test_f33_one_request_is_in_flight_and_the_next_is_announced_once() -> None:
+def test_f33_one_request_is_in_flight_and_the_handler_is_notified_once_of_the_next() -> None:
     bench = Bench()
     bench.arrive(framed(b"parked", b"next", b"later"))
     assert bench.handler.received == [b"parked"]
@@ -219,7 +219,7 @@ def test_a_large_response_is_sent_over_several_iterations(mode: FetchMode, small
     assert len(bench.answers[0]) == 5 * turn_bytes
 
 
-def test_a_small_response_reduces_the_send_budget_of_large_ones() -> None:
+def test_sending_a_small_response_records_its_time_in_the_event_loop() -> None:
     bench = Bench(lambda connection, _: connection.respond([b"small"]))
     bench.arrive(framed(b"fetch"))
     assert bench.loop.small_answer_ms == bench.loop.now_ms
@@ -354,7 +354,9 @@ def test_a_handler_exception_is_logged_and_closes_the_connection(
     assert [record.levelno for record in caplog.records] == [level]
 
 
-def test_hostile_peers_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_log_messages_about_invalid_frames_are_throttled_across_connections(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     bench = Bench()
     for _ in range(500):
         other = Bench()
@@ -363,7 +365,7 @@ def test_hostile_peers_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) ->
     assert len(caplog.records) <= 20
 
 
-def test_close_after_flush_sends_first() -> None:
+def test_close_after_flush_sends_the_pending_response_before_closing() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         connection.respond([bytes(200_000)])
         connection.close_after_flush("authentication failed")
@@ -403,7 +405,7 @@ def test_shutdown_completes_the_request_in_flight_and_delivers_no_more() -> None
     assert bench.handler.closed == 1
 
 
-def test_a_handler_may_close_from_any_callback() -> None:
+def test_a_handler_may_close_the_connection_in_request_received_or_request_waiting() -> None:
     for pieces in ([framed(b"x")], [framed(b"x", b"y", b"z")]):
         bench = Bench(lambda connection, frame: connection.close("no"))
         bench.arrive(*pieces)
@@ -416,8 +418,7 @@ def test_a_handler_may_close_from_any_callback() -> None:
 
 
 @pytest.mark.parametrize("seed", range(100))
-def test_any_order_of_events_keeps_order_and_leases(seed: int) -> None:
-    """With random splits, partial sends, delays and hangups, responses stay in request order."""
+def test_random_socket_events_keep_responses_in_order_and_release_all_slices(seed: int) -> None:
     rng = random.Random(seed)
     memory, file = leased(bytes(400_000))
     config = ListenerConfig(fetch_mode=rng.choice(list(FetchMode)), zero_copy_min_bytes=2000)
@@ -466,7 +467,7 @@ def test_any_order_of_events_keeps_order_and_leases(seed: int) -> None:
     assert bench.handler.closed == 1
 
 
-def test_a_peer_that_pipelines_and_does_not_read_is_bounded() -> None:
+def test_buffered_output_stays_bounded_for_a_peer_that_pipelines_without_reading() -> None:
     answer = bytes(100_000)
     bench = Bench(lambda connection, frame: connection.respond([answer]))
     bench.transport.rooms.extend([0] * 10_000)
@@ -528,7 +529,7 @@ def outlive_peer(connection, _request):
     connection.outlive_peer()
 
 
-def test_f31_a_request_does_not_outlive_its_peer_because_the_previous_one_did() -> None:
+def test_f31_a_fin_closes_a_parked_request_even_if_the_previous_one_called_outlive_peer() -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"))
     bench.connection.respond([b"1"])
@@ -602,7 +603,7 @@ def test_the_socket_is_polled_again_after_a_pause_that_ends_with_buffered_input(
     assert bench.loop.interest == READ_INTEREST
 
 
-def test_a_fin_is_not_read_before_the_response_that_outlives_it() -> None:
+def test_after_outlive_peer_a_fin_is_read_only_once_the_response_is_sent() -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"))
     bench.transport.incoming.append(b"")

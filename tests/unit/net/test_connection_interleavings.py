@@ -274,7 +274,9 @@ def _small_turns(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("_small_turns")
 @pytest.mark.parametrize("part", range(4))
-def test_no_interleaving_stalls_the_connection(part: int, slow: bool) -> None:
+def test_random_event_orders_never_stall_the_connection_or_reorder_its_responses(
+    part: int, slow: bool
+) -> None:
     runs = (RUNS_SLOW if slow else RUNS) // 4
     for seed in range(part * runs, (part + 1) * runs):
         model = Model(seed)

@@ -43,14 +43,14 @@ def test_every_split_in_two_and_three_gives_the_same_frames() -> None:
             assert drive(stream, [first, second]) == bodies
 
 
-def test_a_byte_at_a_time() -> None:
+def test_frames_fed_one_byte_at_a_time_are_reassembled() -> None:
     bodies = [bytes([n]) * n for n in range(1, 40)]
     stream = framed(*bodies)
     assert drive(stream, list(range(1, len(stream)))) == bodies
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_large_and_small_frames_split_at_random(seed: int) -> None:
+def test_large_and_small_frames_split_at_random_are_reassembled(seed: int) -> None:
     rng = random.Random(seed)
     sizes = [1, 5, DIRECT_MIN_BYTES, READ_CHUNK_BYTES, READ_CHUNK_BYTES + 1, 300_000, 1_500_000]
     bodies = [rng.randbytes(rng.choice(sizes)) for _ in range(8)]
@@ -73,7 +73,7 @@ def test_random_bytes_never_raise_and_stop_at_the_first_bad_length(seed: int) ->
 @pytest.mark.parametrize(
     ("length", "wrong"), [(0, True), (-1, True), (1000, False), (1001, True), (2**31 - 1, True)]
 )
-def test_lengths_at_the_bounds(length: int, wrong: bool) -> None:
+def test_a_frame_length_must_be_between_1_and_the_maximum(length: int, wrong: bool) -> None:
     reader = FrameReader(1000, FrameMemory())
     reader.feed(memoryview(length.to_bytes(4, "big", signed=True) + b"x"), 0, 5)
     assert (reader.failure is not None) == wrong
@@ -86,7 +86,7 @@ def test_split_frames_stops_at_an_incomplete_frame() -> None:
     assert position == 14
 
 
-def test_a_claimed_length_allocates_nothing() -> None:
+def test_a_large_length_prefix_alone_allocates_no_frame_buffer() -> None:
     memory = FrameMemory()
     tracemalloc.start()
     try:

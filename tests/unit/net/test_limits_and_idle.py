@@ -18,7 +18,7 @@ class Idler:
         self.is_busy = False
 
 
-def test_limits_per_ip_with_overrides() -> None:
+def test_connections_beyond_the_per_ip_limit_or_its_override_are_refused() -> None:
     limits = ConnectionLimits(max_connections_per_ip=2, max_connections_per_ip_overrides={"10.0.0.1": 0})
     counts = ConnectionCounts(limits)
     assert [counts.admit("10.0.0.2") for _ in range(3)] == [True, True, False]
@@ -28,7 +28,7 @@ def test_limits_per_ip_with_overrides() -> None:
     assert counts.admit("10.0.0.2")
 
 
-def test_max_connections() -> None:
+def test_the_count_is_full_at_max_connections_until_one_is_released() -> None:
     counts = ConnectionCounts(ConnectionLimits(max_connections=1))
     assert not counts.is_full
     counts.admit("a")
@@ -68,7 +68,7 @@ def test_idle_connections_expire_once_and_never_early() -> None:
 
 
 @pytest.mark.parametrize("max_idle_ms", [1, 2, 15, 17])
-def test_tiny_idle_times(max_idle_ms: int) -> None:
+def test_idle_timeouts_of_a_few_milliseconds_expire_but_not_early(max_idle_ms: int) -> None:
     idle = IdleConnections[Idler](max_idle_ms)
     connection = Idler(100)
     idle.add(connection)

@@ -1,4 +1,4 @@
-"""What an operator reads when a listener cannot be bound."""
+"""The error message for a listener that cannot be bound."""
 
 import errno
 

@@ -41,7 +41,7 @@ def test_the_callback_does_not_run_if_the_connection_closes_first() -> None:
     assert told == []
 
 
-def test_tools_on_this_machine_do_not_count_as_clients() -> None:
+def test_local_tool_connections_are_exempt_from_connection_limits() -> None:
     counts = ConnectionCounts(ConnectionLimits(max_connections=1, max_connections_per_ip=1))
     assert counts.admit("10.0.0.1")
     assert counts.is_full

@@ -126,7 +126,7 @@ def test_a_store_that_cannot_be_used_says_why(
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r", " \n\n\t"])
-def test_pem_files_load_however_they_were_saved(certificates, tmp_path, encoding, line_end):
+def test_pem_files_load_in_common_encodings_and_line_endings(certificates, tmp_path, encoding, line_end):
     path = tmp_path / "store.pem"
     text = "# Autorité\n" + certificates.keystore.read_text() + certificates.truststore.read_text()
     path.write_bytes(text.replace("\n", line_end).encode(encoding))
@@ -153,7 +153,7 @@ def test_a_key_with_the_old_encryption_headers_loads(certificates):
         make_context(tls(type="PEM", key=text, certificates=chain_of(certificates), key_password="secret"))
 
 
-def test_fuzzed_der_fails_cleanly(certificates):
+def test_mutated_der_is_parsed_or_raises_only_value_error(certificates):
     certificate = load_pem_x509_certificate(certificates.truststore.read_bytes())
     der, rng = certificate.public_bytes(serialization.Encoding.DER), random.Random(1)
     named = [pkcs12.PKCS12Certificate(certificate, b"authority")]

@@ -1,4 +1,4 @@
-"""CRC-32C against known values, in one go and in pieces."""
+"""CRC-32C: known values, incremental use, and how its library is imported."""
 
 import subprocess
 import sys
@@ -11,11 +11,11 @@ CHECK_VALUE = 0xE3069283  # of "123456789", as every description of CRC-32C give
 
 
 @pytest.mark.parametrize("kind", [bytes, bytearray, memoryview])
-def test_every_buffer_has_the_check_value(kind: type) -> None:
+def test_bytes_bytearray_and_memoryview_give_the_standard_crc32c_check_value(kind: type) -> None:
     assert crc32c(kind(b"123456789"), 0) == CHECK_VALUE
 
 
-def test_it_continues_from_a_value() -> None:
+def test_a_crc_can_be_continued_from_a_previous_value() -> None:
     assert crc32c(b"6789", crc32c(memoryview(b"x12345")[1:], 0)) == CHECK_VALUE
     assert crc32c(b"", 7) == 7
 

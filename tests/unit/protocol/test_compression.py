@@ -47,14 +47,14 @@ def lz4_frame(data: bytes, **options: bool) -> bytes:
 @given(data=st.binary(max_size=2000), repeat=st.integers(1, 200))
 @settings(max_examples=60, deadline=None)
 @pytest.mark.parametrize("codec", list(Codec))
-def test_round_trip(codec: Codec, data: bytes, repeat: int) -> None:
+def test_every_codec_round_trips(codec: Codec, data: bytes, repeat: int) -> None:
     data *= repeat
     packed = compress(codec, memoryview(data))
     assert bytes(decompress(codec, memoryview(packed), decompressed_bytes_max=len(data))) == data
 
 
 @pytest.mark.parametrize("codec", COMPRESSED)
-def test_the_bound_is_exact(codec: Codec) -> None:
+def test_the_decompressed_size_limit_is_exact_to_the_byte(codec: Codec) -> None:
     data = b"0123456789abcdef" * 20000
     packed = compress(codec, data)
     assert decompress(codec, packed, decompressed_bytes_max=len(data)) == data
@@ -63,7 +63,7 @@ def test_the_bound_is_exact(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", list(LEVEL_RANGES))
-def test_levels(codec: Codec) -> None:
+def test_levels_in_range_round_trip_and_others_are_refused(codec: Codec) -> None:
     data = bytes(range(256)) * 400
     low, high, default = LEVEL_RANGES[codec]
     for level in {max(low, -7), low, default, high}:
@@ -82,7 +82,7 @@ def test_snappy_raw_block_and_xerial_stream_are_both_read() -> None:
     assert decompress(Codec.SNAPPY, framed) == data
 
 
-def test_lz4_frames_with_and_without_content_checksum() -> None:
+def test_an_lz4_content_checksum_is_optional_and_a_wrong_one_still_decodes() -> None:
     data = b"lz4 " * 50000
     assert decompress(Codec.LZ4, lz4_frame(data)) == data
     assert decompress(Codec.LZ4, lz4_frame(data, content_checksum=True)) == data
@@ -103,7 +103,7 @@ def test_lz4_blocks_that_do_not_shrink_are_stored() -> None:
     assert decompress(Codec.LZ4, packed) == data
 
 
-def test_zstd_without_content_size() -> None:
+def test_a_zstd_frame_without_a_content_size_is_decompressed() -> None:
     data = b"zstd stream " * 60000
     packed = zstd_stream(data)
     size_max = zstd_frames(packed).size_max
@@ -111,7 +111,7 @@ def test_zstd_without_content_size() -> None:
     assert decompress(Codec.ZSTD, packed, decompressed_bytes_max=len(data)) == data
 
 
-def test_zstd_and_gzip_streams_of_several_frames() -> None:
+def test_zstd_and_gzip_streams_of_several_frames_are_decompressed_whole() -> None:
     first, second = b"first " * 5000, b"second " * 9000
     for packed in (
         compress(Codec.ZSTD, first) + b"\x50\x2a\x4d\x18\x03\0\0\0abc" + zstd_stream(second),
@@ -135,7 +135,7 @@ def test_truncated_streams_are_refused(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("framing", FRAMINGS, ids=lambda one: one.name)
-def test_framings(framing) -> None:
+def test_unusual_framings_decode_only_if_a_kafka_client_can_read_them(framing) -> None:
     """The interop suite checks this table against Apache Kafka's classes and real clients."""
     if framing.read is Read.BY_NOBODY:
         with contextlib.suppress(DecodeError):
@@ -147,7 +147,7 @@ def test_framings(framing) -> None:
         )
 
 
-def test_the_bound_holds_for_every_framing() -> None:
+def test_the_decompressed_size_limit_holds_for_every_readable_framing() -> None:
     for framing in READABLE:
         with pytest.raises(DecompressedTooLargeError):
             decompress(framing.codec, framing.stored, decompressed_bytes_max=len(SECTION) - 1)
@@ -173,7 +173,7 @@ def test_random_bytes_decode_or_raise_decode_error(codec: Codec, data: bytes) ->
 
 
 @pytest.mark.parametrize("name", BOMBS)
-def test_bombs_never_grow_above_the_bound(name: str) -> None:
+def test_decompression_bombs_are_refused_with_peak_memory_near_the_size_limit(name: str) -> None:
     """A megabyte that decompresses to 240 MiB or more, in a subprocess whose peak memory is measured."""
     code = (
         "import resource\n"
@@ -191,7 +191,7 @@ def test_bombs_never_grow_above_the_bound(name: str) -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, cwd=ROOT)
     assert done.returncode == 0, done.stderr
-    # The bound, zstd's window of 8 MiB, and what an allocator rounds up.
+    # The size limit, zstd's window of 8 MiB, and the allocator's rounding.
     assert int(done.stdout) <= 32 + 8 + 4
 
 
@@ -201,8 +201,7 @@ def test_a_huge_zstd_window_is_refused() -> None:
         decompress(Codec.ZSTD, frame)
 
 
-def test_hostile_sizes_allocate_nothing() -> None:
-    """Frames of a few bytes that announce gigabytes."""
+def test_tiny_frames_that_claim_huge_sizes_are_refused_without_a_large_allocation() -> None:
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     content_size = b"\x28\xb5\x2f\xfd\xe0" + struct.pack("<Q", 1 << 60)
     for codec, data in (
@@ -216,7 +215,7 @@ def test_hostile_sizes_allocate_nothing() -> None:
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 16 * 1024
 
 
-def test_size_bounds_hold() -> None:
+def test_lz4_and_zstd_size_estimates_are_at_least_the_decompressed_size() -> None:
     for data in (b"", b"x", b"abc" * 100000, bytes(cramjam.zstd.compress(bytes(range(256)) * 99))):
         assert lz4_blocks(compress(Codec.LZ4, data))[0] >= len(data)
         assert zstd_frames(compress(Codec.ZSTD, data)).size_max >= len(data)

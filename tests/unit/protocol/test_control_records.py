@@ -33,7 +33,7 @@ def test_a_transaction_marker_is_read_back(control_type: ControlType) -> None:
     assert parse_end_txn_marker(record) == EndTxnMarker(control_type=control_type, coordinator_epoch=9)
 
 
-def test_newer_types_are_unknown_and_newer_versions_are_read() -> None:
+def test_a_newer_control_type_parses_as_unknown_and_a_newer_key_version_is_read() -> None:
     assert parse_control_type(bytes.fromhex("0000 0002")) is ControlType.LEADER_CHANGE
     assert parse_control_type(bytes.fromhex("0001 0001 ff")) is ControlType.COMMIT
     assert parse_control_type(bytes.fromhex("0000 7fff")) is ControlType.UNKNOWN

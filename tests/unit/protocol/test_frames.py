@@ -70,7 +70,7 @@ def test_tagged_fields_of_the_header_are_skipped() -> None:
     assert _header(tagged + b"body") == (3, 9, 1, "c", len(tagged))
 
 
-def test_versions_that_do_not_exist_still_have_a_header() -> None:
+def test_a_request_header_with_an_unsupported_version_is_still_decoded() -> None:
     """The broker responds to ApiVersions of any version, so the header must be readable first."""
     frame = frames.encode_request_header(ApiKey.API_VERSIONS, 99, 5, "c")
     assert _header(frame)[:4] == (18, 99, 5, "c")
@@ -108,14 +108,14 @@ def test_random_bytes_are_a_header_or_a_decode_error() -> None:
         assert header.body_offset <= len(frame)
 
 
-def test_a_response_frame_in_parts() -> None:
+def test_response_parts_joins_the_header_and_a_small_body() -> None:
     header = RequestHeader(ApiKey.HEARTBEAT, 4, 77, "c", 0)
     response = messages.HeartbeatResponse(error_code=25)
     parts = frames.response_parts(header, response)
     assert parts == [b"\0\0\0\x4d\0" + response.encode(4)]
 
 
-def test_a_response_in_another_version_than_the_request() -> None:
+def test_a_response_can_be_encoded_in_another_version_than_its_request() -> None:
     header = RequestHeader(ApiKey.API_VERSIONS, 99, 1, "c", 0)
     response = messages.ApiVersionsResponse(error_code=35)
     assert frames.response_parts(header, response, 0) == [b"\0\0\0\1" + response.encode(0)]

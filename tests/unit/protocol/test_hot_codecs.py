@@ -38,7 +38,7 @@ examples = settings(max_examples=50, deadline=None)
 
 
 def _fields(strategies: dict[str, Any]) -> st.SearchStrategy[dict[str, Any]]:
-    """Return fields of which any may be left at its default."""
+    """Return a strategy for keyword arguments, any of which may be omitted."""
     return st.fixed_dictionaries({}, optional=strategies)
 
 
@@ -46,7 +46,7 @@ def _listed(element: st.SearchStrategy[Any]) -> st.SearchStrategy[list[Any]]:
     return mostly_one.flatmap(lambda count: st.lists(element, min_size=count, max_size=count))
 
 
-# The request's fields that every version from 4 on can carry, and those of a follower at times.
+# Fields that can be encoded in every version from 4 on.
 fetch_partitions = st.builds(
     lambda fields: messages.FetchRequestFetchPartition(**fields),
     _fields(
@@ -132,7 +132,7 @@ def _check_decoders(message: Message, version: int, data: st.DataObject) -> None
 
 
 @pytest.mark.parametrize("version", [4, 11, 12, 13, 15, 16, 17, 18])
-def test_fetch_requests(version: int) -> None:
+def test_the_fast_fetch_request_decoder_matches_the_generated_one(version: int) -> None:
     @examples
     @given(fetch_requests, st.data())
     def check(message: Message, data: st.DataObject) -> None:
@@ -142,7 +142,7 @@ def test_fetch_requests(version: int) -> None:
 
 
 @pytest.mark.parametrize("version", sorted(fetch_codec.PLAIN_RESPONSE_VERSIONS))
-def test_fetch_responses(version: int) -> None:
+def test_the_fast_one_partition_fetch_response_encoder_matches_the_generated_one(version: int) -> None:
     @examples
     @given(int32, text, uuid, int32, int16, int64, int64, int64, st.booleans(), int32, slices)
     def check(
@@ -188,13 +188,15 @@ def test_fetch_responses(version: int) -> None:
 
 @pytest.mark.parametrize("version", sorted(fetch_codec.PLAIN_RESPONSE_VERSIONS))
 @pytest.mark.parametrize("session_id", [0, 1, 2**31 - 1])
-def test_fetch_responses_without_partitions(version: int, session_id: int) -> None:
+def test_the_fast_empty_fetch_response_encoder_matches_the_generated_one(
+    version: int, session_id: int
+) -> None:
     by_hand = fetch_codec.empty_response(version, b"prefix", session_id)
     assert by_hand == messages.FetchResponse(session_id=session_id).encode_parts(version, b"prefix")
 
 
 @pytest.mark.parametrize("version", [8, 9, 12, 13])
-def test_produce_requests(version: int) -> None:
+def test_the_fast_produce_request_decoder_matches_the_generated_one(version: int) -> None:
     @examples
     @given(produce_requests, st.data())
     def check(message: Message, data: st.DataObject) -> None:
@@ -204,7 +206,7 @@ def test_produce_requests(version: int) -> None:
 
 
 @pytest.mark.parametrize("version", sorted(produce_codec.PLAIN_RESPONSE_VERSIONS))
-def test_produce_responses(version: int) -> None:
+def test_the_fast_one_partition_produce_response_encoder_matches_the_generated_one(version: int) -> None:
     @examples
     @given(text, uuid, int32, int16, int64, int64, int64)
     def check(
@@ -247,7 +249,7 @@ def _flat(parts):
 
 @examples
 @given(st.lists(st.tuples(st.sampled_from("ab"), int32, int64, slices, st.integers(-1, 2))), st.booleans())
-def test_f8_fetch_responses_of_many_partitions(rows, is_long):
+def test_f8_the_fast_multi_partition_fetch_response_encoders_match_the_generated_one(rows, is_long):
     rows = rows + [("c", 1, 2, None, 0)] * 300 * is_long
     partitions = [FetchPartition(name, name.encode() * 16, index, 0, 0) for name, index, *_ in rows]
     results = [FetchPartitionResult(0, offset, 5, 6, records=records) for _, _, offset, records, _ in rows]
@@ -262,7 +264,9 @@ def test_f8_fetch_responses_of_many_partitions(rows, is_long):
 
 @examples
 @given(produce_requests, st.sampled_from(sorted(api_00_produce.NATIVE_VERSIONS)))
-def test_produce_responses_of_many_partitions(produced, version):
+def test_a_fast_encoded_multi_partition_produce_response_decodes_to_its_partitions_and_offsets(
+    produced, version
+):
     topics = produced.topic_data * 3
     indexes = [[data.index for data in topic.partition_data] for topic in topics]
     results = [AppendPartitionResult(base_offset=number) for number in range(sum(map(len, indexes)))]

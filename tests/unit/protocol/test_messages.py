@@ -79,7 +79,7 @@ def test_records_are_views_of_the_frame() -> None:
     assert records == b"records"
 
 
-def test_defaults_are_kafkas() -> None:
+def test_sample_message_fields_have_kafkas_defaults() -> None:
     request = messages.FetchRequest()
     assert (request.max_bytes, request.session_epoch, request.replica_id) == (0x7FFF_FFFF, -1, -1)
     assert request.cluster_id is None
@@ -175,7 +175,7 @@ def test_a_tagged_field_at_its_default_is_not_written() -> None:
     assert messages.ApiVersionsResponse(finalized_features_epoch=-1).encode(3) == bytes(2) + b"\1" + bytes(5)
 
 
-def test_null_inside_a_tagged_field_is_a_varint() -> None:
+def test_a_null_struct_in_a_tagged_field_is_encoded_as_varint_0() -> None:
     encoded = messages.ConsumerGroupMemberMetadataValue(classic_member_metadata=None).encode(0)
     assert encoded.endswith(b"\1\0\1\0")
     assert messages.ConsumerGroupMemberMetadataValue.decode(encoded, 0).classic_member_metadata is None
@@ -241,7 +241,7 @@ def test_an_empty_file_slice_is_released_and_left_out() -> None:
     assert leased.holders == 1
 
 
-def test_a_file_slice_cannot_be_joined() -> None:
+def test_encode_refuses_a_file_slice_and_points_to_encode_parts() -> None:
     leased = LeasedFile(_MemoryFile(b"abc"))  # type: ignore[arg-type]
     with pytest.raises(ValueError, match="encode_parts"):
         _fetch_response(FileSlice(leased, 0, 3)).encode(12)
@@ -287,7 +287,7 @@ def test_an_unknown_message_name_is_an_attribute_error() -> None:
         messages.FetchRequestNoSuchStruct  # type: ignore[attr-defined]  # noqa: B018
 
 
-def test_metadata_records_by_type() -> None:
+def test_metadata_record_classes_are_looked_up_by_type_id() -> None:
     assert messages.METADATA_RECORDS[2] is messages.TopicRecord
     assert messages.METADATA_RECORDS[2].api_key == 2
     assert 6 not in messages.METADATA_RECORDS

@@ -53,7 +53,7 @@ def test_built_batches_round_trip_through_the_parser(rows: list, codec: Codec, b
     assert header.codec is codec
 
 
-def test_header_fields() -> None:
+def test_a_built_header_has_its_flags_timestamp_type_epoch_and_wrapped_last_sequence() -> None:
     batch = build(
         golden_records(),
         Codec.ZSTD,
@@ -144,7 +144,7 @@ def test_the_crc_covers_every_bit_from_the_attributes_on(place: int, bit: int) -
     assert not crc_matches(batch, 0, header)
 
 
-def test_stamping_in_place() -> None:
+def test_stamping_offset_epoch_and_timestamp_in_place_keeps_the_crc_valid() -> None:
     batch = bytearray(b"__" + build(golden_records()))
     stamp_offset_and_epoch(batch, 2, 1 << 40, 7)
     header = parse_header(batch, 2)

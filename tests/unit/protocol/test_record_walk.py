@@ -61,14 +61,16 @@ def test_the_summary_of_runs_of_equal_shape_matches_the_parser(groups: list, ris
 
 @pytest.mark.parametrize("count", LAST_INDEX_OF_WIDTH)
 @pytest.mark.parametrize("misplaced", [None, 0, 40, -1])
-def test_offset_deltas_of_every_width(count: int, misplaced: int | None) -> None:
+def test_the_summary_matches_the_parser_for_offset_deltas_of_one_to_three_bytes(
+    count: int, misplaced: int | None
+) -> None:
     wrong = None if misplaced is None else misplaced % count
     parts = [encode_record(i // 50, i if i != wrong else i ^ 1, None, b"value") for i in range(count)]
     check(b"".join(parts), count)
 
 
 @pytest.mark.parametrize("deltas", ["rising", "falling", "random", "wide", "negative", "huge"])
-def test_timestamp_deltas_of_every_width(deltas: str) -> None:
+def test_the_summary_matches_the_parser_for_small_large_and_negative_timestamp_deltas(deltas: str) -> None:
     draw = random.Random(4)
     make = {
         "rising": lambda i: i * 7,
@@ -114,7 +116,9 @@ def test_p2_a_single_record_and_its_corruptions_match_the_parser(
 
 
 @pytest.mark.parametrize("key", [None, b"", b"k", b"k" * 62, b"k" * 63])
-def test_a_single_plain_record_of_any_size(key: bytes | None) -> None:
+def test_the_summary_of_one_record_matches_the_parser_around_varint_size_boundaries(
+    key: bytes | None,
+) -> None:
     for value_bytes in (*range(140), *range(8050, 8192)):
         section = encode_record(0, 0, key, bytes(value_bytes))
         check(section, 1)
@@ -129,7 +133,7 @@ def walked_in_python(section: bytes, count: int) -> bool:
 
 @given(st.data())
 @settings(max_examples=400, deadline=None)
-def test_mutations_are_accepted_by_both_or_refused_by_both(data: st.DataObject) -> None:
+def test_the_walk_and_the_parser_accept_and_refuse_the_same_mutated_records(data: st.DataObject) -> None:
     count = data.draw(st.sampled_from([1, 5, 40, 100]))
     uniform = data.draw(st.booleans())
     headers = data.draw(st.sampled_from([(), [("h", b"1")], [("h", None), ("i", b"22")]]))

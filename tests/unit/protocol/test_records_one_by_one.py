@@ -4,7 +4,7 @@ from barnabas.protocol.records import decode_records, encode_record
 from barnabas.protocol.records_one_by_one import iter_record_facts, renumber_records
 
 
-def test_facts_and_renumbering() -> None:
+def test_record_fields_are_listed_and_renumbering_changes_only_the_offsets() -> None:
     parts = [
         encode_record(i * 3, i * 1000, b"k" if i % 2 else None, b"v" * i, [("h", b"")]) for i in range(100)
     ]

@@ -15,7 +15,7 @@ def _all_structs() -> list[StructSpec]:
     return [struct for name in schema.index() for struct in schema.load(name).structs]
 
 
-def test_versions_are_read_in_all_forms() -> None:
+def test_a_single_version_a_range_an_open_range_and_none_are_parsed() -> None:
     assert schema.parse_versions("3") == range(3, 4)
     assert schema.parse_versions("3-5") == range(3, 6)
     assert schema.parse_versions("3+") == range(3, schema.FOREVER + 1)
@@ -36,7 +36,7 @@ def test_attributes_are_kafkas_names_in_snake_case(name: str, attribute: str) ->
     assert schema.attribute_name(name) == attribute
 
 
-def test_all_properties_of_a_field_are_parsed() -> None:
+def test_a_fields_type_tag_default_nullability_and_struct_are_parsed() -> None:
     request = schema.load("FetchRequest")
     fields = {field.name: field for field in request.root.fields}
     cluster_id = fields["ClusterId"]
@@ -55,7 +55,7 @@ def test_all_properties_of_a_field_are_parsed() -> None:
     assert topics.struct.class_name == "FetchRequestFetchTopic"
 
 
-def test_shared_structs_are_one_struct() -> None:
+def test_fields_of_a_shared_struct_type_refer_to_the_same_struct_object() -> None:
     spec = schema.load("StreamsGroupHeartbeatRequest")
     found = [field.struct for struct in spec.structs for field in struct.fields if field.type == "TaskIds"]
     assert len(found) >= 3
@@ -105,7 +105,7 @@ def test_only_flexible_versions_have_tagged_fields() -> None:
                     assert version not in field.tagged or version in head.flexible, (name, field.name)
 
 
-def test_request_and_response_of_an_api_agree() -> None:
+def test_an_apis_request_and_response_have_the_same_key_and_versions() -> None:
     heads = schema.index()
     for api in messages.BY_KEY.values():
         response = heads[f"{api.name}Response"]

@@ -1,4 +1,4 @@
-"""Varints, their limits, and what is too long."""
+"""Varint and varlong encoding, and the rejection of truncated or overlong ones."""
 
 import pytest
 from hypothesis import given
@@ -47,7 +47,7 @@ def test_uvarint_round_trip(value: int) -> None:
         (-(1 << 31), "ffffffff0f"),
     ],
 )
-def test_zigzag_bytes(value: int, encoded: str) -> None:
+def test_signed_varints_encode_to_the_expected_zigzag_bytes(value: int, encoded: str) -> None:
     assert encode_varint(value).hex() == encoded
 
 

@@ -38,7 +38,7 @@ class Syncs:
 
 
 class FlushedBroker(Broker):
-    """Its partitions' logs are synced by group commit.
+    """A test broker whose logs are synced by group commit.
 
     Attributes:
         syncs: the syncs in flight.

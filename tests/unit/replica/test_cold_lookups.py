@@ -36,7 +36,7 @@ def test_f44_a_fetch_of_cold_records_is_deferred_and_then_completed(offset: int)
     answer.release()
 
 
-def test_f44_a_fetch_at_the_log_end_needs_no_worker_or_disk_read() -> None:
+def test_f44_a_fetch_of_the_last_batch_needs_no_worker_or_disk_read() -> None:
     broker = ColdBroker()
     (answer,) = broker.fetch(ask(BATCHES - 1))
     assert broker.helpers == []
@@ -44,7 +44,9 @@ def test_f44_a_fetch_at_the_log_end_needs_no_worker_or_disk_read() -> None:
     answer.release()
 
 
-def test_f44_each_kind_of_cold_page_costs_one_retry(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batch_headers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     broker = ColdBroker()
     tries: list[int] = []
     read = FetchReader.read

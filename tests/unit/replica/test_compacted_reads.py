@@ -45,7 +45,7 @@ def follow(broker: Broker, offset: int) -> None:
 
 
 def compact(broker: Broker) -> int:
-    """Clean the log and swap; return how many new segments there are."""
+    """Compact the log and swap in the cleaned segments; return their number."""
     partition = broker.partition()
     log = partition.log
     log.flush()

@@ -18,7 +18,7 @@ PARTITIONS = 3
 
 
 def world(seed: int) -> tuple[random.Random, Broker]:
-    """Three partitions with segments, transactions, epochs, a lagging follower and deleted records."""
+    """Return a seeded generator and a broker with three randomly filled partitions."""
     rng = random.Random(seed)
     broker = Broker(0, config=LogConfig(segment_bytes=rng.choice([2500, 20_000]), index_interval_bytes=300))
     topic_id = bytes(range(16))

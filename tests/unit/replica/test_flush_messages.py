@@ -23,7 +23,7 @@ EIO = OSError(errno.EIO, "Input/output error")
 
 
 def shown(broker: FlushedBroker, offset: int = 0, **params: Any) -> int:
-    """Bytes that a consumer gets now."""
+    """Return how many record bytes a fetch gets without waiting."""
     (outcome,) = broker.fetch(ask(offset), max_wait_ms=0, **params)
     for result in outcome.results:
         if result.records is not None:
@@ -144,7 +144,7 @@ def test_each_log_has_at_most_one_sync_in_flight() -> None:
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 3
 
 
-def test_of_n_messages_at_most_n_minus_1_are_acknowledged_unsynced() -> None:
+def test_with_flush_messages_3_at_most_2_messages_are_acknowledged_unsynced() -> None:
     broker = FlushedBroker(flush_messages=3)
     assert code(broker.append()) is ErrorCode.NONE
     assert code(broker.append()) is ErrorCode.NONE
@@ -219,7 +219,7 @@ def test_acks_all_waits_for_sync_and_replicas_and_its_timeout_starts_after_the_s
     assert code(outcomes) is ErrorCode.REQUEST_TIMED_OUT
 
 
-def test_a_follower_that_is_quicker_than_the_disk_does_not_move_the_high_watermark() -> None:
+def test_a_follower_that_catches_up_before_the_sync_does_not_move_the_high_watermark() -> None:
     broker = FlushedBroker(replicas=[1, 2])
     outcomes = broker.append(acks=-1)
     broker.fetch(ask(1), replica_id=2, isolation=FetchIsolation.LOG_END, client_metadata=None, max_wait_ms=0)

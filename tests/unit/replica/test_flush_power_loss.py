@@ -28,7 +28,9 @@ def reopened(broker: FlushedBroker, number: int = 0) -> Log:
 
 @pytest.mark.parametrize("flush_messages", [1, 4])
 @pytest.mark.parametrize("seed", range(40))
-def test_acknowledged_records_survive_an_immediate_power_loss(seed: int, flush_messages: int) -> None:
+def test_power_loss_drops_fewer_than_flush_messages_acknowledged_or_visible_records(
+    seed: int, flush_messages: int
+) -> None:
     order = random.Random(seed)
     broker = FlushedBroker(2, config=LogConfig(flush_messages=flush_messages, segment_bytes=BATCH_BYTES * 6))
     sent: list[tuple[int, list[AppendOutcome]]] = []

@@ -71,7 +71,7 @@ def follow(broker: Broker, offset: int, *, log_start: int = 0, epoch: int = -1, 
     return outcomes
 
 
-def test_list_offsets_latest_earliest_and_by_time() -> None:
+def test_list_offsets_finds_the_latest_the_earliest_and_the_offset_of_a_timestamp() -> None:
     broker = Broker()
     for _ in range(3):
         broker.append()
@@ -83,7 +83,7 @@ def test_list_offsets_latest_earliest_and_by_time() -> None:
     assert list_one(broker, 1_700_000_000_001) == ListOffsetsResult()
 
 
-def test_list_offsets_by_isolation_and_replica() -> None:
+def test_the_latest_offset_is_the_high_watermark_lso_or_log_end_depending_on_the_reader() -> None:
     broker = replicated()
     broker.append()
     assert list_one(broker, -1).offset == 0, "consumers hear of nothing beyond the high watermark"
@@ -96,7 +96,7 @@ def test_list_offsets_by_isolation_and_replica() -> None:
     assert list_one(broker, -1, read_committed=True).offset == 1
 
 
-def test_list_offsets_while_the_high_watermark_lags_behind_the_leader_epoch() -> None:
+def test_consumers_cannot_list_the_latest_offset_until_the_high_watermark_reaches_the_new_epoch() -> None:
     broker = replicated()
     broker.append()
     broker.replay(broker.partition_record(0, leader_epoch=1, partition_epoch=1, replicas=[1, 2]))
@@ -107,7 +107,7 @@ def test_list_offsets_while_the_high_watermark_lags_behind_the_leader_epoch() ->
     assert list_one(broker, -1, replica_id=2).error_code == NONE
 
 
-def test_list_offsets_errors() -> None:
+def test_list_offsets_rejects_unknown_partitions_newer_epochs_and_duplicates() -> None:
     broker = Broker()
     assert list_one(broker, -1, number=5).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert list_one(broker, -1, current_leader_epoch=3).error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
@@ -116,7 +116,7 @@ def test_list_offsets_errors() -> None:
     assert [result.error_code for result in twice] == [ErrorCode.INVALID_REQUEST] * 2
 
 
-def test_f16_offset_for_leader_epoch() -> None:
+def test_f16_offset_for_leader_epoch_returns_the_end_of_the_largest_epoch_at_or_below_it() -> None:
     broker = Broker()
     for epoch in (0, 2):
         broker.replay(broker.partition_record(0, leader_epoch=epoch, partition_epoch=epoch))
@@ -233,7 +233,7 @@ def test_fetches_from_non_replicas_and_with_stale_broker_epochs_are_refused() ->
     assert api_error(lambda: partition.follower_for(known_epoch, 9)) is ErrorCode.UNKNOWN_LEADER_EPOCH
 
 
-def test_an_older_partition_epoch_changes_nothing() -> None:
+def test_a_leadership_change_with_an_older_partition_epoch_is_ignored() -> None:
     broker = Broker()
     broker.replay(broker.partition_record(0, leader_epoch=3, partition_epoch=3))
     partition = broker.partition()
@@ -416,7 +416,7 @@ def test_a_partition_whose_log_cannot_be_opened_is_offline_and_not_unknown() -> 
     assert broker.logs.checkpointed == [{}]
 
 
-def test_only_transitions_in_the_state_table_are_allowed() -> None:
+def test_an_offline_partition_cannot_come_back_online_and_deleted_is_final() -> None:
     partition = Broker().partition()
     partition.become(PartitionState.OFFLINE)
     with pytest.raises(AssertionError):
@@ -426,7 +426,7 @@ def test_only_transitions_in_the_state_table_are_allowed() -> None:
     assert not TRANSITIONS[PartitionState.DELETED]
 
 
-def test_offline_replicas_are_those_without_a_broker_or_a_directory() -> None:
+def test_replicas_on_fenced_or_missing_brokers_or_in_lost_directories_are_offline() -> None:
     broker = Broker()
     good = bytes(15) + b"\x77"
 

@@ -65,7 +65,7 @@ def test_f4_fetch_max_bytes_and_the_quota_cap_the_requested_limits() -> None:
     assert bounded_limits(1 << 20, 2 << 20, 55 << 20, quota_bytes=4096) == (4096, 4096)
 
 
-def test_f5_isolation_decides_the_bound() -> None:
+def test_f5_isolation_selects_high_watermark_last_stable_offset_or_log_end_as_the_read_limit() -> None:
     assert fetch_isolation(-1, 0) is FetchIsolation.HIGH_WATERMARK
     assert fetch_isolation(-1, 1) is FetchIsolation.TXN_COMMITTED
     assert fetch_isolation(2, 0) is FetchIsolation.LOG_END
@@ -231,7 +231,7 @@ def test_f14_out_of_range_completes_immediately_with_offsets_of_minus_one() -> N
     assert read_now(broker, ask(1)).log_start_offset == 1
 
 
-def test_f14_at_the_bound_and_between_bound_and_log_end_is_empty_without_an_error(
+def test_f14_a_fetch_from_the_high_watermark_up_to_the_log_end_is_empty_without_an_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     broker = Broker(0)
@@ -261,7 +261,7 @@ def test_f14_at_the_bound_and_between_bound_and_log_end_is_empty_without_an_erro
         ((ask(7, last_fetched_epoch=0),), {}, FetchReason.DIVERGING_EPOCH),
     ],
 )
-def test_f15_conditions_that_complete_a_fetch_immediately(
+def test_f15_no_wait_no_partitions_enough_bytes_an_error_or_divergence_complete_a_fetch_at_once(
     asked: tuple[object, ...], params: dict[str, int], reason: FetchReason
 ) -> None:
     broker = Broker(2)
@@ -300,7 +300,9 @@ def diverged() -> Broker:
         (5, 6, None),
     ],
 )
-def test_f16_diverging_epochs(last_epoch: int, offset: int, diverging: tuple[int, int] | None) -> None:
+def test_f16_a_fetch_that_diverges_from_the_log_gets_the_epoch_and_its_end_offset(
+    last_epoch: int, offset: int, diverging: tuple[int, int] | None
+) -> None:
     broker = diverged()
     outcome = fetch_now(broker, ask(offset, last_fetched_epoch=last_epoch), max_wait_ms=500, min_bytes=0)
     result = outcome.results[0]

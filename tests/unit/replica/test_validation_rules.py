@@ -21,7 +21,9 @@ from barnabas.storage.log_config import TimestampType as ConfigTimestampType
         ("zstd", Codec.ZSTD, -3),
     ],
 )
-def test_rules_of_a_configuration(name: str, codec: Codec | None, level: int | None) -> None:
+def test_validation_rules_take_codec_level_size_and_timestamp_limits_from_the_log_config(
+    name: str, codec: Codec | None, level: int | None
+) -> None:
     config = LogConfig(
         compression_type=name,
         compression_gzip_level=7,

@@ -14,7 +14,7 @@ class SimulatedNode:
     """Start, stop or kill a broker and send it requests; use within `simulated_parts(life.machine)`.
 
     Args:
-        settings: of the broker, besides those that a simulation needs.
+        settings: broker configs that override the simulation's defaults.
     """
 
     def __init__(self, settings: dict[str, str] | None = None) -> None:
@@ -39,7 +39,6 @@ class SimulatedNode:
         return broker
 
     def ask(self, broker: SimulatedBroker, request: Any, version: int, *, until_settled: bool = True) -> Any:
-        """Send a request and return its response."""
         answers: list[Any] = []
         SimulatedConnection("client").ask(broker.dispatcher, request, version, 1, answers.append)
         if until_settled:
@@ -58,7 +57,6 @@ class SimulatedNode:
     def produce(
         self, broker: SimulatedBroker, topic_id: bytes, number: int, records: bytes, **options: Any
     ) -> None:
-        """Append a batch."""
         data = m.ProduceRequestPartitionProduceData(index=number, records=records)
         topic = m.ProduceRequestTopicProduceData(topic_id=topic_id, partition_data=[data])
         request = m.ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[topic], **options)

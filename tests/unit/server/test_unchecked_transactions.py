@@ -69,7 +69,9 @@ def test_a_hanging_transaction_is_aborted_at_the_startup_after_an_early_shutdown
     assert not life.has_note()
 
 
-def test_a_shutdown_after_the_check_leaves_no_marker_file(life: TransactionNode) -> None:
+def test_a_shutdown_after_hanging_transactions_were_aborted_leaves_no_marker_file(
+    life: TransactionNode,
+) -> None:
     broker = life.start()
     assert not life.is_hanging(broker)
     assert broker.stop_cleanly()

@@ -94,7 +94,7 @@ def test_what_was_synced_survives_and_the_rest_may_be_kept_dropped_or_torn() -> 
     assert names == {("f",), ("f", "new")}, "a synced file whose name was not synced may vanish"
 
 
-def test_the_same_seed_gives_the_same_disk() -> None:
+def test_the_same_seed_gives_the_same_file_content_after_a_crash() -> None:
     for seed in range(20):
         first, second = crashed(seed), crashed(seed)
         assert first.open("/d/f").read_at(0, 99) == second.open("/d/f").read_at(0, 99)

@@ -163,7 +163,7 @@ def test_p3_a_clients_log_append_time_bit_is_refused_or_cleared() -> None:
 
 
 @pytest.mark.parametrize("records", [None, b"", GOOD[:10], GOOD[:30], GOOD[:-1], GOOD + GOOD])
-def test_p2_exactly_one_whole_batch(records: bytes | None) -> None:
+def test_p2_no_batch_a_truncated_one_or_two_batches_get_invalid_record(records: bytes | None) -> None:
     assert refused(records) is ErrorCode.INVALID_RECORD
 
 
@@ -201,7 +201,9 @@ def test_p2_zeros_after_the_batch_are_corrupt() -> None:
         ({"attributes": 7}, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE),
     ],
 )
-def test_p2_header_rules(changes: dict[str, int], code: ErrorCode) -> None:
+def test_p2_invalid_batch_header_fields_get_their_error_codes(
+    changes: dict[str, int], code: ErrorCode
+) -> None:
     if "magic" in changes:
         batch = bytearray(GOOD)
         batch[16] = changes["magic"] & 0xFF
@@ -211,7 +213,7 @@ def test_p2_header_rules(changes: dict[str, int], code: ErrorCode) -> None:
 
 
 @pytest.mark.parametrize("attributes", [0x40, 0x4000])
-def test_p2_other_attribute_bits_pass(attributes: int) -> None:
+def test_p2_delete_horizon_and_unused_attribute_bits_are_accepted(attributes: int) -> None:
     assert validate(changed(GOOD, attributes=attributes)).header.attributes == attributes
 
 
@@ -235,7 +237,7 @@ def test_p2_compacted_topics_need_keys(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", CODECS)
-def test_p2_timestamps_within_bounds(codec: Codec) -> None:
+def test_p2_create_times_outside_the_allowed_window_are_rejected_per_record(codec: Codec) -> None:
     rules = ValidationRules(timestamp_before_max_ms=1000, timestamp_after_max_ms=500)
     times = [NOW_MS - 1000, NOW_MS - 1001, NOW_MS + 500, NOW_MS + 501, -1, -2]
     batch = build([Record(i, time, b"k", b"v") for i, time in enumerate(times)], codec)
@@ -298,7 +300,7 @@ def test_p2_the_records_inside_a_batch_are_validated(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", CODECS[1:])
-def test_p2_malformed_and_too_large_streams(codec: Codec) -> None:
+def test_p2_malformed_or_oversized_compressed_data_gets_invalid_record(codec: Codec) -> None:
     garbage = changed(
         HEADER.pack(0, 49 + 15, -1, 2, 0, codec, 2, NOW_MS, NOW_MS, -1, -1, -1, 3) + b"garbage!garbage"
     )
@@ -362,7 +364,7 @@ def tiny_records(count, timestamp=NOW_MS, step=1, key=b"k"):
     return HEADER.pack(0, HEADER_BYTES - 12 + len(stored), -1, 2, crc, *rest) + stored
 
 
-def test_a_small_batch_of_many_records_is_not_walked_in_python(monkeypatch):
+def test_a_batch_above_the_record_count_limit_is_validated_without_per_record_python_code(monkeypatch):
     monkeypatch.setattr(limits, "ONE_BY_ONE_RECORDS_MAX", 2000)
     monkeypatch.setattr(limits, "SIZE_CHECKED_RECORDS_MAX", 2000)
     assert validate(tiny_records(2000, step=0)).header.records_count == 2000

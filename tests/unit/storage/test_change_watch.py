@@ -10,8 +10,6 @@ from tests.support.storage_setup import LogHarness, batch
 
 
 class CountingWatcher:
-    """A watcher that counts."""
-
     def __init__(self) -> None:
         self.times = 0
 
@@ -41,7 +39,9 @@ CHANGES: dict[str, Callable[[Log], object]] = {
 
 
 @pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
-def test_f37_every_kind_of_change_notifies_watchers_once(change: Callable[[Log], object]) -> None:
+def test_f37_an_append_roll_deletion_or_truncation_notifies_watchers_once(
+    change: Callable[[Log], object],
+) -> None:
     log = filled()
     told, other = CountingWatcher(), CountingWatcher()
     log.watch.add(told)

@@ -40,7 +40,7 @@ def test_only_due_files_are_deleted() -> None:
     assert host.deletions.next_deadline_ms() == 200
 
 
-def test_one_batch_is_in_flight_and_the_next_starts_automatically() -> None:
+def test_due_files_are_deleted_in_one_worker_job_at_a_time_until_none_is_left() -> None:
     host = Host()
     for number in range(2 * PATHS_AT_ONCE + 1):
         host.file(f"{number:03}", number % 2)

@@ -54,11 +54,10 @@ class ReadObservingDisk(MemoryDisk):
 
 
 class TwoDirectories:
-    """Logs in /a and /b, and what was acknowledged of each.
+    """Runs a script of log operations in /a and /b, and records what was acknowledged.
 
     Attributes:
         acknowledged: by log, the end offset of the acknowledged appends.
-        started: by log, the offset that was acknowledged as its start.
     """
 
     def __init__(self) -> None:
@@ -159,7 +158,7 @@ class TwoDirectories:
 
 
 def operations() -> list[tuple[str, str]]:
-    """What the script does in /b, in order."""
+    """Return the script's disk operations in /b as (operation, path), in order."""
     scene = TwoDirectories()
     done: list[tuple[str, str]] = []
     scene.disk.on_operation = lambda what, path: done.append((what, path)) if path.startswith("/b") else None
@@ -173,7 +172,7 @@ def operations() -> list[tuple[str, str]]:
 OPERATIONS = operations()
 
 
-def test_the_script_covers_every_kind_of_operation_and_file() -> None:
+def test_the_fault_injection_script_uses_the_expected_disk_operations_and_file_types() -> None:
     wanted = {
         "create",
         "write",
@@ -251,7 +250,7 @@ def test_f43_a_directory_that_vanishes_at_any_moment_is_not_recreated(replaced: 
 
 
 def vanish(disk: MemoryDisk, number: int, *, replaced: bool) -> None:
-    """Take /b away before the operation of that number, maybe with another directory in its place."""
+    """Move /b away before its operation `number`; with `replaced`, create an empty one in its place."""
     left = number
 
     def on_operation(_: str, path: str) -> None:

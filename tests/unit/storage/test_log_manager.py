@@ -1,4 +1,4 @@
-"""The root of log.dirs: locks, markers, checkpoints, placement, deletion, retention, failing directories."""
+"""The log manager: locks, markers, checkpoints, placement, deletion, retention, failing directories."""
 
 import errno
 import os
@@ -46,7 +46,7 @@ def test_startup_removes_the_clean_shutdown_marker_and_restores_the_state() -> N
     assert manager.registry.high_watermarks == {("t", 0): 6}
 
 
-def test_a_directory_is_used_by_one_process_only() -> None:
+def test_a_second_log_manager_cannot_start_on_a_directory_until_the_first_shuts_down() -> None:
     machine = LogManagerHarness()
     manager = machine.start()
     with pytest.raises(LogManagerError, match="in use"):
@@ -84,7 +84,7 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
     assert not [name for name in machine.disk.list_dir("/a") if name.endswith("-delete")]
 
 
-def test_stale_log_names_are_bounded_and_a_recreated_log_inherits_no_checkpoint(monkeypatch) -> None:
+def test_few_deleted_log_names_are_remembered_and_a_recreated_log_inherits_no_checkpoint(monkeypatch) -> None:
     monkeypatch.setattr("barnabas.storage.log_registry.STALE_NAMES_MAX", 3)
     machine = LogManagerHarness()
     manager = machine.start()
@@ -134,7 +134,7 @@ def test_new_producer_ids_are_refused_at_the_limit_of_all_logs_until_others_expi
     append(logs[1], 2)
 
 
-def test_another_topic_id_is_refused() -> None:
+def test_opening_an_existing_log_with_another_topic_id_is_refused() -> None:
     machine = LogManagerHarness()
     manager = machine.start()
     machine.log(manager)
@@ -267,7 +267,7 @@ def test_flush_ms_flushes_the_active_segment() -> None:
 
 
 def expire(manager: LogManager) -> int:
-    """Look for expired segments and return how many were dropped."""
+    """Run a retention check and return how many segments it deleted."""
     before = manager.retention.dropped_segments
     manager.retention.begin()
     while manager.retention.has_step:
@@ -340,7 +340,7 @@ def test_a_recovery_point_that_a_crash_lowered_is_written_before_anything_is_app
 
 
 def compacted(*directories: str) -> tuple[LogManagerHarness, LogManager]:
-    """A machine that was killed when its compacted log had lost offset 2 at the end of a segment."""
+    """Return a killed broker's harness and manager; its compacted log lacks offset 2, a segment's last."""
     machine = LogManagerHarness(*directories, cleanup_policy=frozenset(("compact",)))
     manager = machine.start()
     machine.log(manager, batches=7)

@@ -23,7 +23,7 @@ class Model:
         self.end = 0
 
     def expected(self, offset: int) -> int | None:
-        """Return the number of the first batch that reaches an offset."""
+        """Return the index of the first batch that ends at or after `offset`, or None."""
         return next((n for n, (_, last, _) in enumerate(self.batches) if last >= offset), None)
 
 
@@ -43,7 +43,7 @@ def check_read(log: Log, model: Model, source: random.Random) -> None:
         data.records.release()
     follows = b"".join(stored for base, _, stored in model.batches[first:] if base < base_of_bound)
     assert follows.startswith(content), "what is read is not what follows"
-    # F21: as much as fits, or less only where the segment or the bound ends.
+    # F21: as much as fits, or less only where the segment ends or the max offset is reached.
     reach = max(limit, len(model.batches[first][2])) if min_one else limit
     assert len(content) <= reach
     if len(content) < min(reach, len(follows)):

@@ -1,4 +1,4 @@
-"""From an offset to a slice: rules F14 and F17 to F23."""
+"""Reading a log by offset and by timestamp (F14, F17-F23)."""
 
 from contextlib import closing
 
@@ -60,7 +60,7 @@ def test_f14_below_the_log_start_is_out_of_range() -> None:
     assert first_offsets(read(log, 5, 1000))[0] == 3
 
 
-def test_f14_at_the_bound_nothing_is_read() -> None:
+def test_f14_a_read_at_the_max_offset_is_empty_without_disk_access() -> None:
     log = filled()
     bound = log.offset_metadata(30)
     reads: list[str] = []
@@ -71,7 +71,7 @@ def test_f14_at_the_bound_nothing_is_read() -> None:
     assert not reads
 
 
-def test_f14_between_bound_and_end_is_empty_and_no_error() -> None:
+def test_f14_a_read_between_the_max_offset_and_the_log_end_is_empty_without_an_error() -> None:
     log = filled()
     data = log.read(42, log.offset_metadata(30), 1000)
     assert data.records is None
@@ -130,24 +130,24 @@ def test_f19_a_reader_at_the_tail_costs_no_read_of_the_file() -> None:
     assert not reads
 
 
-def test_f20_a_bound_in_a_later_segment_gives_the_whole_segment() -> None:
+def test_f20_a_max_offset_in_a_later_segment_lets_the_whole_segment_be_read() -> None:
     log = filled()
     assert len(read(log, 0, 10**6, log.offset_metadata(75))) == 10 * SIZE
 
 
-def test_f20_a_bound_in_this_segment_cuts_at_its_position() -> None:
+def test_f20_a_max_offset_in_the_same_segment_ends_the_read_at_its_position() -> None:
     log = filled()
     assert len(read(log, 0, 10**6, log.offset_metadata(12))) == 4 * SIZE
 
 
-def test_f20_a_bound_without_a_position_returns_no_records() -> None:
+def test_f20_a_max_offset_without_a_position_returns_no_records() -> None:
     log = filled()
     data = log.read(0, LogOffsetMetadata(75), 10**6, min_one_message=True)
     assert data.records is None
     assert data.offset_metadata == (0, 0, 0)
 
 
-def test_f21_the_limit_may_split_the_last_batch_the_bound_never_does() -> None:
+def test_f21_max_bytes_may_split_the_last_batch_but_the_max_offset_never_does() -> None:
     log = filled()
     content = read(log, 0, 2 * SIZE + 7)
     assert len(content) == 2 * SIZE + 7
@@ -168,7 +168,7 @@ def test_f21_without_min_one_message_the_first_batch_may_be_partial() -> None:
     assert log.read(0, log.log_end_offset_metadata, 0).records is None
 
 
-def test_f22_no_record_byte_is_read() -> None:
+def test_f22_finding_a_slice_reads_only_batch_headers() -> None:
     log = LogHarness().open()
     for _ in range(4):
         log.append([batch(value_bytes=100_000)], leader_epoch=0)
@@ -194,7 +194,7 @@ class _Spy:
 
 
 @pytest.mark.parametrize("what", ["retention", "truncation", "close", "deletion", "eviction"])
-def test_f22_a_slice_survives_what_happens_to_its_segment(what: str) -> None:
+def test_f22_a_slice_stays_readable_after_its_segment_is_deleted_closed_or_evicted(what: str) -> None:
     cache = SegmentCache(files_max=1)
     log = filled(cache=cache)
     data = log.read(0, log.log_end_offset_metadata, SIZE)
@@ -224,7 +224,7 @@ def test_f23_a_read_never_crosses_a_segment() -> None:
     assert first_offsets(read(log, 30, 10**6))[0] == 30
 
 
-def test_f17_aborted_transactions_reach_to_the_next_index_entry() -> None:
+def test_f17_aborted_transactions_are_listed_up_to_the_index_entry_after_the_slice() -> None:
     log = LogHarness(config=LogConfig(index_interval_bytes=300)).open()
     for producer_id in range(20, 26):
         options = {

@@ -36,7 +36,7 @@ def sealed_segment(batches=BATCHES):
 
 
 @pytest.mark.parametrize("batches", [6, 9, 10, BATCHES])
-def test_pages_give_the_results_of_the_whole_index(batches):
+def test_lookups_in_index_pages_match_those_in_the_whole_index(batches):
     _, segment = sealed_segment(batches)
     whole, rng = segment.offset_index, random.Random(1)
     segment.drop_indexes()
@@ -97,7 +97,7 @@ def test_a_corrupt_batch_hides_neither_later_batches_nor_their_timestamps(is_pag
 
 
 @pytest.mark.parametrize("padding", [0, 24])
-def test_the_largest_timestamp_needs_no_whole_index(padding):
+def test_the_max_timestamp_is_read_without_loading_the_index_unless_it_is_padded(padding):
     harness, segment = sealed_segment()
     path = segment.path(".timeindex")
     write_file_durably(harness.disk, path, harness.content(path.rpartition("/")[2]) + bytes(padding))
@@ -151,14 +151,14 @@ def misses(cache, files):
     return count
 
 
-def test_a_few_files_too_many_cause_few_misses():
+def test_cycling_through_600_files_in_a_cache_of_500_misses_less_than_a_third():
     cache, files = SegmentCache(files_max=500), [File() for _ in range(600)]
     misses(cache, files * 3)
     assert misses(cache, files) < 200
     assert sum(file.is_open for file in files) == 500
 
 
-def test_files_that_are_no_longer_used_make_room():
+def test_unused_files_are_evicted_until_the_files_in_use_all_stay_open():
     cache, files = SegmentCache(files_max=500), [File() for _ in range(200)]
     misses(cache, [File() for _ in range(500)])
     misses(cache, files * 40)

@@ -208,7 +208,7 @@ def test_an_implausible_time_index_is_ignored(damage: str) -> None:
     assert machine.log().log_start_offset == 0
 
 
-def test_a_corrupt_segment_without_an_index_has_no_max_timestamp() -> None:
+def test_a_corrupt_segment_without_a_time_index_has_no_max_timestamp() -> None:
     machine = RetentionHarness()
     machine.log(batches=6)
     machine.manager.shutdown()

@@ -59,13 +59,13 @@ def clean(harness: LogHarness, log: Log) -> tuple[CleanedGroup, ...]:
 
 
 def swap(log: Log, groups: Sequence[CleanedGroup]) -> None:
-    """Go through all steps of a replacement."""
+    """Replace the log's segments with the cleaned ones."""
     for _ in steps(log, groups):
         pass
 
 
 def steps(log: Log, groups: Sequence[CleanedGroup]) -> Iterator[None]:
-    """Yield before each sync."""
+    """Replace the log's segments with the cleaned ones, yielding before each sync."""
     replacement = log.replacer.begin(groups)
     while log.replacer.step():
         yield
@@ -99,7 +99,7 @@ def filled(harness: LogHarness) -> Log:
 
 
 LAST_OF_EACH = 3
-"""Records that stay: one of each key."""
+"""The number of keys, and so of the records that compaction keeps."""
 
 
 def test_superseded_records_are_removed_and_reads_skip_the_gaps(harness: LogHarness, log: Log) -> None:
@@ -309,7 +309,11 @@ def ways_in_between(
 
 
 def crash_at(operation: int, seed: int, *, keep_all: bool) -> tuple[list[int], list[int], bool]:
-    """Crash before the n-th operation of a swap; return the offsets read, the compacted ones, and if done."""
+    """Crash a swap after `operation` disk changes, reopen the log and check it.
+
+    Returns:
+        The offsets found, those of a complete swap, and whether the swap finished.
+    """
     harness = LogHarness(config=CONFIG)
     log = filled(harness)
     active = log.segments.active.base_offset

@@ -16,7 +16,7 @@ COUNTS = (3, 2, 4, 1, 5)
 
 
 def make_file(*batches: bytes) -> tuple[MemoryFile, list[int], bytes]:
-    """Return a segment of these batches with the positions where they begin, its end included."""
+    """Return a file of these batches, their start positions followed by its size, and its content."""
     file = MemoryDisk(ManualClock(0)).open("/log", create=True)
     content = b"".join(batches)
     file.write_at(0, [content])
@@ -55,7 +55,7 @@ def test_a_valid_slice_passes_wherever_it_begins_and_ends(value_bytes: int) -> N
             assert (found.good_end, found.damage) == (whole, None)
 
 
-def test_the_batches_before_a_corrupt_one_pass() -> None:
+def test_a_corrupt_batch_is_reported_and_the_batches_before_it_pass() -> None:
     _, positions, content = sound()
     for number in range(len(COUNTS)):
         for byte in (8, 11, 16, 18, 24, 60, 65):

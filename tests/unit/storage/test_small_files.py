@@ -80,7 +80,7 @@ def test_f16_the_end_of_an_epoch_is_where_the_next_known_one_starts(
     assert known.end_offset_for(asked, 99) == answer
 
 
-def test_truncating_epochs_at_either_end() -> None:
+def test_leader_epochs_are_truncated_from_the_end_and_from_the_start() -> None:
     known = epochs((0, 0), (1, 10), (2, 20))
     known.truncate_from_end(20)
     assert known.entries == [(0, 0), (1, 10)]
@@ -153,7 +153,9 @@ def test_offset_checkpoints_round_trip_and_are_durable(disk: MemoryDisk) -> None
     assert checkpoint_file.read_offsets(disk, "/d/none") == {}
 
 
-def test_partition_metadata(disk: MemoryDisk) -> None:
+def test_partition_metadata_round_trips_in_kafkas_format_and_malformed_files_are_refused(
+    disk: MemoryDisk,
+) -> None:
     topic_id = bytes(range(16))
     partition_metadata.write_topic_id(disk, "/d", topic_id)
     assert get(disk, "/d/partition.metadata") == b"version: 0\ntopic_id: AAECAwQFBgcICQoLDA0ODw"
@@ -172,7 +174,7 @@ def test_partition_metadata(disk: MemoryDisk) -> None:
             partition_metadata.read_topic_id(disk, "/d")
 
 
-def test_directory_names() -> None:
+def test_only_topic_partition_directory_names_parse_and_delete_names_fit_255_characters() -> None:
     assert parse_name("a-b-3") == ("a-b", 3)
     for name in ("a", "a-", "-1", "a-x", "a-1.0123-delete", "a-²", "a-99999999999"):
         assert parse_name(name) is None

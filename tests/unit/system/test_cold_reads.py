@@ -43,7 +43,7 @@ class FakeWorkers:
 
 
 class ColdFile:
-    """A cold file of `size` bytes, and its ColdReads."""
+    """A file of `size` bytes that is not in the page cache, and its ColdReads."""
 
     def __init__(self, size: int = 64 * 1024 * KIB, *, ahead_bytes_max: int = 1024 * KIB) -> None:
         self.clock = ManualClock()
@@ -93,7 +93,7 @@ def test_f44_a_cold_range_is_detected_without_blocking() -> None:
     assert found.read_bytes == RANGE_BYTES
 
 
-def test_f44_the_wait_is_measured() -> None:
+def test_f44_the_time_spent_waiting_for_a_cold_read_is_in_the_statistics() -> None:
     setting = ColdFile()
     setting.read(0)
     setting.clock.advance_ms(7)
@@ -103,7 +103,7 @@ def test_f44_the_wait_is_measured() -> None:
     assert (found.wait_us, found.wait_us_max, found.waiting) == (7000, 7000, 0)
 
 
-def test_f44_a_single_read_reads_nothing_ahead() -> None:
+def test_f44_non_sequential_reads_start_no_read_ahead() -> None:
     setting = ColdFile()
     for position in (0, 20 * 1024 * KIB, 40 * 1024 * KIB):
         setting.read(position)
@@ -160,7 +160,7 @@ def test_f44_read_ahead_leaves_workers_free_for_waiting_readers() -> None:
     assert setting.reads.statistics().ahead_now == 0
 
 
-def test_f44_streams_are_bounded() -> None:
+def test_f44_the_number_of_tracked_read_ahead_streams_is_bounded() -> None:
     setting = ColdFile(size=RANGE_BYTES)
     for number in range(COLD_STREAM_FILES_MAX + 50):
         leased = setting.cold_file(f"/{number}")
@@ -170,7 +170,7 @@ def test_f44_streams_are_bounded() -> None:
     assert setting.reads.statistics().streams <= COLD_STREAM_FILES_MAX + 8
 
 
-def test_f44_the_end_of_the_file_ends_a_stream() -> None:
+def test_f44_read_ahead_tracking_ends_at_the_end_of_the_file() -> None:
     setting = ColdFile(size=10 * RANGE_BYTES)
     setting.read_in_order(10)
     assert setting.reads.statistics().streams == 0

@@ -46,7 +46,7 @@ def test_open_files_survive_renames_deletions_and_reused_names(tmp_path, seed):
         file.close()
 
 
-def test_deleted_files_beyond_their_descriptor_budget_read_as_empty(tmp_path, monkeypatch):
+def test_an_open_file_deleted_when_descriptors_are_scarce_reads_as_empty(tmp_path, monkeypatch):
     file = make(tmp_path / "a", b"old")
     monkeypatch.setattr(descriptors, "limit", lambda: 15)
     DISK.unlink(file.path)

@@ -20,7 +20,7 @@ def is_locked(path):
 
 
 @pytest.mark.parametrize("command", [features.F_OFD_SETLK, 0])
-def test_a_second_attempt_in_this_process_fails_and_leaves_the_lock(tmp_path, monkeypatch, command):
+def test_locking_again_in_the_same_process_fails_and_keeps_the_first_lock(tmp_path, monkeypatch, command):
     monkeypatch.setattr(features, "F_OFD_SETLK", command)
     monkeypatch.setattr(fcntl, "flock", lambda *_: pytest.fail("two kinds of lock conflict on NFS and macOS"))
     path = f"{tmp_path}/.lock"
@@ -32,7 +32,9 @@ def test_a_second_attempt_in_this_process_fails_and_leaves_the_lock(tmp_path, mo
         assert not is_locked(path)
 
 
-def test_a_file_system_without_locks_is_locked_locally(tmp_path, monkeypatch, caplog):
+def test_a_file_system_without_locks_falls_back_to_a_lock_in_the_temporary_directory(
+    tmp_path, monkeypatch, caplog
+):
     refusals = [errno.ENOLCK] * 6
 
     def lock(fd, flags, real=fcntl.lockf):

@@ -71,7 +71,7 @@ def test_f44_a_file_system_without_rwf_nowait_counts_as_cached(
 
 
 @needs_nowait
-def test_f44_without_cachestat_one_byte_of_each_stretch_is_probed(
+def test_f44_without_cachestat_residency_is_probed_at_fixed_intervals_and_at_the_last_byte(
     file: OsFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cache = PageCache()

@@ -23,7 +23,9 @@ SEGMENTS = tuple(
     ("retention_bytes", "uncopied_bytes", "start"),
     [(-1, 0, 0), (201, 0, 0), (200, 0, 10), (200, 99, 10), (200, 100, 20), (0, 0, 30)],
 )
-def test_a_segment_expires_when_both_tiers_hold_the_limit_without_it(retention_bytes, uncopied_bytes, start):
+def test_a_remote_segment_expires_when_both_tiers_total_retention_bytes_without_it(
+    retention_bytes, uncopied_bytes, start
+):
     history = History(Manifest(segments=SEGMENTS), [EpochEntry(0, 0)], 40)
     config = LogConfig(retention_ms=-1, retention_bytes=retention_bytes)
     assert (

@@ -34,7 +34,7 @@ def sealed(line, version=1):
     return b'{"version":%d,"crc32c":%d}\n%b' % (version, crc32c(line, 0), line)
 
 
-def test_names():
+def test_topic_prefixes_segments_and_chunks_have_their_expected_object_names():
     assert topic_prefix("a/b", bytes(range(16))) == "a_b/AAECAwQFBgcICQoLDA0ODw/"
     assert (SEGMENT.name, CHUNK.name) == (
         "00000000000000000010-4-00000000000000ff",
@@ -43,7 +43,7 @@ def test_names():
 
 
 @pytest.mark.parametrize(("value", "line"), VERSION_1.items(), ids=["manifest", "index"])
-def test_version_1(value, line):
+def test_version_1_objects_round_trip_and_corruption_or_a_newer_version_is_refused(value, line):
     content = sealed(line)
     assert (value.encode(), value.decode(content, "key")) == (content, value)
     for at in range(len(content)):
@@ -56,7 +56,7 @@ def test_version_1(value, line):
 
 @settings(derandomize=True)
 @given(st.recursive(st.none() | st.integers() | st.floats() | st.text(max_size=2), st.lists, max_leaves=12))
-def test_any_field_value_is_read_or_refused(field):
+def test_an_object_with_an_arbitrary_field_value_round_trips_or_is_refused_as_corrupt(field):
     for value, line in VERSION_1.items():
         for name in (body := json.loads(line)):
             with suppress(CorruptObjectError):
@@ -64,7 +64,7 @@ def test_any_field_value_is_read_or_refused(field):
                 assert value.decode(decoded.encode(), "key") == decoded
 
 
-def test_no_corrupt_byte_of_a_batch_gets_into_a_chunk():
+def test_cutting_a_chunk_refuses_a_batch_with_any_corrupt_byte_outside_the_leader_epoch():
     content, file = batch(), MemoryDisk().open("/log", create=True)
     for at in {*range(len(content))} - {12, 13, 14, 15}:  # nothing protects the leader epoch
         for mask in (1, 0x80, 0xFF):
@@ -89,6 +89,6 @@ def test_no_corrupt_byte_of_a_batch_gets_into_a_chunk():
         ("gs://b", None, "eu", "only to s3"),
     ],
 )
-def test_store_settings(url, endpoint, region, problem):
+def test_store_url_endpoint_and_region_are_accepted_or_refused_with_a_reason(url, endpoint, region, problem):
     found = store_problem(url, endpoint, region)
     assert found is None if problem is None else problem in found

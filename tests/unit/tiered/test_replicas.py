@@ -30,7 +30,10 @@ from tests.support.storage_setup import LogHarness, batch, marker
 
 
 class FlakyStore:
-    """The store and all threads. A write that fails may have happened, or may happen much later."""
+    """A fake object store that also runs all nodes' jobs in random order.
+
+    A failed request may still take effect, even much later.
+    """
 
     def __init__(self, cache_dir):
         self.cache_dir = cache_dir
@@ -282,7 +285,7 @@ def test_a_new_follower_takes_epochs_and_producers_from_the_store(world):
     assert (log.log_start_offset, log.log_end_offset) == (0, 0)
 
 
-def test_a_new_follower_takes_five_batches_of_a_producer_from_the_store(world):
+def test_a_follower_restored_from_the_store_detects_duplicates_of_a_producers_last_five_batches(world):
     leader, follower = Node(world).become(0), Node(world).become(0, leader=False)
     batches = [batch(producer_id=9, producer_epoch=0, base_sequence=number) for number in range(11)]
     leader.append(*batches)
@@ -438,7 +441,9 @@ def test_local_retention_by_time_also_copies_an_idle_active_segment(world):
     ("lag_ms", "lag_bytes", "copied"),
     [(0, -1, 10), (1000, -1, 10), (1001, -1, 0), (-1, -1, 0), (-1, 0, 10), (1001, 7 * len(batch()), 5)],
 )
-def test_an_upload_waits_for_either_copy_lag(world, lag_ms, lag_bytes, copied):
+def test_an_upload_starts_once_either_the_time_lag_or_the_byte_lag_is_reached(
+    world, lag_ms, lag_bytes, copied
+):
     node = Node(world).become(0)
     node.log.config = replace(
         node.log.config, local_retention_bytes=-2, remote_copy_lag_ms=lag_ms, remote_copy_lag_bytes=lag_bytes
@@ -508,7 +513,7 @@ def test_more_readers_than_cache_space_all_make_progress(world):
     assert not offsets
 
 
-def test_segments_without_a_manifest_are_not_garbage(world):
+def test_a_missing_manifest_is_an_error_and_no_remote_segment_is_deleted(world):
     old, new = Node(world).become(0), Node(world).become(1)
     old.append(*numbered(20))
     old.settle()

@@ -107,7 +107,7 @@ def test_f31_cancel_owner_cancels_only_that_owners_operations() -> None:
     assert other.ended == []
 
 
-def test_f31_cancelling_one_of_ten_thousand_is_constant_work() -> None:
+def test_f31_ten_thousand_owners_cancelled_one_by_one_leave_the_purgatory_empty() -> None:
     setup = Setup()
     for number in range(10_000):
         setup.park("a", owner=f"connection {number}")
@@ -147,7 +147,7 @@ def test_shutdown_completes_waiting_and_later_operations() -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_f28_exactly_once_under_random_interleavings(seed: int) -> None:
+def test_f28_each_operation_ends_exactly_once_under_random_interleavings(seed: int) -> None:
     rng = random.Random(seed)
     setup = Setup(tries_max=rng.choice((1, 2, 5, 64)))
     keys = [f"key {n}" for n in range(6)]

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.timing.purgatory_setup import Reason, Setup, Wait
 
 
-def test_many_changes_in_one_iteration_cause_one_try() -> None:
+def test_many_changes_of_a_key_in_one_iteration_cause_one_completion_check() -> None:
     setup = Setup()
     wait = setup.park("a", "b")
     tries = wait.tries
@@ -45,7 +45,7 @@ def test_wakeups_are_capped_per_iteration_and_happen_in_arrival_order() -> None:
     setup.assert_empty()
 
 
-def test_each_iteration_uses_all_its_tries() -> None:
+def test_each_iteration_completes_ready_operations_up_to_its_cap() -> None:
     setup = Setup(tries_max=10)
     few = [setup.park("few") for _ in range(10)]
     crowd = [setup.park("crowd") for _ in range(25)]

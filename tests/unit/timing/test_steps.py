@@ -41,7 +41,7 @@ def test_long_tasks_share_one_slice_per_loop_iteration():
     assert "".join(ran) == "aabbaabbab"
 
 
-def test_values_and_errors_reach_the_task():
+def test_results_and_exceptions_of_awaited_work_are_passed_into_the_task():
     results = []
 
     def task():

@@ -174,7 +174,7 @@ def test_next_deadline_is_early_at_most_once_after_a_cancel() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_against_a_plain_list_of_deadlines(seed: int) -> None:
+def test_random_adds_cancels_and_advances_match_a_list_of_deadlines(seed: int) -> None:
     rng = random.Random(seed)
     now = rng.randrange(10**12)
     wheel = TimerWheel(now)

@@ -1,4 +1,4 @@
-"""The rate limiter, in the configurations that its users give it."""
+"""The token bucket: bursts, pacing, rate changes and a rate of zero."""
 
 from barnabas.timing.token_bucket import RECHECK_MS, Bucket
 

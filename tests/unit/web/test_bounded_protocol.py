@@ -47,7 +47,7 @@ class Transport:
 
 
 async def nothing(scope, receive, send):
-    """Never called."""
+    """An ASGI application that is never called."""
 
 
 def opened():

@@ -308,7 +308,7 @@ def test_request_times_are_aggregated_over_all_versions(statistics):
     assert told[histogram, "+Inf", "total", "Fetch"] == 3
 
 
-def test_f41_f44_bytes_by_mode_and_cold_reads(statistics):
+def test_f41_f44_bytes_sent_by_fetch_mode_and_cold_read_waits_are_exported(statistics):
     told = samples(statistics)
     assert told["barnabas_slice_bytes_total", "INSIDE", "zero_copy"] == 60_000
     assert told["barnabas_slice_bytes_total", "INSIDE", "heap"] == 8_000
@@ -322,7 +322,7 @@ def test_failed_handshakes_are_exported(statistics):
     assert samples(statistics)[name, "INSIDE", "0"] == 3
 
 
-def test_f32_purgatory_gauges(statistics):
+def test_f32_purgatory_sizes_and_expirations_are_exported(statistics):
     told = samples(statistics)
     prefix = "kafka_server_delayedoperationpurgatory"
     assert told[f"{prefix}_numdelayedoperations", "Fetch"] == 3

@@ -115,7 +115,7 @@ def test_junk_between_consecutive_batches_loses_no_offsets(data: Path, segment: 
     assert [(loss["records"], loss["bytes"]) for loss in losses] == [(0, 100)]
 
 
-def test_a_directory_that_is_in_use_is_refused(data: Path) -> None:
+def test_a_locked_directory_can_only_be_checked_with_the_live_flag(data: Path) -> None:
     lock = OsDisk().lock(f"{data}/.lock")
     assert lock is not None
     try:
@@ -274,7 +274,7 @@ def test_a_backup_path_inside_the_log_directory_is_refused(data: Path) -> None:
     assert {name: body for name, body in content(data).items() if name != ".lock"} == before
 
 
-def test_the_empty_replacement_batch_is_valid() -> None:
+def test_an_empty_batch_has_a_valid_crc_and_the_given_offsets_and_epoch() -> None:
     made = empty_batch(100, 140, 3)
     header = parse_header(made)
     assert crc_matches(made, 0, header)
@@ -338,8 +338,7 @@ def test_a_log_start_checkpoint_beyond_the_log_end_is_removed_without_losing_rec
     assert offsets(data) == list(range(2 * BATCHES))
 
 
-def test_a_valid_log_start_checkpoint_survives_a_lost_tail(data: Path) -> None:
-    """The log lost its last segments; records that were deleted earlier must not reappear."""
+def test_deleted_records_do_not_reappear_after_repairing_a_log_that_lost_its_tail(data: Path) -> None:
     path = str(data / checkpoint_file.LOG_START_OFFSET_FILE)
     checkpoint_file.write_offsets(OsDisk(), path, {KEY: 2 * BATCHES - 2})
     for last in sorted((data / "t-0").glob("*.log"))[2:]:

@@ -74,7 +74,7 @@ def test_after_a_kill_the_file_may_begin_after_the_checkpointed_log_start() -> N
 
 
 @pytest.mark.parametrize(("may_lack_from", "wrong"), [(None, 1), (41, 1), (40, 0), (0, 0)])
-def test_the_last_batches_of_a_killed_broker_may_have_an_epoch_that_was_not_written_yet(
+def test_an_epoch_missing_from_the_checkpoint_is_a_finding_unless_it_began_in_the_unsynced_tail(
     may_lack_from: int | None, wrong: int
 ) -> None:
     runs = EpochRuns()

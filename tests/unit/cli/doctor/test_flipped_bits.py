@@ -1,4 +1,4 @@
-"""Wherever one bit flips in a log's files, the doctor names it, and no wrong record is served.
+"""After one bit flips in a log's files, the doctor reports it and no wrong record is served.
 
 One log has everything: codecs, transactions, several segments and leader epochs. Each case flips one bit of a
 copy, chosen by seed from a class of bytes: each field of a batch's header, its records, each kind of index,
@@ -180,7 +180,9 @@ def test_a_healthy_log_has_no_findings(sound: tuple[Files, Records, int]) -> Non
 
 
 @pytest.mark.timeout(900)
-def test_every_flipped_bit_is_found_and_none_is_served(sound: tuple[Files, Records, int], slow: bool) -> None:
+def test_random_bit_flips_are_reported_and_verified_fetches_return_no_wrong_record(
+    sound: tuple[Files, Records, int], slow: bool
+) -> None:
     files, records, end = sound
     restored = 0
     for kind, name, byte, bit in flips(files, SEED, CASES_SLOW if slow else CASES):

@@ -48,7 +48,7 @@ def test_an_unmodified_file_has_no_findings(disk: MemoryDisk) -> None:
     assert said(disk, content_of(disk)) == []
 
 
-def test_every_flipped_bit_is_found(disk: MemoryDisk) -> None:
+def test_every_flipped_bit_that_changes_a_property_is_reported(disk: MemoryDisk) -> None:
     whole = content_of(disk)
     right = read_meta_properties(disk, ROOT)
     for bit in range(len(whole) * 8):

@@ -79,7 +79,7 @@ def test_batches_records_index_entries_and_producers_are_printed(partition: Path
     }
 
 
-def test_every_flipped_bit_of_a_segment_is_found(partition: Path) -> None:
+def test_a_bit_flip_in_any_byte_of_a_batch_except_base_offset_and_epoch_is_reported(partition: Path) -> None:
     path = partition / f"{NAME}.log"
     sound = path.read_bytes()
     uncovered = set(range(12, 16)) | set(range(8))  # the CRC covers neither epoch nor base offset
@@ -103,7 +103,7 @@ def test_every_flipped_bit_of_a_segment_is_found(partition: Path) -> None:
         ("leader-epoch-checkpoint", 2, b"2", "1 lines where 2 are announced"),
     ],
 )
-def test_each_kind_of_corruption_is_reported(
+def test_corrupt_segments_indexes_snapshots_and_epoch_checkpoints_are_reported(
     partition: Path, name: str, position: int, content: bytes, words: str
 ) -> None:
     patch(partition / name, position, content)
@@ -158,7 +158,7 @@ def test_future_directories_and_kafkas_files_option_are_supported(partition: Pat
     assert dump("--files", "no/such/file").exit_code == 2
 
 
-def test_records_are_decoded_outside_of_their_directory(tmp_path: Path) -> None:
+def test_the_topic_option_decodes_metadata_records_in_a_copied_segment(tmp_path: Path) -> None:
     builder = BatchBuilder(partition_leader_epoch=1)
     topic = messages.TopicRecord(name="orders", topic_id=bytes(15) + b"\x01")
     builder.append(timestamp=1, key=None, value=b"\x01\x02\x00" + topic.encode(0))
@@ -172,7 +172,7 @@ def test_records_are_decoded_outside_of_their_directory(tmp_path: Path) -> None:
     assert row["type"] == "TopicRecord"
 
 
-def test_other_files_are_refused(tmp_path: Path) -> None:
+def test_a_file_of_an_unknown_type_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "notes.txt"
     path.write_text("hello")
     result = dump(path)

@@ -36,7 +36,7 @@ EXPLANATION: dict[str, Any] = {
 }
 
 
-def test_records_and_offsets() -> None:
+def test_the_response_summary_shows_offsets_and_the_records_file_position() -> None:
     assert response_lines(ANSWER) == [
         "Response: now (min_bytes reached), with:",
         "  offsets  high watermark 30, last stable 20, log start 10",
@@ -44,7 +44,7 @@ def test_records_and_offsets() -> None:
     ]
 
 
-def test_a_delayed_fetch_and_an_omitted_partition() -> None:
+def test_the_response_summary_shows_a_delayed_fetch_and_an_omitted_partition() -> None:
     lines = response_lines(
         {**ANSWER, "answer": "park", "reason": None, "records": None, "in_response": False}
     )
@@ -55,7 +55,7 @@ def test_a_delayed_fetch_and_an_omitted_partition() -> None:
     ]
 
 
-def test_errors_aborted_transactions_and_diverging_epochs() -> None:
+def test_the_response_summary_shows_errors_aborted_transactions_and_diverging_epochs() -> None:
     failed = response_lines(
         {"answer": "now", "reason": "x", "error_code": 70, "error": "FETCH_SESSION_ID_NOT_FOUND"}
     )
@@ -95,7 +95,7 @@ def test_a_session_must_be_id_colon_epoch(text: str) -> None:
     assert kind.convert("7:-1", None, None) == (7, -1)
 
 
-def test_reading_is_retried_when_a_broker_deletes_files_concurrently(
+def test_reading_a_directory_is_retried_before_a_missing_file_fails_the_command(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks = []

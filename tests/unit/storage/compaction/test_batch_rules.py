@@ -16,7 +16,10 @@ from tests.support.compaction_setup import (
 
 
 def log_of(*batches: bytes, end: int = 100) -> CompactedLog:
-    """A log of one segment and an active one that begins at `end`, so that no batch happens to end it."""
+    """Return a log with the batches in one segment, and an empty active segment at `end`.
+
+    The gap before `end` keeps any batch from being retained as the last one of the log.
+    """
     return CompactedLog([(0, b"".join(batches)), (end, b"")])
 
 
@@ -293,7 +296,7 @@ def test_the_last_batch_below_the_high_watermark_stays_without_records() -> None
 # A full offset map ---------------------------------------------------------------------------------
 
 
-def test_a_full_map_ends_the_cleaning_and_leaves_the_rest_as_it_is() -> None:
+def test_a_full_offset_map_ends_the_cleaning_and_leaves_later_records_unchanged() -> None:
     log = log_of(
         key_batch(0, ("a", "1"), ("b", "1"), ("a", "2"), ("c", "1"), ("a", "3")), key_batch(5, (None, "x"))
     )
@@ -315,7 +318,7 @@ def test_a_full_map_ends_the_cleaning_and_leaves_the_rest_as_it_is() -> None:
     assert pairs(log) == [(1, "b", "1"), (3, "c", "1"), (4, "a", "3")]
 
 
-def test_a_tombstone_beyond_the_map_gets_its_horizon_too() -> None:
+def test_a_tombstone_after_the_offset_map_filled_up_still_gets_a_delete_horizon() -> None:
     log = log_of(key_batch(0, ("a", "1"), ("b", "1")), key_batch(2, ("c", None)))
     log.clean(dedupe_buffer_bytes=24 * 2, dedupe_load_factor=1.0)
     assert log.batches()[1][0].delete_horizon_ms == NOW_MS + DELETE_RETENTION_MS

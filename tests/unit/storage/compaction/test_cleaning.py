@@ -1,4 +1,4 @@
-"""A whole cleaning: its files, and the effects of corruption, a failing disk, an abort and a crash."""
+"""One compaction run: its files, and the effects of corruption, a failing disk, an abort and a crash."""
 
 from collections.abc import Callable
 from random import Random
@@ -15,7 +15,7 @@ from tests.support.compaction_setup import FIRST_TIMESTAMP, PATH, CompactedLog, 
 
 
 def snapshot(log: CompactedLog) -> dict[str, bytes]:
-    """Every file of the partition."""
+    """Return the content of each of the partition's files, by name."""
     files = {}
     for name in log.disk.list_dir(PATH):
         file = log.disk.open_readonly(f"{PATH}/{name}")
@@ -65,7 +65,7 @@ def test_the_result_has_the_max_timestamp_and_its_offset() -> None:
     assert (group.max_timestamp, group.max_timestamp_offset) == (FIRST_TIMESTAMP, 1)
 
 
-def test_everything_is_durable_before_the_result() -> None:
+def test_cleaned_files_survive_a_power_loss_right_after_the_cleaning_returns() -> None:
     log = CompactedLog(LogMaker(1).make())
     (group,) = log.cleaning().run().groups
     names = sorted(name for name in log.disk.list_dir(PATH) if name.endswith(".cleaned"))
@@ -221,7 +221,7 @@ def test_offsets_beyond_31_bits_from_the_base_are_refused() -> None:
 
 
 def fail_at(number: int, errno: int) -> Callable[[str, str], None]:
-    """Fail the operation of that number, and none of those that clean up."""
+    """Return a disk hook that fails only the `number`th operation, so that cleanup succeeds."""
     left = number
 
     def on_operation(what: str, path: str) -> None:
@@ -233,7 +233,7 @@ def fail_at(number: int, errno: int) -> Callable[[str, str], None]:
     return on_operation
 
 
-def test_an_io_error_at_any_operation_changes_nothing() -> None:
+def test_an_io_error_at_any_operation_fails_the_cleaning_and_leaves_the_files_unchanged() -> None:
     segments = LogMaker(1, batches_per_segment=3).make()
     number = 0
     while True:

@@ -23,7 +23,7 @@ ALL_CODECS = (Codec.NONE, Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec
 
 
 class ModelRecord(NamedTuple):
-    """A record with what the model knows of it."""
+    """A record, its batch header, and whether its transaction was aborted."""
 
     record: Record
     header: BatchHeader
@@ -79,7 +79,7 @@ def final_state(batches: Batches) -> dict[bytes, bytes]:
 
 
 def check_structure(log: CompactedLog, before: Batches) -> None:
-    """Offsets, order, checksums, indexes and what belongs to a batch rather than to its records."""
+    """Assert that checksums, batch order and indexes are valid, and header fields are as `before`."""
     old = {header.base_offset: header for header, _ in before}
     last = -1
     for base_offset in log.bases:
@@ -101,7 +101,7 @@ def check_structure(log: CompactedLog, before: Batches) -> None:
 
 
 def check_indexes(log: CompactedLog, base_offset: int) -> None:
-    """Every entry points at its batch, and no record is later than the time index says."""
+    """Assert that offset entries point at their batches, and time entries hold the max timestamp so far."""
     offsets, times = log.indexes(base_offset)
     content = log.content(base_offset)
     by_position = dict(iter_batches(content))

@@ -7,7 +7,7 @@ from barnabas.storage.compaction.task import SegmentToClean
 def grouped(
     *sizes: tuple[int, int], index_bytes: int = 8, time_bytes: int = 12, end: int = 1000, **bounds: int
 ) -> list[list[int]]:
-    """Base offsets in groups; `sizes` are (base offset, bytes)."""
+    """Return the base offsets of each group of segments; `sizes` are (base offset, bytes)."""
     segments = [SizedSegment(SegmentToClean(base, size, 0), index_bytes, time_bytes) for base, size in sizes]
     options = {"segment_bytes_max": 100, "index_bytes_max": 1000, **bounds}
     groups = group_segments(segments, first_uncleanable_offset=end, **options)
@@ -18,7 +18,7 @@ def test_adjacent_segments_are_merged_while_their_bytes_fit() -> None:
     assert grouped((0, 50), (10, 50), (20, 1), (30, 99), (40, 1)) == [[0, 10], [20, 30], [40]]
 
 
-def test_a_segment_above_the_bound_stays_alone() -> None:
+def test_a_segment_larger_than_segment_bytes_is_not_merged() -> None:
     assert grouped((0, 500), (10, 10), (20, 500)) == [[0], [10], [20]]
 
 
@@ -35,5 +35,5 @@ def test_offsets_of_a_group_fit_into_31_bits() -> None:
     assert grouped((5, 1), (100, 1), (far + 1, 1), end=far + 2) == [[5, 100], [far + 1]]
 
 
-def test_an_empty_segment_fits_anywhere() -> None:
+def test_an_empty_segment_is_merged_even_beyond_the_31_bit_offset_range() -> None:
     assert grouped((0, 1), (10, 0), end=2**40) == [[0, 10]]

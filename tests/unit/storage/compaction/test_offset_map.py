@@ -39,7 +39,7 @@ def test_a_full_map_rejects_even_a_known_key() -> None:
     assert found.offsets_of([b"a", b"b", None]) == [0, 2, NO_OFFSET]
 
 
-def test_latest_offset_advances_over_records_without_keys() -> None:
+def test_keyless_records_leave_latest_offset_unset_and_note_read_to_only_advances_it() -> None:
     found = OffsetMap(ENTRY_BYTES * 2, 1.0, Verdicts(0, 100), 100)
     assert found.put_all([None, None], [5, 6]) == 2
     assert found.latest_offset == NO_OFFSET

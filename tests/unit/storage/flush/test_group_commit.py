@@ -22,9 +22,9 @@ class GroupCommitHarness:
     """A log manager whose worker threads the test runs.
 
     Attributes:
-        others: work that nobody waits for.
+        others: background work that no append waits for.
         syncs: syncs that appends wait for.
-        operations: of the disk, since `watch`.
+        operations: disk operations since `watch`.
     """
 
     def __init__(self, **config: Any) -> None:
@@ -135,7 +135,7 @@ def test_the_scheduler_skips_a_log_that_is_being_synced() -> None:
     assert machine.manager.statistics()["logs"] == 1
 
 
-def test_a_scheduled_flush_releases_what_it_covers() -> None:
+def test_a_scheduled_flush_releases_appends_waiting_for_a_sync_once_few_enough_are_unsynced() -> None:
     machine = GroupCommitHarness(flush_messages=3, flush_ms=0)
     log = machine.log(batches=2)
     machine.run_periodic_tasks()
@@ -148,7 +148,9 @@ def test_a_scheduled_flush_releases_what_it_covers() -> None:
 
 
 @pytest.mark.parametrize("flush_messages", [1, 3, 4])
-def test_startup_syncs_what_a_killed_process_wrote(flush_messages: int) -> None:
+def test_startup_after_a_kill_syncs_a_log_with_at_least_flush_messages_unsynced_records(
+    flush_messages: int,
+) -> None:
     machine = GroupCommitHarness(flush_messages=flush_messages)
     machine.log(batches=3)
     machine.disk.crash(random.Random(0), keep_all=True)

@@ -76,7 +76,7 @@ def test_bytes_after_the_last_batch_are_truncated(garbage: bytes) -> None:
     assert len(harness.content(name(8))) == 2 * SIZE
 
 
-def test_offsets_must_ascend_and_stay_below_the_next_segment() -> None:
+def test_recovery_truncates_at_a_batch_whose_offset_goes_back_or_past_the_next_segment() -> None:
     harness, log = filled()
     for base_offset in (3, 12):
         damage(harness, name(4), SIZE, base_offset.to_bytes(8, "big"))
@@ -219,7 +219,7 @@ def test_a_missing_index_is_rebuilt(clean: bool, suffix: str) -> None:
     assert harness.content(name(4, suffix)) == whole
 
 
-def test_only_indexes_without_a_segment_are_deleted() -> None:
+def test_startup_deletes_an_index_without_a_segment_and_nothing_else() -> None:
     harness, log = filled()
     log.close()
     before = harness.disk.list_dir(harness.path)
@@ -228,7 +228,7 @@ def test_only_indexes_without_a_segment_are_deleted() -> None:
     assert harness.disk.list_dir(harness.path) == before
 
 
-def test_leftovers_of_deletions_and_compactions() -> None:
+def test_startup_completes_a_finished_swap_and_removes_other_deleted_cleaned_and_swap_files() -> None:
     harness, log = filled()
     log.close()
 

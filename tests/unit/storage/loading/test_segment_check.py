@@ -145,7 +145,7 @@ def test_a_scan_keeps_only_some_of_a_producers_many_batches() -> None:
 
 
 class Manager:
-    """Ten logs on two directories of one machine, killed."""
+    """A simulated disk with ten logs in two directories, as a killed broker left them."""
 
     def __init__(self) -> None:
         self.clock = ManualClock(FIRST_TIMESTAMP)

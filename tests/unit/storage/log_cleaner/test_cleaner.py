@@ -38,7 +38,7 @@ def test_one_log_per_thread_is_cleaned_and_they_share_the_buffer_and_io_quota() 
     assert sorted(machine.cleaned_topics) == ["a", "b", "c"]
 
 
-def test_a_log_that_is_not_dirty_enough_waits_for_more() -> None:
+def test_a_cleaned_log_is_cleaned_again_only_after_new_records_and_the_backoff() -> None:
     machine = CleanerHarness()
     log = machine.log("t", 40, min_cleanable_dirty_ratio=0.5)
     machine.start()

@@ -14,7 +14,7 @@ NOW_MS = FIRST_TIMESTAMP + 1_000_000
 
 
 def log_of(batches: int, *, step_ms: int = 1000, per_segment: int = 2, **config: Any) -> Log:
-    """A log of one-record batches, `step_ms` apart, in segments of two."""
+    """Return a log of one-record batches, `step_ms` apart, `per_segment` in each segment."""
     harness = LogHarness(
         config=LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=per_segment * SIZE, **config)
     )
@@ -135,12 +135,12 @@ def test_a_log_is_due_once_dirty_records_exceed_the_max_compaction_lag() -> None
     assert not measure(log, 2, 2, first_ms + 60_001).is_due(1.0), "nothing of it may be cleaned yet"
 
 
-def test_a_log_without_a_max_compaction_lag_is_never_late() -> None:
+def test_without_a_max_compaction_lag_the_compaction_delay_is_zero() -> None:
     log = log_of(7)
     assert compaction_delay_ms(log, 0, NOW_MS + 10**12) == 0
 
 
-def test_segments_without_timestamps_are_not_late() -> None:
+def test_segments_without_timestamps_have_no_compaction_delay() -> None:
     harness = LogHarness(
         config=LogConfig(cleanup_policy=frozenset({"compact"}), segment_bytes=SIZE, max_compaction_lag_ms=1)
     )

@@ -117,7 +117,7 @@ class MoveHarness:
         pytest.fail("a move comes to no end")
 
     def partition_dirs(self) -> list[str]:
-        """Every directory that is a partition's now or may become one."""
+        """Return the paths of t-0's current and future directories."""
         return [
             f"{root}/{name}"
             for root in ("/a", "/b")
@@ -137,7 +137,7 @@ class MoveHarness:
 
 
 def records(log: Log) -> bytes:
-    """All batches, also across segments."""
+    """Return the bytes of all the log's batches."""
     content = bytearray()
     offset = log.log_start_offset
     while offset < log.log_end_offset:
@@ -278,7 +278,7 @@ def test_moving_a_log_to_its_current_directory_cancels_the_move() -> None:
     assert [directory.log_count for directory in machine.manager.directories] == [0, 1]
 
 
-def test_deleting_a_log_deletes_its_copy() -> None:
+def test_deleting_a_log_during_a_move_deletes_its_future_copy() -> None:
     machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
@@ -325,7 +325,7 @@ def test_shutdown_empties_a_partial_copy_and_startup_resumes_the_move() -> None:
 
 
 def interrupted_move() -> tuple[MoveHarness, list]:
-    """Return a stopped machine with an empty copy in /b, and the records of its log."""
+    """Return a harness that was shut down during a move to /b, and the records of its log."""
     machine = MoveHarness()
     log = machine.log(30)
     machine.move(log)
@@ -343,7 +343,7 @@ def test_a_shorter_copy_does_not_replace_its_log_although_the_metadata_names_it(
     assert (again.directory.path, records(again)) == ("/a", before)
 
 
-def test_a_copy_stays_while_its_log_is_offline() -> None:
+def test_startup_keeps_a_future_copy_while_its_source_directory_is_offline() -> None:
     machine, _ = interrupted_move()
     machine.assigned[KEY] = "/a"
     machine.refuse(("", "/a"))
@@ -352,7 +352,7 @@ def test_a_copy_stays_while_its_log_is_offline() -> None:
 
 
 def operations_of_a_move() -> int:
-    """How many operations on the disk a whole move takes."""
+    """Count the disk operations of a whole move."""
     machine = MoveHarness()
     log = machine.log(20)
     log.delete_records(2, 20)

@@ -42,7 +42,7 @@ def recognized(log):
     return found
 
 
-def test_the_snapshot_has_one_entry_and_five_batches_are_recognized():
+def test_after_a_restart_the_last_five_batches_are_duplicates_although_the_snapshot_has_one():
     harness, log = written()
     log.close()
     assert [entry.last_sequence for entry in snapshots.decode(harness.content(f"{STEM}.snapshot"))] == [6]
@@ -93,7 +93,7 @@ def is_old_duplicate(log, sequence, count=1, later_ms=0):
 
 @pytest.mark.parametrize("first", [0, 100, SEQUENCE_MAX - 2, SEQUENCE_MAX - 8, SEQUENCE_MAX - 17])
 @pytest.mark.parametrize("then", ["nothing", "clean restart", "recovery", "truncation"])
-def test_exactly_the_older_batches_of_the_log_are_old_duplicates(first, then):
+def test_only_retries_of_stored_batches_before_the_last_five_raise_old_duplicate_error(first, then):
     harness = LogHarness()
     log = harness.open()
     for number in range(20 + 3 * (then == "truncation")):
@@ -116,7 +116,7 @@ def test_exactly_the_older_batches_of_the_log_are_old_duplicates(first, then):
     assert not is_old_duplicate(log, first, later_ms=1), "it was created after the stored ones"
 
 
-def test_recovery_finds_a_gap_in_the_sequences():
+def test_after_recovery_only_sequences_after_a_sequence_gap_count_as_old_duplicates():
     harness = LogHarness()
     log = harness.open()
     for sequence in (*range(10), *range(12, 30)):

@@ -58,11 +58,11 @@ def test_p4_a_duplicate_returns_the_original_timestamp(log: Log) -> None:
 
 
 @pytest.mark.parametrize("sequence", [0, 1, 1000, 2**31 - 1])
-def test_p4_an_unknown_producer_may_begin_anywhere(log: Log, sequence: int) -> None:
+def test_p4_an_unknown_producer_may_begin_at_any_sequence(log: Log, sequence: int) -> None:
     assert produce(log, sequence) == (0, 0, False)
 
 
-def test_p4_a_gap_is_refused(log: Log) -> None:
+def test_p4_a_sequence_gap_is_refused(log: Log) -> None:
     produce(log, 0)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 2)
 
@@ -72,7 +72,7 @@ def test_p4_an_older_epoch_is_fenced(log: Log) -> None:
     refused(log, ErrorCode.INVALID_PRODUCER_EPOCH, 1, epoch=2)
 
 
-def test_p4_a_newer_epoch_begins_at_zero(log: Log) -> None:
+def test_p4_a_newer_epoch_must_begin_at_sequence_zero(log: Log) -> None:
     produce(log, 0, epoch=3)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 1, epoch=4)
     assert produce(log, 0, epoch=4) == (1, 1, False)
@@ -85,7 +85,7 @@ def test_p4_sequences_wrap_to_zero_after_the_maximum(log: Log) -> None:
     assert produce(log, 1, count=2) == (2, 3, False)
 
 
-def test_p4_a_batch_may_wrap_inside(log: Log) -> None:
+def test_p4_sequence_numbers_may_wrap_inside_a_batch(log: Log) -> None:
     produce(log, 2**31 - 2, count=4)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 0)
     assert produce(log, 2, count=1) == (4, 4, False)
