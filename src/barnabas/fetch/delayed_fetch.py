@@ -102,7 +102,6 @@ class DelayedFetch(DelayedOperation):
         self._is_throttled = is_throttled
 
     def to_read(self) -> Sequence[FetchPartition]:
-        """Return the partitions to read when the wait ends."""
         return self.requests
 
     def try_complete(self) -> bool:

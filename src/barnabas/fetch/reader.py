@@ -180,7 +180,6 @@ class FetchReader:
         used_bytes: int,
         is_first: bool,
     ) -> FetchPartitionResult:
-        """Read one partition within the bytes that earlier ones have left of the fetch's limit."""
         left = params.max_bytes - used_bytes if used_bytes < params.max_bytes else 0
         max_bytes = request.max_bytes if request.max_bytes < left else left
         min_one_message = used_bytes == 0

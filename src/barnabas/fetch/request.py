@@ -133,9 +133,6 @@ class PendingFetch:
         request: from the fast path, only its partitions, which have passed the checks.
         session: the session that an incremental request continues, already updated by it.
         permitted: the topic ACLs against which the fast path checked them.
-
-    Attributes:
-        readable: the partitions to read.
     """
 
     __slots__ = ("_context", "_epoch", "_failed", "_from_follower", "_permitted", "_session", "readable")

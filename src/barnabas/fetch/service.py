@@ -291,7 +291,6 @@ class FetchService:
         self._purgatory.try_complete_else_watch(operation, keys, owner)
 
     def _complete(self, operation: DelayedFetch, reason: FetchReason) -> None:
-        """Serve a parked fetch whose wait has ended."""
         self._replicas.fetch_reasons[reason] += 1
         if self.observer is not None:
             self.observer(operation, reason)

@@ -69,7 +69,6 @@ class FetchSession:
     Attributes:
         epoch: expected in the next request.
         counted_size, evictable_by_all: maintained by the session cache.
-        reading: the readable partitions.
     """
 
     __slots__ = (

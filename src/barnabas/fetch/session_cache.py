@@ -159,7 +159,6 @@ class FetchSessionCache:
         return True
 
     def close(self, session_id: int) -> bool:
-        """Close a session, and return whether it existed."""
         shard = self._shard(session_id)
         session = shard.sessions.get(session_id)
         if session is None:

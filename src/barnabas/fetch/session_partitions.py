@@ -187,7 +187,6 @@ class SessionPartitions:
             self.add(partition)
 
     def discard(self, partition: SessionPartition) -> bool:
-        """Remove a partition, and return whether it was present."""
         self.mark(partition)
         if partition not in self._marked:
             return False

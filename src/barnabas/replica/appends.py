@@ -30,7 +30,6 @@ class Appends:
     """Appends batches to hosted partitions on behalf of producers and coordinators.
 
     Args:
-        produces: the produce purgatory.
         wake: called after each append with the partition and whether its high watermark moved.
 
     Attributes:

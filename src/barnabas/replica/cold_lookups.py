@@ -39,7 +39,6 @@ class ColdLookups:
         return 0 if self._cold_reads is None else COLD_READ_TRIES_MAX
 
     def __len__(self) -> int:
-        """The number of connections with a deferred request."""
         return len(self._waiting)
 
     def try_later(self, cold: ColdReadError, again: Callable[[], None], owner: Hashable | None) -> None:

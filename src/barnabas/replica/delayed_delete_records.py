@@ -14,8 +14,6 @@ from barnabas.timing.purgatory import DelayedOperation
 
 
 class DeleteRecordsReason(Enum):
-    """Why a delayed DeleteRecords request completed before its timeout."""
-
     LOW_WATERMARK = "every replica has followed or failed"
     SHUTDOWN = "the broker stops"
 

@@ -73,7 +73,6 @@ class Grant:
     """The fast path's cached permissions and limits for one partition, valid until the partition changes.
 
     Attributes:
-        segment: the active segment.
         followers: by node id.
         may_have_aborts: False if the active segment is known to hold no abort marker.
         produce_decline: why producers' batches are left to Python; None if they are not.

@@ -1,11 +1,9 @@
-"""A consistent view of a partition's offsets."""
+"""A partition's log start, log end, high watermark and last stable offset at one moment (F13)."""
 
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 
 
 class OffsetSnapshot:
-    """A partition's log start, log end, high watermark and last stable offset at one moment (F13)."""
-
     __slots__ = ("high_watermark", "last_stable_offset", "log_end_offset", "log_start_offset")
 
     def __init__(

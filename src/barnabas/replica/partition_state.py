@@ -27,7 +27,6 @@ TRANSITIONS: Final[dict[PartitionState, frozenset[PartitionState]]] = {
 
 
 def state_error(state: PartitionState) -> ErrorCode:
-    """Return the error code for a request to a partition in this state; NONE if it is online."""
     if state is PartitionState.OFFLINE:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if state is PartitionState.REMOVED:

@@ -29,7 +29,6 @@ class QuietReaders:
         self.has_changed = False
 
     def reads_spared(self) -> int:
-        """The number of reads that these sessions have skipped."""
         spared: int = sum([partition.reads_spared for partition in self.by_session.values()])
         return spared if self.before is None else spared + self.before.reads_spared()
 

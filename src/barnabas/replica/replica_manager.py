@@ -1,7 +1,7 @@
 """The hosted partitions, the requests that change them, and the purgatories that those changes wake.
 
 Purgatories are checked at the end of an event loop iteration, so a produce to a hundred partitions, or a
-hundred produces in one iteration, try each waiting fetch once. Fetches themselves are served by `fetch/`.
+hundred produces in one iteration, try each waiting fetch once.
 """
 
 from collections import Counter

@@ -86,7 +86,6 @@ def find_offset(
     Args:
         start: the position of a batch.
         end: the position where the batches end.
-        read_at: replaces `file.read_at`.
 
     Raises:
         ApiError: CORRUPT_MESSAGE for an invalid header.

@@ -402,7 +402,6 @@ class Log:
         Args:
             parts: the batch's bytes, with the whole header in parts[0]. Neither modified nor retained.
             verification: see ProducerStates.check.
-            header: saves parsing it again.
 
         Raises:
             ApiError: RECORD_LIST_TOO_LARGE or an error of P4. Nothing is appended then.

@@ -22,7 +22,6 @@ class LogDirectory:
         on_failure: called once, when the directory goes offline.
 
     Attributes:
-        failure: the error that took it offline, or None.
         failed_while: the operation that failed, such as "appending to t-0".
         cordoned: it gets no new logs (KIP-1066).
         log_count: its open logs, maintained by the registry.

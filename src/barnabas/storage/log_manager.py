@@ -153,7 +153,6 @@ class LogManager:
         self.require_online_directory()
 
     def require_online_directory(self) -> None:
-        """Raise LogManagerError if every directory has failed."""
         if not any(directory.online for directory in self.directories):
             failure = self.directories[0].failure
             raise LogManagerError(

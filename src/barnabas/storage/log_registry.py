@@ -221,7 +221,6 @@ class LogRegistry:
         gone.abandon()
 
     def lower_recovery_point(self, changed: Log, offset: int, then: Callable[[None], None]) -> None:
-        """Checkpoint a recovery point below `offset` in the background, then call back."""
         self.checkpoints.lower_recovery_point(changed, offset, lambda: then(None))
 
     def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
@@ -282,11 +281,9 @@ class LogRegistry:
         )
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
-        """Schedule a write of the high watermarks. A failure takes its directory offline."""
         self.checkpoints.write_high_watermarks(high_watermarks)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once each directory's current log start offsets are durable, or it is offline."""
         self.checkpoints.when_log_starts_are_written(changed, then)
 
     # Moves -------------------------------------------------------------------------------------
@@ -301,7 +298,6 @@ class LogRegistry:
 
     @property
     def moving(self) -> Collection[TopicPartition]:
-        """The partitions whose logs are moving between directories."""
         return () if self.made_future_logs is None else self.made_future_logs.moves
 
     def settle_future_logs(self, assigned: Callable[[TopicPartition], str | None]) -> None:

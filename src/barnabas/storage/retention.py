@@ -164,7 +164,6 @@ class Retention:
     """The periodic retention check. Call `begin`, then `run_step` while `has_step`.
 
     Args:
-        logs: a live view of the open logs.
         high_watermark: nothing expires in a partition for which it returns None.
         run_blocking: reads the segments' largest timestamps on a worker thread.
     """

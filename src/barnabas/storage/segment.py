@@ -39,7 +39,6 @@ RECENT_BATCHES_MAX = 128
 
 
 def file_stem(directory: str, offset: int) -> str:
-    """Return the path of a segment's files without a suffix."""
     return f"{directory}/{offset:020d}"
 
 
@@ -293,7 +292,6 @@ class LogSegment:
         self.finish_indexes()
 
     def drop_indexes(self) -> None:
-        """Unload the indexes of a sealed segment."""
         assert self.sealed
         self._offset_index = self._pages = self._time_index = self._transaction_index = None
         self._forget_recent()

@@ -67,7 +67,6 @@ class Segments:
         return self._segments[at] if at >= 0 else None
 
     def higher(self, base_offset: int) -> LogSegment | None:
-        """Return the first segment with a higher base offset, or None."""
         at = bisect_right(self._bases, base_offset)
         return self._segments[at] if at < len(self._segments) else None
 

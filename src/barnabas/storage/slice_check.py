@@ -47,7 +47,6 @@ class SliceToCheck:
     Attributes:
         position, length: the slice's byte range, which starts with a batch.
         walk_from: the position of an earlier batch, or `position` if there is none.
-        segment_size, base_offset: of the segment.
         offset_limit: the segment's exclusive end offset.
         may_skip: offsets may have gaps, because the topic is compacted.
         epochs: the leader epochs from that of `fetch_offset` on; empty if unknown.

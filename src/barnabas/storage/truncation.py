@@ -123,7 +123,6 @@ class LogTruncation:
             self._start_segment(last.base_offset)
 
     def truncate_fully(self, new_start_offset: int) -> None:
-        """Delete all segments and continue, empty, at `new_start_offset`."""
         self.restart_step(new_start_offset)
         self._log.sync_cut()
 

@@ -43,8 +43,6 @@ class DownloadCache:
     Attributes:
         capacity: limits the total size of the entries. An entry above it is admitted if it is alone.
         running_max, queued_max: the most downloads in progress and waiting.
-        on_loaded: called with each entry that is done.
-        on_evicted: called with each value that leaves.
     """
 
     clock: Clock

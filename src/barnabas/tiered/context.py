@@ -35,8 +35,6 @@ class Replica(Protocol):
 
 @dataclass(slots=True)
 class Counters:
-    """Tiered storage totals since startup."""
-
     copied_segments: int = 0
     copied_bytes: int = 0
     deleted_segments: int = 0

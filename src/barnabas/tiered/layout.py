@@ -24,7 +24,6 @@ BATCHES_NAME: Final = "producers.batches"
 
 
 def topic_prefix(cluster_id: str, topic_id: bytes) -> str:
-    """Return the key prefix of a topic's objects: `CLUSTER_ID/TOPIC_ID/`."""
     return f"{re.sub('[^A-Za-z0-9_-]', '_', cluster_id)}/{uuid_text(topic_id)}/"
 
 

@@ -41,7 +41,6 @@ class PartitionTask:
 
     Attributes:
         history: None until the manifest has been read.
-        error: why the last round failed.
     """
 
     def __init__(

@@ -27,8 +27,6 @@ class TieredTopics:
     Attributes:
         recorded: the topic ids in the file.
         deleted: those whose deletion was seen, and whose objects may still be in the store.
-        store_is_checked: the store has passed `check_store`.
-        error: why the last update failed.
     """
 
     def __init__(self, disk: Disk, directory: str, store: ObjectStore, cluster_id: str) -> None:

@@ -195,7 +195,6 @@ class InFlight:
         return pending
 
     def locked(self) -> list[Range]:
-        """Return the ranges that members hold."""
         return [one for one in self.ranges if one.state is ACQUIRED]
 
     def unlock(self, ranges: list[Range], outcome: RecordState, config: ShareGroupConfig) -> list[Range]:

@@ -101,7 +101,6 @@ class ShareService:
             yield None
 
     def connection_gone(self, connection: Hashable) -> None:
-        """End the sessions that a connection opened."""
         for session in list(self._by_connection.get(connection, ())):
             self.context.replicas.steps.run(self.close(session))
 

@@ -19,9 +19,6 @@ from barnabas.timing.steps import Steps
 class LogCheckpoints:
     """The offset checkpoints of all directories.
 
-    Args:
-        logs: a live view of the open logs.
-
     Attributes:
         writes: must be stopped at shutdown.
         unopened_starts: by directory, the checkpointed start offsets of logs that could not be opened. Every

@@ -144,7 +144,6 @@ class BatchFilter:
         return self._rewritten(section, header, kept, self._horizon_ms if has_tombstone else None)
 
     def _choose(self, places: RecordPlaces, base_offset: int, kept: Kept, *, tombstones_stay: bool) -> None:
-        """Add the records of `places` that survive compaction to `kept`."""
         deltas, keys, valueless = places.offset_deltas, places.keys, places.valueless
         latest_delta = self._map.latest_offset - base_offset
         if deltas[0] > latest_delta:

@@ -133,7 +133,6 @@ class CleanedSegment:
         )
 
     def close(self) -> None:
-        """Close the log file; closing twice is harmless."""
         self._file.close()
 
     def remove(self) -> None:

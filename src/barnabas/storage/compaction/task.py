@@ -53,7 +53,6 @@ class CleaningTask:
         first_dirty_offset: earlier offsets were already compacted.
         first_uncleanable_offset: the base offset of the first segment to leave alone.
         now_ms: wall time, for delete horizons (KIP-534).
-        delete_retention_ms, segment_bytes, segment_index_bytes, index_interval_bytes: the topic's configs.
         max_message_bytes: the expected limit of a batch. Buffers grow for a larger one.
         dedupe_buffer_bytes: this run's share of `log.cleaner.dedupe.buffer.size`.
         dedupe_load_factor: `log.cleaner.io.buffer.load.factor`.

@@ -54,7 +54,6 @@ class GroupCommit:
         run_blocking: runs syncs, concurrently if it can.
         call_at_turn_end: runs a call at the end of this loop iteration. If None, a sync starts with the
             append.
-        times: records the duration of each sync.
 
     Attributes:
         on_released: called when more of a log may be read and acknowledged.
@@ -115,7 +114,6 @@ class GroupCommit:
             self._call_at_turn_end(self._begin_round)
 
     def released(self, synced: Log) -> None:
-        """Call `on_released`, because a sync lets more of the log be read and acknowledged."""
         if self.on_released is not None:
             self.on_released(synced)
 

@@ -23,7 +23,6 @@ class FlushWork:
         cuts_before: the number of truncations.
         names_before: the number of changes to the partition's directory.
         sealed: the base offsets of the sealed segments whose indexes are included.
-        took_us: the duration of `run`.
     """
 
     __slots__ = (

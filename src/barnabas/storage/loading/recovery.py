@@ -221,7 +221,6 @@ class OpeningLog:
             ) from error
 
     def _discard(self, path: str) -> None:
-        """Queue a leftover `.deleted` file for unlinking in the background."""
         self._deletions.add(path, self._factory.clock.monotonic_ms())
 
     # Finding -----------------------------------------------------------------------------------

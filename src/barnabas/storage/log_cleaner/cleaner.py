@@ -61,14 +61,10 @@ class LogCleaner:
     """Compacts a broker's logs. Used only on the event loop.
 
     Args:
-        make_cleaning: creates the run for a task.
         run_cleaning: executes runs, with one thread for each concurrent run.
         run_blocking: runs syncs.
         expire: schedules a retention check of a log. As in Kafka, the cleaner triggers it for compact,delete
             logs, because a run defers the deletion of segments.
-
-    Attributes:
-        trouble: the logs that are skipped after a failure.
     """
 
     def __init__(

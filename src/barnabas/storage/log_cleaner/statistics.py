@@ -39,7 +39,6 @@ class CleanerStatistics:
     Attributes:
         cleaned: runs completed since startup.
         last: the most recent runs, one per cleaner thread.
-        load_factor: of the offset map.
         max_dirty_ratio, max_compaction_delay_ms: the highest in the last scan.
         time_since_last_run_ms: since the last scan.
         waiting_after_crash: failed runs that wait for a retry.

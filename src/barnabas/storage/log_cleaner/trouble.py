@@ -56,7 +56,6 @@ class CleanerTrouble:
         return min(waits, default=otherwise_ms)
 
     def mark_uncleanable(self, key: TopicPartition, known: Log, why: str) -> None:
-        """Exclude a log from compaction until a restart, and log why."""
         if not self.is_uncleanable(key, known):
             log.error("%s will not be cleaned until the broker restarts: %s", key, why)
             self.uncleanable[key] = known

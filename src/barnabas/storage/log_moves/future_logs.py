@@ -64,9 +64,6 @@ class Move:
 class FutureLogs:
     """Moves a broker's logs between log directories (KIP-113). Used only on the event loop.
 
-    Args:
-        run_blocking: runs the copy steps.
-
     Attributes:
         threads_max: the most moves that copy at once; the others are queued.
         quota: limits their total rate.

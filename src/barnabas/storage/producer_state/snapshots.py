@@ -65,7 +65,6 @@ def header_for(packed: bytes) -> bytes:
 
 
 def decode(content: bytes) -> list[SnapshotEntry]:
-    """Return the entries of a snapshot file, or raise as `iterate`."""
     return list(iterate(content))
 
 

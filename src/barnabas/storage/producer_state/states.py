@@ -361,7 +361,6 @@ class ProducerStates:
                     del self._completed[first_offset]
 
     def remove_expired(self, now_ms: int) -> None:
-        """Remove the expired producers. One with an open transaction never expires."""
         for _ in self.remove_expired_in_steps(now_ms):
             pass
 
