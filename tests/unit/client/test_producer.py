@@ -38,8 +38,6 @@ Answer = Callable[[int, bytes], int | None]
 
 
 class ScriptedCluster:
-    """One broker that stores accepted batches and responds as scripted."""
-
     timeout_s = 5.0
 
     def __init__(self, answer: Answer) -> None:

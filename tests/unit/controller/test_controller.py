@@ -317,7 +317,6 @@ def test_invalid_feature_updates_return_kafkas_messages(
 
 
 def administer(controller: Controller) -> None:
-    """Create, expand, configure and delete topics, allocate producer ids and downgrade a feature."""
     controller.create_topics([TopicCreation(name=f"t{i}", num_partitions=3) for i in range(5)])
     controller.create_partitions([PartitionsCreation(name="t1", count=7)])
     controller.delete_topics(names=["t2"])

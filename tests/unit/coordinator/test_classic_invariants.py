@@ -21,8 +21,6 @@ PROTOCOLS = ([("range", b"r")], [("sticky", b"s"), ("range", b"r")], [("range", 
 
 
 class RandomRun:
-    """Sends seeded random requests to one group, and keeps their pending responses."""
-
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
         self.driver = ClassicDriver()
@@ -106,7 +104,6 @@ class RandomRun:
 
 
 def check(group: ClassicGroup, driver: ClassicDriver) -> None:
-    """Assert the invariants that hold between operations."""
     members = group.members.values()
     assert group.awaiting_join == sum(member.join_reply is not None for member in members)
     assert group.leader_id in group.members if group.members else group.leader_id is None

@@ -166,8 +166,6 @@ def test_unloading_fails_pending_requests_with_not_coordinator(driver: ClassicDr
 
 
 class EmptyOther:
-    """A stub of an empty consumer group, with only what JoinGroup needs."""
-
     group_id = GROUP
     is_empty = True
     type = GroupType.CONSUMER

@@ -26,7 +26,6 @@ OTHER = 2
 
 
 def records_of(log: Any) -> list[list[Any]]:
-    """Return the records of each batch in the log."""
     found = log.read(0, log.log_end_offset_metadata, 1 << 20).records
     if found is None:
         return []
@@ -233,7 +232,6 @@ def two_replicas() -> ToyCoordinator:
 
 
 def replicate(toy: ToyCoordinator, key: str) -> None:
-    """Make the follower catch up to the log end offset."""
     partition = toy.broker.partition(toy.runtime.partition_of(key), OFFSETS_TOPIC)
     partition.update_follower_fetch_state(
         partition.replica_set.followers[OTHER],

@@ -289,8 +289,6 @@ def test_a_transaction_is_ended_by_a_marker_in_the_log(committed: bool) -> None:
 
 
 class FakeWorkers:
-    """Fake worker threads that run cold reads when the test calls `run_workers`."""
-
     def __init__(self, toy: ToyCoordinator) -> None:
         self.waiting: list[tuple[Any, Any]] = []
         self.operations: list[str] = []

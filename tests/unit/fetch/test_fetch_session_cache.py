@@ -280,7 +280,6 @@ def test_live_sessions_are_listed():
 
 @pytest.mark.parametrize("seed", range(5))
 def test_f38_eviction_matches_a_brute_force_search(seed):
-    """Compare the cache's sorted lists with a plain search of all sessions in the shard."""
     chance = random.Random(seed)
     opener = Opener(6)
     seen_at: dict[int, int] = {}  # session -> its last use while old enough to be evicted

@@ -10,8 +10,6 @@ from tests.support.handler_setup import Peer, services_with
 
 
 class FakeReplicas:
-    """Returns the results that a test sets, and records the calls."""
-
     def __init__(self) -> None:
         self.calls: list[tuple[str, Any]] = []
         self.fetch_outcome: Any = None

@@ -71,7 +71,6 @@ class FakeLogs:
             respond(self._outcome(params, partitions))
 
     def answer_parked(self) -> None:
-        """Complete the oldest parked fetch with the current data."""
         params, partitions, respond = self.parked.pop(0)
         respond(self._outcome(params, partitions))
 

@@ -108,7 +108,6 @@ class TestParkedFetch:
 
 
 def test_every_error_response_encodes_in_every_version(services):
-    """Each error_response must encode in every supported version."""
     from barnabas.base.errors import ApiError
 
     for route in ROUTES.values():

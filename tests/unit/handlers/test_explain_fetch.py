@@ -24,8 +24,6 @@ PLAINTEXT = ListenerSending(
 
 
 class Explained:
-    """Handlers over a real replica layer, for sending a fetch and for explaining it."""
-
     def __init__(self, partitions: int = 1, config: LogConfig | None = None) -> None:
         self.replicas = Broker(partitions, config=config)
         services = services_with(self.replicas.manager, self.replicas.fetches)

@@ -23,7 +23,6 @@ def reader(request, services):
 
 
 def opened(reader, *topics, **fields):
-    """Open a session and return its id."""
     response = reader.fetch(0, 0, *topics, **fields)
     assert response.error_code == 0
     assert response.session_id > 0

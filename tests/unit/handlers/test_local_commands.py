@@ -11,8 +11,6 @@ from barnabas.diagnostics.local_commands import LocalCommands
 
 
 class Loop:
-    """A fake event loop that the test steps by hand."""
-
     def __init__(self):
         self.calls = []
         self.later = []
@@ -30,8 +28,6 @@ class Loop:
 
 
 class Peer:
-    """A connection that records its response."""
-
     def __init__(self):
         self.is_open = True
         self.answer = None

@@ -27,8 +27,6 @@ def throttled(reader, session_id, epoch):
 
 
 class RecordingContext:
-    """A request context that records its response."""
-
     def __init__(self, reader):
         self.services = reader.services
         self.api_version = reader.version

@@ -18,8 +18,6 @@ from barnabas.system.region import FileSlice, LeasedFile
 
 
 class MemoryFile:
-    """A file of bytes whose reads can be made to fail."""
-
     def __init__(self, content: bytes) -> None:
         self.path = "memory"
         self.content = content
@@ -197,13 +195,10 @@ class RecordingHandler:
 
 
 def echo(connection: Connection, frame: bytes) -> None:
-    """Respond with the request's bytes."""
     connection.respond([frame])
 
 
 class Bench:
-    """One connection with its doubles."""
-
     def __init__(
         self,
         answer: Callable[[Connection, bytes], None] | None = None,
@@ -240,7 +235,6 @@ class Bench:
         self.loop.handle_received()
 
     def run(self) -> None:
-        """Run the event loop until the connection is idle."""
         for _ in range(1000):
             if not self.loop.turn():
                 return

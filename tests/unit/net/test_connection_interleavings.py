@@ -90,8 +90,6 @@ class ModelSocket:
 
 
 class Model:
-    """A connection, its doubles, and the expected output."""
-
     def __init__(self, seed: int) -> None:
         self.rng = rng = random.Random(seed)
         mode = rng.choice(tuple(FetchMode))

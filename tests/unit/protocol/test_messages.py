@@ -21,8 +21,6 @@ ROUNDS = 3
 
 
 class _MemoryFile:
-    """A file of a few bytes."""
-
     path = "memory"
 
     def __init__(self, content: bytes) -> None:

@@ -16,7 +16,6 @@ LAST_INDEX_OF_WIDTH = (63, 64, 65, 8191, 8192, 8200, 16400)
 
 
 def sums(section: bytes | memoryview, count: int) -> tuple[int, int, int, int]:
-    """Return the walk's summary as a tuple."""
     summary = summarize_records(section, count)
     return (
         summary.timestamp_delta_max,

@@ -16,8 +16,6 @@ Done = Callable[[OSError | None], None]
 
 
 class Syncs:
-    """Fake worker threads that queue work until the test runs it."""
-
     def __init__(self) -> None:
         self.waiting: list[tuple[Work, Done]] = []
         self.begun = 0
@@ -27,7 +25,6 @@ class Syncs:
         self.waiting.append((work, done))
 
     def end(self, number: int = 0, *, error: OSError | None = None) -> None:
-        """Complete one sync, successfully or with an error."""
         work, done = self.waiting.pop(number)
         if error is None:
             try:

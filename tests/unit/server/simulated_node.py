@@ -46,7 +46,6 @@ class SimulatedNode:
         return answers[0]
 
     def create(self, broker: SimulatedBroker, topic: str, partitions: int) -> bytes:
-        """Create a topic; return its id."""
         made = m.CreateTopicsRequestCreatableTopic(
             name=topic, num_partitions=partitions, replication_factor=1
         )

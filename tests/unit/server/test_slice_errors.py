@@ -15,8 +15,6 @@ CONTENT = bytes(3 * PIECE_BYTES)
 
 
 class SliceHarness:
-    """A directory, a slice of a file in it, and a worker thread that the test runs."""
-
     def __init__(self, path: str = "/logs/t-0/0.log") -> None:
         self.directory = LogDirectory(OsDisk(), "/logs")
         self.file = MemoryFile(CONTENT)

@@ -17,8 +17,6 @@ STATE_LOG = f"{ROOT}/__transaction_state-0/00000000000000000000.log"
 
 
 class TransactionNode(SimulatedNode):
-    """A simulated broker with one `__transaction_state` partition."""
-
     def __init__(self) -> None:
         super().__init__({"transaction.state.log.num.partitions": "1"})
 

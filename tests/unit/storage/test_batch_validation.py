@@ -41,8 +41,6 @@ CODECS = list(Codec)
 
 
 class Validated(NamedTuple):
-    """The result of validation, with named header fields."""
-
     header: BatchHeader
     parts: tuple[memoryview, ...]
 

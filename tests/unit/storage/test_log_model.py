@@ -15,8 +15,6 @@ STEPS = 150
 
 
 class Model:
-    """The batches as stored, in order, with the log's bounds."""
-
     def __init__(self) -> None:
         self.batches: list[tuple[int, int, bytes]] = []  # base offset, last offset, bytes
         self.start = 0

@@ -23,8 +23,6 @@ WEEK_MS = 7 * DAY_MS
 
 
 class RetentionHarness:
-    """Logs whose worker threads the test runs."""
-
     def __init__(self, **config: Any) -> None:
         self.clock = ManualClock(FIRST_TIMESTAMP)
         self.disk = MemoryDisk(self.clock)

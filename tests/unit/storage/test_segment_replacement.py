@@ -59,7 +59,6 @@ def clean(harness: LogHarness, log: Log) -> tuple[CleanedGroup, ...]:
 
 
 def swap(log: Log, groups: Sequence[CleanedGroup]) -> None:
-    """Replace the log's segments with the cleaned ones."""
     for _ in steps(log, groups):
         pass
 

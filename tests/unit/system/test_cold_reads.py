@@ -17,8 +17,6 @@ RANGE_BYTES = 64 * KIB
 
 
 class FakeWorkers:
-    """Worker threads whose jobs the test runs one by one."""
-
     def __init__(self) -> None:
         self.given: list[tuple[Callable[[], None], Callable[[OSError | None], None]]] = []
         self.lengths: list[int] = []  # of all submitted ranges
@@ -28,7 +26,6 @@ class FakeWorkers:
         self.lengths.append(work.__self__.length)  # type: ignore[attr-defined]
 
     def step(self, at: int = 0) -> None:
-        """Run one job and its completion callback."""
         work, done = self.given.pop(at)
         error: OSError | None = None
         try:

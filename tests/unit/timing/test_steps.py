@@ -10,8 +10,6 @@ from tests.support.consumer_members import Members
 
 
 class Worker:
-    """A worker thread that runs when the test says so."""
-
     def __init__(self):
         self.queued = []
 

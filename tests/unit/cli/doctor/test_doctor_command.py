@@ -79,7 +79,6 @@ def wreck(data: Path, number: int, *, segment: int = 0) -> tuple[int, int]:
 
 
 def offsets(data: Path) -> list[int]:
-    """Return the offsets of all records that can be read."""
     read: list[int] = []
     for path in sorted((data / "t-0").glob("*.log")):
         whole = path.read_bytes()

@@ -16,8 +16,6 @@ DIRECTORY = LogDirectory(None, "/logs")  # type: ignore[arg-type]
 
 
 class Thread:
-    """A worker thread that the test runs."""
-
     def __init__(self) -> None:
         self.given: list[tuple[Callable[[], None], Callable[[OSError | None], None]]] = []
 

@@ -23,8 +23,6 @@ ALL_CODECS = (Codec.NONE, Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec
 
 
 class ModelRecord(NamedTuple):
-    """A record, its batch header, and whether its transaction was aborted."""
-
     record: Record
     header: BatchHeader
     is_aborted: bool
@@ -46,7 +44,6 @@ def fates(batches: Batches) -> list[ModelRecord]:
 
 
 def expected_records(batches: Batches, first_dirty: int, cleaned_to: int, now_ms: int) -> list[Record]:
-    """The records that compaction must retain."""
     latest: dict[bytes, int] = {}
     for record, _, is_aborted in fates(batches):
         if first_dirty <= record.offset < cleaned_to and record.key is not None and not is_aborted:

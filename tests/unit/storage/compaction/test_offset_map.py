@@ -66,7 +66,6 @@ def test_memory_is_bounded_by_the_setting_and_by_the_expected_key_count() -> Non
 
 
 def test_a_match_across_two_table_entries_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A hash that happens to span two adjacent entries matches neither of them."""
     hashes = {b"a": b"1" * 16, b"b": b"1" * 8 + b"2" * 8, b"across": b"1" * 24, b"c": b"2" * 16}
 
     def digest(key: bytes, seed: int) -> bytes:

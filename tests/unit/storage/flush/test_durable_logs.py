@@ -14,8 +14,6 @@ MANY = TOGETHER_FROM + 8
 
 
 class CountingHarness(LogManagerHarness):
-    """Counts the disk's operations by name."""
-
     def __init__(self) -> None:
         super().__init__(segment_bytes=2 * SIZE)
         self.counts: Counter[str] = Counter()

@@ -88,7 +88,6 @@ def test_recovery_truncates_at_a_batch_whose_offset_goes_back_or_past_the_next_s
 
 
 def told_of_cut(caplog: pytest.LogCaptureFixture) -> str:
-    """Return the warning about the truncation."""
     (told,) = [r.getMessage() for r in caplog.records if "are truncated" in r.getMessage()]
     return told
 

@@ -28,8 +28,6 @@ EIO = OSError(5, "input/output error")
 
 
 class CountingEntropy:
-    """Entropy that never returns the same bytes twice."""
-
     def __init__(self) -> None:
         self.drawn = 0
 
@@ -137,7 +135,6 @@ class MoveHarness:
 
 
 def records(log: Log) -> bytes:
-    """Return the bytes of all the log's batches."""
     content = bytearray()
     offset = log.log_start_offset
     while offset < log.log_end_offset:
@@ -352,7 +349,6 @@ def test_startup_keeps_a_future_copy_while_its_source_directory_is_offline() -> 
 
 
 def operations_of_a_move() -> int:
-    """Count the disk operations of a whole move."""
     machine = MoveHarness()
     log = machine.log(20)
     log.delete_records(2, 20)
