@@ -66,5 +66,4 @@ class NamedLeaders:
         self._node_ids[node_id] = None
 
     def endpoints(self) -> list[BrokerEndpoint]:
-        """Return the leaders' endpoints on this listener, in the order they were added."""
         return [at for node_id in self._node_ids if (at := broker_endpoint(self._context, node_id))]

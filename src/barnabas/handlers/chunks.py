@@ -155,7 +155,6 @@ class _ChunkContext(RequestContext):
 
 
 def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunking) -> Steps[None]:
-    """Handle the request chunk by chunk and send one response."""
     route, version = context.served.route, context.api_version
     if route.check_whole is not None:
         route.check_whole(context, request)

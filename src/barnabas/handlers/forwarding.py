@@ -67,7 +67,6 @@ class ForwardedRoute(Route):
 
 
 def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
-    """Return the routes that forward metadata changes to the controller, by API key."""
     return {
         key: ForwardedRoute(route, controller, _alter_configs if key in _CONFIGS else _relay)
         for key, route in ROUTES.items()

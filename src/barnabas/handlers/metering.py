@@ -146,8 +146,6 @@ class Metering:
 
 
 class MeteredContext(RequestContext):
-    """The context of a request that is charged to its client's quotas."""
-
     __slots__ = ("_buckets", "_metering", "_steps_us", "_waits")
 
     def begin(self, metering: Metering, buckets: Mapping[str, Bucket], size_bytes: int) -> None:
@@ -216,7 +214,6 @@ class MeteredContext(RequestContext):
         return self._waits[FETCH]
 
     def pay_for_fetch(self, size_bytes: int) -> bool:
-        """Charge a fetch to the quota and return True if it can be sent now; otherwise change nothing."""
         return self._metering.pay_for_fetch(self.connection, self._buckets[FETCH], size_bytes)
 
     def respond_parts(self, parts: Sequence[Any]) -> None:

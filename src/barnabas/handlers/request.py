@@ -57,10 +57,8 @@ class RequestContext:
 
     Attributes:
         client_id: empty if the client sent none.
-        received_us: when the request was delivered.
         parked_us: when it began to wait; -1 if it did not.
         responded_us: when its response was ready; unset until then.
-        served: its API and version.
         log_entry: its future line in the request log; None while that is off.
     """
 
@@ -99,7 +97,6 @@ class RequestContext:
 
     @property
     def spec(self) -> "ApiSpec":
-        """The request's API: its key, name and message classes."""
         return self.served.route.spec
 
     @property

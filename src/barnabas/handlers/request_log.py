@@ -51,7 +51,6 @@ class RequestLog:
     """Writes one JSON line for each of a broker's requests, to a file or the request logger.
 
     Attributes:
-        on: whether requests are logged.
         lines, dropped: lines written and lost.
     """
 
@@ -218,13 +217,11 @@ class RequestLogEntry:
         self._throttle: dict[str, object] = {}
 
     def throttled(self, quota: str, throttle_ms: int) -> None:
-        """Record the exceeded quota and the throttle time."""
         self._throttle = {"throttleTimeMs": throttle_ms, "throttledBy": quota}
         if self._response is not None and "throttleTimeMs" in self._response:
             self._response["throttleTimeMs"] = throttle_ms
 
     def denied(self, operation: str, resource_type: str, name: str) -> None:
-        """Record an operation that the ACLs denied."""
         if len(self._denied) < PARTITIONS_MAX:
             self._denied.append({"operation": operation, "resourceType": resource_type, "resourceName": name})
 

@@ -36,7 +36,6 @@ class RequestTimes:
     """Counts the requests of one API and version in duration histograms.
 
     Attributes:
-        total_counts, local_counts, send_counts: requests by bucket.
         local_us, send_us: sums.
     """
 

@@ -17,7 +17,6 @@ class ServedVersion:
 
     Args:
         api_version: -1 for all unsupported versions.
-        steps: runs its long requests.
 
     Attributes:
         decode: see `Message.decoder`. None for an unsupported version, which only ApiVersions responds to

@@ -53,7 +53,6 @@ class Services:
     Attributes:
         controller: in a cluster a `RemoteController`, which lacks what only forwarded routes call.
         peers, replication: None on a standalone broker.
-        rack: `broker.rack`; None if unset.
         advertised: the address to report to clients, by listener name.
         advertised_apis: the versions that ApiVersions reports, by API key.
         fetches: if omitted, `replicas` must serve fetches itself.

@@ -25,7 +25,6 @@ CLUSTER_OPERATIONS: Final = _bits(5, 7, 8, 9, 10, 11, 12)
 
 
 def is_internal(topic: str) -> bool:
-    """Return whether this is an internal topic, such as `__consumer_offsets`."""
     return topic in INTERNAL_TOPICS
 
 
@@ -36,5 +35,4 @@ def cluster_operations(context: RequestContext) -> int:
 
 
 def topic_operations(context: RequestContext, topic: str) -> int:
-    """Return the client's authorized operations on a topic as a bit field."""
     return context.authorized_operations(TOPIC_OPERATIONS, Resource.TOPIC, topic)

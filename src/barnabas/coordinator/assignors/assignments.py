@@ -16,7 +16,7 @@ class MemberSpec:
     Attributes:
         topic_ids: the existing topics that it subscribes to.
         target: its current target assignment, which a sticky assignor tries to preserve.
-        instance_id: set for a static member (KIP-345).
+        instance_id: of a static member (KIP-345).
     """
 
     topic_ids: frozenset[bytes]

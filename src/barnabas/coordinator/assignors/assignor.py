@@ -1,7 +1,6 @@
 """The server-side assignors by name (KIP-848).
 
-An assignor is a function of the members' subscriptions, their current target assignments and the topics'
-partition counts. It does not see epochs or current ownership. Apache Kafka 4.4's `uniform` and `range` are
+An assignor does not see epochs or current ownership. Apache Kafka 4.4's `uniform` and `range` are
 implemented. Neither is rack-aware, so MemberSpec has no rack.
 
 Custom assignors in `group.consumer.assignors` are not supported, because they are Java classes.

@@ -19,7 +19,6 @@ from barnabas.coordinator.assignors.uniform_mixed import assign_mixed
 def assign_uniform(
     members: Mapping[str, MemberSpec], homogeneous: bool, partition_counts: Mapping[bytes, int]
 ) -> dict[str, Partitions]:
-    """Return each member's target assignment, balanced and sticky."""
     if not members:
         return {}
     if homogeneous:

@@ -4,8 +4,8 @@ Assignment is client-side: members join, the leader receives the member list and
 each member fetches its share. The broker only counts generations and waits, so most of this state is in
 memory only. See `classic/records.py` for what is persisted.
 
-`classic/rebalance.py` drives the transitions; `classic/join.py` and `classic/requests.py` handle requests. A
-single class would be too long, and a class per state would scatter the few rules of each state.
+Transitions are in `rebalance.py`, and requests in `join.py` and `requests.py`: a single class would be too
+long, and a class per state would scatter the rules.
 """
 
 from __future__ import annotations
@@ -112,12 +112,11 @@ class ClassicGroup:
 
     Attributes:
         members: by member id, in join order.
-        static_members: group instance id -> member id.
+        static_members: instance id -> member id.
         pending_join: member ids that were issued but have not joined yet (KIP-394).
         pending_sync: members of this generation that have not sent SyncGroup.
         generation_id: the number of completed join phases.
         protocol_type: empty until the first member joins.
-        protocol_name: the protocol selected for this generation.
         previous_state: the state before the last transition; EMPTY during an initial rebalance.
         state_since_ms: wall time of the last transition; -1 when that is unknown.
         new_member_added: a member joined during the current initial rebalance delay.
@@ -326,7 +325,6 @@ class ClassicGroup:
         rebalance_timeout_ms: int,
         session_timeout_ms: int,
     ) -> None:
-        """Update the protocols and timeouts of a rejoining member."""
         self._count_protocols(member, -1)
         member.protocols = protocols
         self._count_protocols(member, 1)

@@ -1,7 +1,5 @@
 """The classic groups of one shard: entry points for JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-This module finds the group, delegates the request, replays group records, and handles loading and unloading.
-
 A live group has state that its record lacks, such as pending requests and recently joined members. A newly
 appended record is therefore merged into the existing group; only loading rebuilds the group from it. A
 separate persisted copy of each group was rejected, because every rule would have to compare the two.
@@ -29,11 +27,9 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicGroupStatistics:
-    """Counts of a shard's classic groups by state, and of their members and rebalances.
+    """Metrics of a shard's classic groups.
 
-    Attributes:
-        rebalances: begun since the shard was loaded.
-        completed_rebalances: those that reached a stable generation.
+    `rebalances` counts those begun since loading, and `completed_rebalances` those that became stable.
     """
 
     groups: dict[ClassicGroupState, int]
@@ -43,10 +39,7 @@ class ClassicGroupStatistics:
 
 
 class ClassicGroups:
-    """Serves the requests and replays the records of one shard's classic groups.
-
-    `groups` holds all groups of the shard, of every type.
-    """
+    """One shard's classic groups. `groups` holds all its groups, of every type."""
 
     __slots__ = ("_context", "_downgraded", "_groups", "_is_loaded", "_joins", "_rebalances")
 
@@ -234,7 +227,6 @@ class ClassicGroups:
 
     @property
     def completed_rebalances(self) -> int:
-        """Generations that became stable since the shard was loaded."""
         return self._rebalances.completed
 
     def statistics(self) -> ClassicGroupStatistics:

@@ -4,7 +4,7 @@ A new member first gets MEMBER_ID_REQUIRED with an id to rejoin with (KIP-394), 
 out and retries does not leave a stale member behind each time. A static member is identified by its group
 instance id (KIP-345), and rejoins a stable group without a rebalance if the selected protocol is unchanged.
 
-Operations change in-memory state immediately and return the records to append (`classic/records.py`).
+Operations change in-memory state immediately and return the records to append.
 """
 
 from __future__ import annotations
@@ -92,8 +92,6 @@ class JoinAttempt:
 
 
 class ClassicJoins:
-    """Handles JoinGroup for the classic groups of a shard."""
-
     __slots__ = ("_context", "_rebalances")
 
     def __init__(self, context: GroupContext, rebalances: ClassicRebalances) -> None:

@@ -51,7 +51,6 @@ class ClassicSessions:
         self._timers = context.timers
 
     def restart(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Reset a member's deadline to its session timeout from now."""
         self.restart_for(group, member, member.session_timeout_ms)
 
     def restart_for(self, group: ClassicGroup, member: ClassicMember, timeout_ms: int) -> None:
@@ -74,7 +73,6 @@ class ClassicSessions:
         self._timers.schedule(_key(group_id, member_id), timeout_ms, expired)
 
     def stop_pending(self, group_id: str, member_id: str) -> None:
-        """Cancel the join timeout of a member id that was issued but has not joined."""
         self._timers.cancel(_key(group_id, member_id))
 
     def _arm(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> None:

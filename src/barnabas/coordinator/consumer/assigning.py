@@ -33,8 +33,6 @@ class _Run:
 
 
 class Assigner:
-    """Runs the assignors of one shard's groups: inline, or on a worker thread for a large group."""
-
     def __init__(self, context: GroupContext) -> None:
         self._context = context
         self._runs: dict[str, _Run] = context.assignor_runs

@@ -113,11 +113,7 @@ def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: s
 
 
 def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) -> ConsumerGroupMember:
-    """Return the static member with this instance id, checking that the member id matches.
-
-    Raises:
-        ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
-    """
+    """Return an instance id's member; raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if the id differs."""
     member = group.static_member(instance_id)
     if member is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"No member has instance id {instance_id}.")

@@ -23,7 +23,6 @@ _CONSUMER_MEMBER: Final = 1
 def describe(
     core: ConsumerGroupCore, group_ids: Iterable[str]
 ) -> list[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-    """Describe groups, with an error entry for each id that is not a consumer group."""
     described = []
     for group_id in group_ids:
         try:

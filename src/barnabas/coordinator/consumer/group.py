@@ -1,8 +1,7 @@
 """The state of one KIP-848 group: members, target assignments and derived indexes.
 
-Only replay changes persistent state. `update_member`, `set_target` and similar methods apply records and
-maintain the subscription counts and partition owners. Operations compute the next state from these without
-changing anything; see `consumer/update.py`.
+Only replay changes persistent state. It also maintains the subscription counts and partition owners, from
+which operations compute the next state; see `consumer/update.py`.
 
 The indexes cost a little per record, but make the cost of an unchanged heartbeat independent of group size.
 That matters when 10,000 members heartbeat every few seconds.
@@ -144,7 +143,6 @@ class ConsumerGroup:
 
     @property
     def is_homogeneous(self) -> bool:
-        """Whether all members subscribe to the same topics."""
         return self.subscriptions.are_homogeneous(len(self.members))
 
     def member(self, member_id: str) -> ConsumerGroupMember:
@@ -279,7 +277,6 @@ class ConsumerGroup:
         )
 
     def update_member(self, member: ConsumerGroupMember) -> None:
-        """Add or replace a member."""
         before = self.members.get(member.member_id)
         self.members[member.member_id] = member
         if before is not None and before.instance_id is not None:

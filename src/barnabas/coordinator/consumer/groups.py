@@ -1,18 +1,9 @@
 """The consumer groups of one shard (KIP-848): entry points for requests and replay.
 
 An operation reads the state and returns records. Only `replay` changes a group's persistent state, so a
-live coordinator and a loading one share one code path. The main modules, in reading order:
+live coordinator and a loading one share one code path.
 
-    member.py      the immutable member
-    group.py       the group and its indexes
-    heartbeat.py   ConsumerGroupHeartbeat
-    update.py      group epoch, target assignment and reconciliation for one request
-    reconcile.py   one reconciliation step
-    core.py        timeouts and member removal
-    resolution.py  regex subscriptions
-    classic.py     classic-protocol members
-    migration.py   upgrade and downgrade
-    replay.py      applying records
+Reading order: member, group, heartbeat, update, reconcile, core, resolution, classic, migration, replay.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """ConsumerGroupHeartbeat, with which KIP-848 members join, stay in and leave a group.
 
-A null request field means unchanged; any other value replaces the stored one. The response has the member
-epoch. It includes the assignment if that changed, or if the member joins or sends a full request.
+A null request field means unchanged. The response includes the assignment if that changed, or if the member
+joins or sends a full request.
 """
 
 from __future__ import annotations

@@ -47,8 +47,6 @@ class ClassicProtocol:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicMetadata:
-    """The fields that only classic-protocol members have."""
-
     session_timeout_ms: int
     protocols: tuple[ClassicProtocol, ...]
 
@@ -87,7 +85,6 @@ class ConsumerGroupMember:
         return self.classic is not None
 
     def is_reconciled_to(self, assignment_epoch: int) -> bool:
-        """Whether the member is stable at this assignment epoch."""
         return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def assignment_epoch_of(self, topic_id: bytes, partition: int) -> int | None:

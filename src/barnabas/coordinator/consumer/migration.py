@@ -4,7 +4,7 @@ A classic group of consumers is upgraded when the first consumer-protocol member
 partitions and continue to use the classic protocol (`consumer/classic.py`). The group is downgraded when its
 last consumer-protocol member leaves, and the remaining members rebalance. The downgrade record stores the
 partitions that they own, not their targets, which other members may still own.
-`group.consumer.migration.policy` controls which directions are allowed.
+`group.consumer.migration.policy` sets the allowed directions.
 
 One batch deletes the old group and creates the new one, so a crash cannot leave a partial migration.
 """
@@ -54,7 +54,6 @@ def allows_downgrade(config: GroupConfig) -> bool:
 
 
 def allows_classic_members(config: GroupConfig) -> bool:
-    """Whether a consumer of the classic protocol may join a consumer group."""
     return config.group_consumer_migration_policy.lower() != "disabled"
 
 

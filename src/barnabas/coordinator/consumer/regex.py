@@ -45,8 +45,6 @@ def check_regex(regex: str) -> None:
 
 
 class RegexResolution:
-    """Incrementally matches regexes against all topic names."""
-
     __slots__ = ("_steps", "found")
 
     def __init__(

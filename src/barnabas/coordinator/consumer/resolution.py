@@ -35,8 +35,6 @@ _UNRESOLVED: Final = ResolvedRegex()
 
 
 class RegexChange(Enum):
-    """How a request changed a member's regex."""
-
     NONE = "none"
     UPDATED = "updated"
     """Changed to a regex that is not resolved yet."""

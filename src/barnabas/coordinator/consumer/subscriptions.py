@@ -56,13 +56,9 @@ class Counts:
 
 
 class Subscriptions:
-    """How many members of a consumer group use each topic, regex and assignor.
+    """How many members of a consumer group use each topic name, regex and preferred assignor.
 
-    Attributes:
-        by_name: number of members per explicitly named topic.
-        by_regex: number of matching regexes per topic.
-        regexes: number of members per regex.
-        assignors: number of members per preferred assignor.
+    `by_regex` counts the matching regexes per topic instead.
     """
 
     __slots__ = ("assignors", "by_name", "by_regex", "regexes")
@@ -110,7 +106,6 @@ class Subscriptions:
                 self.assignors.add(after.server_assignor, 1)
 
     def count_regex_topics(self, before: Iterable[str], after: Iterable[str]) -> None:
-        """Update the counts after the topics that a regex matches have changed."""
         _step(self.by_regex, before, -1)
         _step(self.by_regex, after, 1)
 

@@ -24,8 +24,6 @@ _MAGIC: Final = 0
 
 
 class GroupTopics:
-    """Topic lookups and cached topic hashes for the groups of one shard."""
-
     __slots__ = ("_hashes", "image")
 
     def __init__(self, image: MetadataImage) -> None:
@@ -47,7 +45,6 @@ class GroupTopics:
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
 
     def forget(self, name: str) -> None:
-        """Drop the cached hash of a deleted topic."""
         self._hashes.pop(name, None)
 
     def _packed_hash(self, topic: TopicImage) -> bytes:

@@ -28,7 +28,7 @@ class ConsumerGroupUpdate:
     Attributes:
         before: the member's current state; it has epoch 0 if it is new.
         member: its next state, updated by each step.
-        group_epoch: the group epoch after this update.
+        group_epoch: after this update.
     """
 
     __slots__ = ("_core", "_is_homogeneous", "_now_ms", "before", "group", "group_epoch", "member", "records")
@@ -130,7 +130,6 @@ class ConsumerGroupUpdate:
         return not 0 <= self._now_ms - self.group.assigned_at_ms < interval_ms
 
     def _members(self) -> dict[str, ConsumerGroupMember]:
-        """The group's members after this update."""
         members = dict(self.group.members)
         replaced = self.group.static_members.get(self.member.instance_id or "")
         if replaced is not None and replaced != self.member.member_id:

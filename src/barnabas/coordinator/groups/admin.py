@@ -1,7 +1,4 @@
-"""ListGroups, DescribeGroups and DeleteGroups for the groups of one shard.
-
-Consumer groups are described in `consumer/groups.py`, by an API of their own.
-"""
+"""ListGroups, DescribeGroups and DeleteGroups for the groups of one shard."""
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 

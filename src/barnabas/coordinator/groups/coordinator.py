@@ -1,8 +1,7 @@
 """The group coordinator's interface to the rest of the broker.
 
-Handlers pass a group id and an operation on a shard (`shard.classic.join`, `commit_offsets`). The
-runtime finds the shard or returns an error. There is no method per operation, because twenty of them would
-only repeat their arguments.
+Handlers pass a group id and an operation on its shard, such as `commit_offsets`. There is no method per
+operation, because twenty of them would only repeat their arguments.
 """
 
 from __future__ import annotations
@@ -44,7 +43,6 @@ class GroupCoordinator:
     Args:
         config: of the runtime; `partition_count` applies only until the topic exists.
         topic: how to create `__consumer_offsets` on first use.
-        config_of: returns a group's current configuration.
     """
 
     def __init__(
@@ -103,11 +101,9 @@ class GroupCoordinator:
     # Coordinator lookup
 
     def ensure_topic(self) -> None:
-        """Create `__consumer_offsets` if it does not exist (`InternalTopic.ensure`)."""
         self._topic.ensure()
 
     def partition_of(self, group_id: str) -> int:
-        """Return the partition of `__consumer_offsets` that a group belongs to."""
         return self._runtime.partition_of(group_id)
 
     def leader_of(self, group_id: str) -> int:
@@ -145,8 +141,7 @@ class GroupCoordinator:
     ) -> None:
         """Append a transaction marker to a partition, committing or discarding its offsets (KIP-98).
 
-        Args:
-            ended: called with None when the marker is committed, or with the error.
+        `ended` gets None once it is committed, or the error.
         """
         self._runtime.end_transaction(partition, end, ended)
 

@@ -25,7 +25,6 @@ def join(  # noqa: PLR0917 - as the parts take them
     now_ms: int,
     reply: Reply[messages.JoinGroupResponse],
 ) -> Outcome[messages.JoinGroupResponse]:
-    """Route a JoinGroup to the consumer or classic group code, which may defer `reply`."""
     reaches_consumers = (
         _is_consumer_group(shard, request.group_id) and not shard.groups[request.group_id].is_empty
     )
@@ -42,7 +41,6 @@ def sync(  # noqa: PLR0917 - as the parts take them
     now_ms: int,
     reply: Reply[messages.SyncGroupResponse],
 ) -> Outcome[messages.SyncGroupResponse]:
-    """Route a SyncGroup to the consumer or classic group code, which may defer `reply`."""
     if _is_consumer_group(shard, request.group_id) and not shard.groups[request.group_id].is_empty:
         return shard.consumers.sync(client, request, api_version, now_ms, reply)
     return shard.classic.sync(client, request, api_version, now_ms, reply)

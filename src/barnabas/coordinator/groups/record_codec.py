@@ -33,8 +33,6 @@ _SHORT_METADATA_MAX: Final = 126
 
 
 class GroupRecordCodec(RecordCodec):
-    """Encodes and decodes the records of `__consumer_offsets`."""
-
     __slots__ = ("_offset_commit_key",)
 
     def __init__(self) -> None:
@@ -42,11 +40,6 @@ class GroupRecordCodec(RecordCodec):
         self._offset_commit_key = messages.OffsetCommitKey
 
     def encode(self, record: CoordinatorRecord) -> tuple[bytes, bytes | None]:
-        """Return a record's encoded key and value; the value is None for a tombstone.
-
-        Raises:
-            ValueError: a field does not fit its version.
-        """
         if record.value_version == VALUE_VERSION and type(record.key) is self._offset_commit_key:
             encoded = _encode_offset_commit(record.key, record.value)
             if encoded is not None:
@@ -54,7 +47,6 @@ class GroupRecordCodec(RecordCodec):
         return super().encode(record)
 
     def decode(self, key: Buffer | None, value: Buffer | None) -> CoordinatorRecord:
-        """Decode a record, with a fast path for offset commits. Raises as `RecordCodec.decode`."""
         if isinstance(key, bytes) and isinstance(value, bytes) and key[:2] == _KEY_TYPE_BYTES:
             decoded = _decode_offset_commit(key, value)
             if decoded is not None:

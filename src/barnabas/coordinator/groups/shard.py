@@ -1,6 +1,5 @@
 """The groups of one `__consumer_offsets` partition.
 
-The shard dispatches each record to the component for its type: offsets, or classic, consumer or share groups.
 An offset record for an unknown group creates an empty classic group, the "simple" group of a consumer that
 only commits offsets.
 """
@@ -107,7 +106,6 @@ class GroupShard:
         replay(record.key, record.value)
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """Commit or discard a transaction's pending offsets."""
         self.offsets.replay_transaction_end(producer_id, committed=committed)
 
     def loaded(self, now_ms: int) -> None:

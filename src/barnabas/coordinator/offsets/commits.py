@@ -158,8 +158,6 @@ def commit_transactional_offsets(
 
 
 class _Commit:
-    """Collects the records of one OffsetCommit or TxnOffsetCommit request."""
-
     __slots__ = ("_check", "_expire_timestamp_ms", "_group_id", "_metadata_max", "_now_ms", "records")
 
     def __init__(

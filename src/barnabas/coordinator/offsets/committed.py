@@ -22,7 +22,7 @@ class CommittedOffset:
 
     Attributes:
         record_offset: log offset of the commit record.
-        commit_timestamp_ms: wall time of the commit.
+        commit_timestamp_ms: wall time.
         expire_timestamp_ms: client-requested expiration (OffsetCommit v2-4); -1 for broker retention.
         topic_id: zeros if an older broker wrote the record.
     """
@@ -41,7 +41,6 @@ class CommittedOffset:
         self.update(value, record_offset)
 
     def update(self, value: messages.OffsetCommitValue, record_offset: int) -> None:
-        """Overwrite all fields from a commit record."""
         self.record_offset = record_offset
         self.committed_offset = value.offset
         self.leader_epoch = value.leader_epoch
@@ -56,7 +55,6 @@ class OffsetTable:
 
     Attributes:
         by_group: read-only for callers.
-        count: total number of offsets.
     """
 
     __slots__ = ("by_group", "count")
@@ -122,7 +120,6 @@ class PendingOffsets:
         group.setdefault((topic, partition), set()).add(producer_id)
 
     def has_group(self, group_id: str) -> bool:
-        """Whether a group has pending offsets."""
         return group_id in self._producers
 
     def partitions(self, group_id: str) -> dict[tuple[str, int], set[int]]:
@@ -151,5 +148,4 @@ class PendingOffsets:
         return table
 
     def tables(self) -> Iterator[OffsetTable]:
-        """Yield the offsets of each open transaction."""
         yield from self._by_producer.values()

@@ -51,7 +51,6 @@ def fetch_offsets(
         request: topics need names, and null means all. An offset with another topic id is hidden,
             because the topic was recreated.
         require_stable: partitions with pending offsets get UNSTABLE_OFFSET_COMMIT.
-        room: the budget of the whole response.
     Raises:
         ApiError: UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH for an invalid member; INVALID_REQUEST if the budget
             is exceeded.

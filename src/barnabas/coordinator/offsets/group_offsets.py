@@ -1,7 +1,4 @@
-"""A shard's offset state, and the replay that alone changes it.
-
-The operations are in `commits.py`, `fetches.py` and `cleanup.py`.
-"""
+"""A shard's offset state, and the replay that alone changes it."""
 
 from __future__ import annotations
 

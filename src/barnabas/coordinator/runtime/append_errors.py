@@ -26,5 +26,4 @@ _CLIENT_ERRORS: Final[Mapping[ErrorCode, ErrorCode]] = {
 
 
 def client_error(append_error: ErrorCode) -> ErrorCode:
-    """Return the client's error code for a failed coordinator append; unmapped codes pass through."""
     return _CLIENT_ERRORS.get(append_error, append_error)

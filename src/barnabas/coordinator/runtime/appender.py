@@ -44,10 +44,7 @@ class TransactionEnd:
 
 
 class Appender:
-    """Appends and replays coordinator records, and calls back when they are committed.
-
-    Its counters run from startup.
-    """
+    """Appends and replays coordinator records. Its counters run from startup."""
 
     __slots__ = ("_clock", "_codec", "_config", "_replicas", "appends", "failures", "records")
 

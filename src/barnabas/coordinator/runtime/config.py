@@ -13,7 +13,6 @@ class RuntimeConfig:
     """The settings of a coordinator runtime.
 
     Attributes:
-        topic: the internal topic, such as `__consumer_offsets`.
         partition_count: used until the topic exists.
         commit_timeout_ms: how long an append may wait for in-sync replicas (`offsets.commit.timeout.ms`).
         codec: the compression of appended batches.

@@ -67,7 +67,6 @@ class HostedShard(Generic[ShardT]):
         return f"{self.partition.topic}-{self.partition.partition} ({self.state.value})"
 
     def become(self, to: ShardState) -> None:
-        """Change the state, which TRANSITIONS must allow."""
         assert to in TRANSITIONS[self.state], f"{self} cannot become {to.value}"
         self.state = to
 
@@ -81,7 +80,6 @@ class HostedShard(Generic[ShardT]):
 
     @staticmethod
     def can_host(partition: Partition) -> bool:
-        """Whether the partition is online and led by this broker."""
         return partition.is_leader and partition.state is PartitionState.ONLINE
 
     def when_committed(self, follows: Committed) -> None:

@@ -16,8 +16,6 @@ _log = logging.getLogger(__name__)
 
 
 class InternalTopic:
-    """A coordinator's internal topic: creates it on demand and finds its partitions' leaders."""
-
     __slots__ = ("_controller", "_creation", "_logged_failure")
 
     def __init__(self, creation: TopicCreation, controller: MetadataSource) -> None:

@@ -35,8 +35,6 @@ RECORDS_PER_STEP: Final = 32
 
 
 class LoadProgress(Enum):
-    """Why `LogLoader.load` returned."""
-
     DONE = "done"
     TIME_UP = "time is up"
     COLD = "what comes next is not in memory"

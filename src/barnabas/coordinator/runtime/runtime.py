@@ -79,7 +79,6 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     Args:
         make_shard: (partition number, timers of the shard) -> an empty shard.
-        call_soon: runs a call in a later event loop iteration.
         cold_reads: prefetches the data that a load reads (F44); with None, loading blocks on the disk.
 
     Attributes:
@@ -217,7 +216,6 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     @property
     def is_loading(self) -> bool:
-        """Whether some shard is not loaded yet."""
         unready = (ShardState.INITIAL, ShardState.LOADING)
         return any(hosted.state in unready for hosted in self._hosted.values())
 

@@ -1,7 +1,6 @@
 """The timers of one shard, kept in the broker's timer wheel.
 
-A timer runs an operation as a request would, and retries it if its append fails. All timers are cancelled
-when the shard is unloaded, so none can touch stale state.
+They are cancelled when the shard is unloaded, so none can touch stale state.
 """
 
 from __future__ import annotations
@@ -50,7 +49,6 @@ class ShardTimers:
         return len(self._timers)
 
     def schedule(self, key: Hashable, delay_ms: int, operation: Operation) -> None:
-        """Run `operation(now_ms)` after `delay_ms`, replacing any timer with this key."""
         if self._is_closed:
             return
         before = self._timers.get(key)
@@ -76,7 +74,6 @@ class ShardTimers:
         self._timers.clear()
 
     def fired(self, timer: _ShardTimer) -> None:
-        """Remove an expired timer and run its operation."""
         del self._timers[timer.key]
         self._run(timer.key, timer.operation)
 

@@ -139,7 +139,6 @@ class StateSize:
                 )  # it has created a group, which stays until it expires
 
     def close(self) -> None:
-        """Release all of this shard's usage."""
         for producer_id in list(self._by_producer):
             self.end_transaction(producer_id, committed=False)
         self._limit.used_bytes -= sum(self._by_key.values())

@@ -27,10 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class StateLifecycle:
-    """Creates, resets and deletes a share group's state in the share coordinator.
-
-    The generators that it returns raise ApiError if the group coordinator refuses the change.
-    """
+    """Creates, resets and deletes share state. Its generators raise ApiError if the group refuses."""
 
     def __init__(
         self, groups: GroupCoordinator, persister: Persister, image: MetadataImage, steps: StepRunner

@@ -49,7 +49,6 @@ class StateApi:
         self.entry, self.result = named("RequestPartitionData"), named("ResponsePartitionResult")
 
     def failed(self, partition: int, error: ApiError) -> Any:
-        """Return the response entry of a partition that failed with `error`."""
         return self.result(partition=partition, error_code=error.code, error_message=error.message)
 
 
@@ -78,8 +77,6 @@ def _key_text(key: ShareKey) -> str:
 
 
 class Persister:
-    """Sends share state requests to the local or remote share coordinator, with retries."""
-
     def __init__(
         self,
         runtime: CoordinatorRuntime[StateShard],

@@ -135,7 +135,6 @@ class StateShard:
         )
 
     def delete(self, key: ShareKey, _request: Any, _now_ms: int) -> Outcome[Any]:
-        """Delete a share partition's state."""
         self._check_exists(key)
         response = messages.DeleteShareGroupStateResponsePartitionResult(partition=key[2])
         return Outcome(records=[_tombstone(key)] if key in self.states else [], response=response)

@@ -17,8 +17,6 @@ class TransactionConfig:
     """The broker's transaction settings.
 
     Attributes:
-        transaction_max_timeout_ms: `transaction.max.timeout.ms`, the most that a producer may request.
-        transactional_id_expiration_ms: `transactional.id.expiration.ms`, after which an unused id expires.
         remove_expired_interval_ms: `transaction.remove.expired.transaction.cleanup.interval.ms`, how often to
             scan for expired ids.
         marker_delay_ms: the delay between the prepare record and the markers.

@@ -125,17 +125,14 @@ class TransactionCoordinator:
 
     @property
     def server_version(self) -> int:
-        """The finalized transaction.version."""
         return self._controller.image.features.get(TRANSACTION_VERSION, 0)
 
     # Coordinator lookup
 
     def ensure_topic(self) -> None:
-        """Create `__transaction_state` if it does not exist (`InternalTopic.ensure`)."""
         self._topic.ensure()
 
     def partition_of(self, transactional_id: str) -> int:
-        """Return the partition of `__transaction_state` that a transactional id belongs to."""
         return self._runtime.partition_of(transactional_id)
 
     def leader_of(self, transactional_id: str) -> int:
@@ -154,9 +151,7 @@ class TransactionCoordinator:
     ) -> None:
         """Assign a producer id and epoch, and fence older producers (KIP-98, KIP-360).
 
-        Args:
-            timeout_ms: how long each of its transactions may take.
-            expected: the producer's current id and epoch; None for a new producer.
+        `expected` is the producer's current id and epoch; None for a new producer.
 
         Fails with INVALID_REQUEST, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """

@@ -8,8 +8,6 @@ from collections.abc import Callable
 
 
 class ProducerIds:
-    """Issues producer ids from durably reserved blocks."""
-
     __slots__ = ("_allocate_block", "_left")
 
     def __init__(self, allocate_block: Callable[[], range]) -> None:

@@ -47,7 +47,6 @@ def tombstone_of(transactional_id: str) -> CoordinatorRecord:
 
 
 def transactional_id_of(key: Any) -> str:
-    """Return the transactional id in a TransactionLogKey."""
     transactional_id: str = key.transactional_id
     return transactional_id
 

@@ -97,7 +97,6 @@ class TransactionMetadata:
         next_producer_id: replaces `producer_id` on completion if its epoch is exhausted; else -1.
         last_producer_epoch: the previous epoch, accepted in retries; -1 if there is none. As in Apache Kafka,
             it is not persisted.
-        timeout_ms: how long a transaction may take before it is aborted.
         partitions: the transaction's partitions, including those of `__consumer_offsets`.
         start_ms: when the first of them was added, in wall time; -1 in state Empty.
         updated_ms: wall time of the last change.
@@ -124,5 +123,4 @@ class TransactionMetadata:
 
     @property
     def producer(self) -> ProducerIdAndEpoch:
-        """The current producer id and epoch."""
         return ProducerIdAndEpoch(producer_id=self.producer_id, producer_epoch=self.producer_epoch)

@@ -1,6 +1,6 @@
 """Produce (key 0), v3-13; 0-13 are advertised, since older librdkafka gives up compression otherwise.
 
-Appends one record batch per partition and responds according to `acks`.
+Appends one record batch per partition.
 
 Behaviour
 - acks=0 gets no response, so an error is reported by closing the connection (P1).
@@ -166,8 +166,6 @@ def error_response(
 
 
 class _PendingProduce:
-    """The state of a Produce request until its response is sent."""
-
     __slots__ = ("acks", "context", "is_complete", "known", "refused", "request", "transactional", "unknown")
 
     def __init__(self, context: RequestContext, request: messages.ProduceRequest) -> None:

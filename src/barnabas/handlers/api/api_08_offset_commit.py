@@ -28,7 +28,6 @@ TopicResponse = messages.OffsetCommitResponseOffsetCommitResponseTopic
 def handle(
     context: RequestContext, request: messages.OffsetCommitRequest
 ) -> messages.OffsetCommitResponse | None:
-    """Store the group's offsets, and respond when their log records are committed."""
     failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)

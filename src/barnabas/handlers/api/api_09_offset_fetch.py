@@ -5,7 +5,7 @@ Returns the committed offsets of groups.
 Behaviour
 - A partition without a committed offset, or of a missing group, gets offset -1 and no error.
 - Null topics means all of the group's offsets.
-- Each group has its own result. The response is sent when all are ready.
+- Each group has its own result.
 - An offset committed for a deleted topic of the same name is not returned.
 Versions
 - 2 all topics, top-level error; 5 leader epochs; 7 RequireStable (KIP-447); 8 several groups (KIP-709);

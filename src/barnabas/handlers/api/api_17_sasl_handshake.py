@@ -14,7 +14,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.SaslHandshakeRequest) -> None:
-    """Begin a SASL login, or raise ILLEGAL_SASL_STATE on a listener without SASL."""
     if context.connection.sasl is None:
         raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
     context.connection.sasl.handshake(request.mechanism, context.api_version, context.respond)

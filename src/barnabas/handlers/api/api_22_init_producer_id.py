@@ -29,7 +29,6 @@ _FIRST_WITH_PRODUCER_FENCED = 4
 def handle(
     context: RequestContext, request: messages.InitProducerIdRequest
 ) -> messages.InitProducerIdResponse | None:
-    """Return a new producer id at once; with a transactional id, respond with its coordinator's result."""
     if request.transactional_id == "":
         raise ApiError(ErrorCode.INVALID_REQUEST, "the transactional id is empty")
     if (request.producer_id == _NONE) != (request.producer_epoch == _NONE):

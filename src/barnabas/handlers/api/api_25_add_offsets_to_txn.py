@@ -22,7 +22,6 @@ _FIRST_WITH_PRODUCER_FENCED = 2
 
 
 def handle(context: RequestContext, request: messages.AddOffsetsToTxnRequest) -> None:
-    """Add the group's offsets partition to the transaction; respond once that change is in the log."""
     context.services.groups.ensure_topic()
     context.services.transactions.add_offsets(
         request.transactional_id,

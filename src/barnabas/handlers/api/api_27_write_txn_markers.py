@@ -32,7 +32,6 @@ _NOT_HOSTED = (
 
 
 def handle(context: RequestContext, request: messages.WriteTxnMarkersRequest) -> None:
-    """Append all transaction markers, and respond when each is replicated or has failed."""
     answers: list[messages.WriteTxnMarkersResponseWritableTxnMarkerResult | None] = [None] * len(
         request.markers
     )

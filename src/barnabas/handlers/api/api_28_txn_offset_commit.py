@@ -84,8 +84,6 @@ def error_response(
 
 
 class _Admission:
-    """Adds the `__consumer_offsets` partition to the transaction, or verifies that it is in it."""
-
     __slots__ = ("_context", "_partition", "_request")
 
     def __init__(self, context: RequestContext, request: messages.TxnOffsetCommitRequest) -> None:

@@ -1,6 +1,7 @@
 """CreateAcls (key 30), v1-3.
 
-Stores ACLs, each with its own result. Creating one that exists succeeds and changes nothing.
+Stores ACLs in one metadata commit, each with its own result.
+Creating one that exists succeeds and changes nothing.
 """
 
 from __future__ import annotations
@@ -22,7 +23,6 @@ _Result = messages.CreateAclsResponseAclCreationResult
 
 
 def handle(context: RequestContext, request: messages.CreateAclsRequest) -> messages.CreateAclsResponse:
-    """Create the valid ACLs in one metadata commit."""
     if context.services.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "ACLs are disabled: authorizer.class.name is not set.")
     controller = context.services.controller

@@ -45,7 +45,6 @@ def _respond(context: RequestContext, request: messages.DescribeLogDirsRequest) 
 def error_response(
     request: messages.DescribeLogDirsRequest, error: ApiError, version: int
 ) -> messages.DescribeLogDirsResponse:
-    """Return a top-level error. Versions without that field get an empty list."""
     return messages.DescribeLogDirsResponse(error_code=error.code)
 
 

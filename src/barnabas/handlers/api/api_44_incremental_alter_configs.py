@@ -26,7 +26,7 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.IncrementalAlterConfigsRequest
 ) -> messages.IncrementalAlterConfigsResponse:
-    """Change log levels locally and other configs through the controller. Results are in request order."""
+    """Change log levels locally, and other configs through the controller."""
     resources = [_alteration(resource) for resource in request.resources]
     kept = [r for r in resources if r.resource_type != ConfigResourceType.BROKER_LOGGER]
     results = iter(

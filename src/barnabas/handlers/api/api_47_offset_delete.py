@@ -20,7 +20,6 @@ TopicResponse = messages.OffsetDeleteResponseOffsetDeleteResponseTopic
 
 
 def handle(context: RequestContext, request: messages.OffsetDeleteRequest) -> None:
-    """Delete the group's committed offsets, and respond when the tombstones are committed."""
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     failed = _remove_unknown(context, request)

@@ -41,5 +41,4 @@ def handle(
 def error_response(
     request: messages.UpdateFeaturesRequest, error: ApiError, version: int
 ) -> messages.UpdateFeaturesResponse:
-    """Return a top-level error. No feature was changed."""
     return messages.UpdateFeaturesResponse(error_code=error.code, error_message=error.message)

@@ -23,7 +23,6 @@ _Partition = messages.AlterShareGroupOffsetsResponseAlterShareGroupOffsetsRespon
 
 
 def handle(context: RequestContext, request: messages.AlterShareGroupOffsetsRequest) -> None:
-    """Set the start offsets, and respond when the share coordinator has stored them."""
     lifecycle, image = share_groups(context).lifecycle, context.services.image
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID, "The group id is invalid.")

@@ -21,7 +21,6 @@ _Topic = messages.DeleteShareGroupOffsetsResponseDeleteShareGroupOffsetsResponse
 
 
 def handle(context: RequestContext, request: messages.DeleteShareGroupOffsetsRequest) -> None:
-    """Delete the state, and respond when the deletion is stored."""
     lifecycle, topics = share_groups(context).lifecycle, context.services.image.topics
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID, "The group id is invalid.")

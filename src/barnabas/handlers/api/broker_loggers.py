@@ -158,7 +158,6 @@ def _known() -> set[str]:
 
 
 def _level_name(level: int) -> str:
-    """Return the Kafka level name that is equivalent to a `logging` level."""
     return next((name for name, number in _LEVELS.items() if level <= number), "FATAL")
 
 

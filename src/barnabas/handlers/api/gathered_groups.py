@@ -22,11 +22,9 @@ def ask_all(
     failed: Callable[[str, ApiError], Part],
     done: Callable[[list[Part]], None],
 ) -> None:
-    """Call `ask` for every group id, then `done` with the results in the same order.
+    """Call `ask` for every group id, then `done`, perhaps at once, with the results in the same order.
 
-    Args:
-        failed: builds the result for a group that failed.
-        done: called once, perhaps before this returns.
+    `failed` builds a failed group's result.
     """
     parts: list[Part | None] = [None] * len(group_ids)
     left = len(group_ids)

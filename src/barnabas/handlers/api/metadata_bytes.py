@@ -36,7 +36,6 @@ def _count(count: int, version: int) -> bytes:
 
 
 def encode_topic(topic: messages.MetadataResponseMetadataResponseTopic, version: int) -> bytes:
-    """Return a topic's bytes as they appear in a response."""
     around = len(_NO_TOPICS.encode(version))
     whole = messages.MetadataResponse(topics=[topic]).encode(version)
     tail = _tail_bytes(version)

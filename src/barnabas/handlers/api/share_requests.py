@@ -81,7 +81,6 @@ def check_readable(context: RequestContext, name: str) -> None:
 
 
 def batches_by_partition(request: SessionRequest) -> dict[PartitionKey, list[Any]]:
-    """Return every partition of the request with its acknowledgement batches."""
     found: dict[PartitionKey, list[Any]] = {}
     for topic in request.topics:
         for partition in topic.partitions:

@@ -23,7 +23,6 @@ _ERRORS: Final = {
 
 
 def denial(resource: Resource) -> ApiError:
-    """Return the error for a denied operation on this type of resource."""
     return ApiError(*_ERRORS[resource])
 
 

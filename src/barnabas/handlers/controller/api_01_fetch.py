@@ -10,7 +10,6 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.FetchRequest) -> None:
-    """Respond with metadata log records: now, or after the next commit or the request's max_wait_ms."""
     services = services_of(context, request.cluster_id)
     named = [(topic.topic_id, one.partition) for topic in request.topics for one in topic.partitions]
     if named != [(METADATA_TOPIC_ID, 0)] or len(request.topics) > 1:

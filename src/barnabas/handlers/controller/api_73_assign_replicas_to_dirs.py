@@ -12,7 +12,6 @@ from barnabas.protocol import messages
 def handle(
     context: RequestContext, request: messages.AssignReplicasToDirsRequest
 ) -> messages.AssignReplicasToDirsResponse:
-    """Record each replica's log directory in one metadata commit."""
     services = services_of(context)
     sender = services.members.registered(request.broker_id, request.broker_epoch)
     reports = ReplicaReports(services.controller.partition_rules(), sender)

@@ -47,8 +47,6 @@ CONTROLLER_ROUTES: Final[dict[int, Route]] = {
 
 
 class ControllerDispatcher(Dispatcher):
-    """Receives the requests of the controller listener."""
-
     __slots__ = ()
 
     services: ControllerServices
