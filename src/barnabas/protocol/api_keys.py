@@ -111,7 +111,7 @@ _NEVER = 1 << 16
 
 
 class _FlexibleFrom(dict[int, int]):
-    """Maps an API key to its first flexible version. Filled lazily; a lookup is a plain dict access."""
+    """Maps an API key to its first flexible version. Filled lazily."""
 
     def __missing__(self, api_key: int) -> int:
         first = BY_KEY[api_key].flexible_from

@@ -27,7 +27,7 @@ PART_BYTES_MIN = 16 * 1024
 """Parts of at least this size are sent separately, because copying them costs more than an iovec."""
 
 NO_TAG = 1 << 32
-"""Above every tag."""
+"""A sentinel greater than any tag number."""
 
 VARINTS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 """The varints of one byte, by value."""
@@ -42,8 +42,6 @@ class _BudgetFault(Fault):
 
 
 class VersionCompiler(Protocol):
-    """Compiles the codecs of one message."""
-
     def compile_version(self, version: int) -> Codec:
         """Return the codec to use for a version; ValueError when there is no such version."""
 
@@ -91,11 +89,7 @@ def read_varint(buffer: memoryview, position: int) -> tuple[int, int]:
 
 
 def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
-    """Return a multi-byte compact length and the position after it.
-
-    Args:
-        position: after the first byte, which the caller has already read.
-    """
+    """Return a multi-byte compact length and the position after it. `position` is after its first byte."""
     if buffer[position] < 0x80:  # two bytes, as for a small batch
         return (buffer[position - 1] & 0x7F | buffer[position] << 7) - 1, position + 1
     value, position = read_varint(buffer, position - 1)
@@ -103,7 +97,6 @@ def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
 
 
 def write_varint(value: int) -> bytes:
-    """Return the unsigned varint of a value below 2**32."""
     if 0x80 <= value < 0x4000:  # the length of a small batch
         return _TWO_BYTES.pack(value & 0x7F | 0x80, value >> 7)
     made = bytearray()
@@ -115,12 +108,12 @@ def write_varint(value: int) -> bytes:
 
 
 def compact_length(length: int) -> bytes:
-    """Return a length or a count as flexible versions write it; -1 is null."""
+    """Encode a length or count for a flexible version; -1 is null."""
     return VARINTS[length + 1] if length < 127 else write_varint(length + 1)
 
 
 def bad_length(length: int, left: int) -> NoReturn:
-    """Raise the fault of a length that is negative or beyond the bytes left."""
+    """Raise Fault for a length that is negative or exceeds the bytes left."""
     if length == -1:
         raise Fault("null where the version allows none")
     if length < 0:
@@ -129,7 +122,7 @@ def bad_length(length: int, left: int) -> NoReturn:
 
 
 def bad_count(count: int, left: int, budget: int) -> NoReturn:
-    """Raise the fault for an array count that is impossible or exceeds the limit on decoded objects."""
+    """Raise Fault for an array count that is impossible or exceeds the limit on decoded objects."""
     if count == -1:
         raise Fault("null where the version allows none")
     if count < 0:
@@ -141,7 +134,7 @@ def bad_count(count: int, left: int, budget: int) -> NoReturn:
 
 
 def bad_tag_size(excess: int) -> NoReturn:
-    """Raise the fault for a tagged field whose declared size does not match its content."""
+    """Raise Fault for a tagged field whose declared size does not match its content."""
     raise Fault(
         f"the content is {abs(excess)} bytes {'longer' if excess > 0 else 'shorter'} than the field's size"
     )
@@ -166,7 +159,7 @@ def not_in_version() -> NoReturn:
 def read_unknown_tags(
     buffer: memoryview, position: int, budget: int
 ) -> tuple[list[tuple[int, bytes]], int, int]:
-    """Return the undecoded tagged fields, the position after them and the remaining budget."""
+    """Return the undecoded tagged fields, the position after them and what is left of the object limit."""
     end = len(buffer)
     count, position = read_varint(buffer, position)
     budget -= count
@@ -211,7 +204,7 @@ def write_only_tags(write: Callable[[Any], object], tags: list[tuple[int, bytes]
 
 
 def tag_head(tag: int, parts: Sequence[Buffer | FileSlice], start: int) -> bytes:
-    """Return number and size of a tagged field whose content is parts[start:]."""
+    """Return the encoded tag and size of a tagged field whose content is parts[start:]."""
     return write_varint(tag) + write_varint(sum(len(part) for part in parts[start:]))
 
 
@@ -233,7 +226,7 @@ def join_parts(parts: list[Any]) -> bytes:
 
 
 def pieces(parts: list[Any], cuts: Sequence[int], prefix: bytes) -> list[Buffer | FileSlice]:
-    """Join the prefix and adjacent parts, leaving the parts at the indexes `cuts` separate.
+    """Return `prefix` and `parts` joined into few buffers; the parts at the indexes `cuts` stay separate.
 
     An empty FileSlice is released and left out.
     """
@@ -267,7 +260,7 @@ ENCODE_FAULTS = (Fault, struct.error, TypeError, AttributeError, UnicodeEncodeEr
 
 
 def _where(error: BaseException, code: CodeType, paths: Sequence[str]) -> tuple[str, int | None]:
-    """Return field and offset of the generated line that failed.
+    """Return the field and the buffer offset at which generated code raised `error`.
 
     Args:
         code: the function that wraps the codec; the codec starts on its second line.
@@ -287,7 +280,6 @@ def _where(error: BaseException, code: CodeType, paths: Sequence[str]) -> tuple[
 
 
 def fault_reason(error: BaseException) -> str:
-    """Return a readable reason for an exception that a generated codec raised."""
     if isinstance(error, struct.error | IndexError):
         return "the bytes end early"
     return str(error)

@@ -1,13 +1,10 @@
 """Compiles a message's classes and codecs from its specification, on first use.
 
-A message's classes are compiled from generated source and share its codec tables. Codecs are compiled per
-version, and versions with the same layout share one function. The source is available to tracebacks and
-debuggers through the `__loader__` in the code's globals.
+Codecs are compiled per version, and versions with the same layout share one function. The source is available
+to tracebacks and debuggers through the `__loader__` in the code's globals.
 
-Generating and compiling takes a millisecond each, so the thirty that every startup needs are pregenerated in
-`start_codecs`, which is byte-compiled at installation.
-
-The most frequent messages are decoded by the C extension where it is built (`native_decoder`).
+Generating and compiling a class or codec takes a millisecond, so the thirty that every startup needs are
+pregenerated in `start_codecs`, which is byte-compiled at installation.
 
 exec of generated source is what namedtuple and dataclasses do too; closures assembled at run time would
 need no exec but decode four times slower.
@@ -62,7 +59,6 @@ class GeneratedSource:
         self._lines = lines
 
     def get_source(self, _module: str) -> str:
-        """Return the whole text."""
         return "\n".join(self._lines) + "\n"
 
 
@@ -84,7 +80,7 @@ def make_classes(head: MessageHead) -> dict[str, type[Struct]]:
     }
     ready = start_codecs.CLASSES.get(head.name)
     if ready is None:
-        from barnabas.protocol.message_source import class_source  # noqa: PLC0415 - seldom at a start
+        from barnabas.protocol.message_source import class_source  # noqa: PLC0415 - rare at startup
 
         lines = class_source(schema.load(head.name))
         namespace["__loader__"] = GeneratedSource(lines)
@@ -118,7 +114,7 @@ def _layout(message: MessageSpec, version: int) -> tuple[bool, ...]:
 
 
 class CodecCompiler:
-    """Compiles the decoders or the encoders of one message."""
+    """Compiles one message's decoders or encoders."""
 
     def __init__(self, head: MessageHead, classes: dict[str, Any], *, decoding: bool) -> None:
         self._head = head
@@ -134,7 +130,7 @@ class CodecCompiler:
         return self._loaded
 
     def compile_version(self, version: int) -> Codec:
-        """Return the codec to use for a version.
+        """Return a version's native decoder if there is one, else its generated codec.
 
         Raises:
             ValueError: the message has no such version.
@@ -163,7 +159,7 @@ class CodecCompiler:
         layout = _layout(self._message, version)
         known = self._by_layout.get(layout)
         if known is None:
-            from barnabas.protocol.message_source import codec_source  # noqa: PLC0415 - seldom at a start
+            from barnabas.protocol.message_source import codec_source  # noqa: PLC0415 - rare at startup
 
             lines, writer = codec_source(self._message, version, decoding=self._decoding)
             kind = "decoder" if self._decoding else "encoder"
@@ -174,7 +170,7 @@ class CodecCompiler:
     def _bind(
         self, code: CodeType, version: int, formats: tuple[str, ...], source: GeneratedSource | None = None
     ) -> Codec:
-        """Return the codec that the code defines, with globals that name its own version."""
+        """Return the codec that `code` defines, with error messages that name `version`."""
         names = dict(self._classes)
         names["__loader__"] = source
         for number, text in enumerate(formats):

@@ -6,7 +6,8 @@ therefore first bounds the size from the framing (compression_sizes.py), refuses
 then decompresses into a buffer of that size, which cramjam never grows.
 
 Everything that Kafka's Java libraries read is read here too. They are more lenient than other clients'
-decoders, so `decode` also reports whether the framing is portable. A leader recompresses what is not.
+decoders, so `decode` also reports whether all common clients can read the framing. If not, the leader
+recompresses the batch.
 
 cramjam provides everything but the gzip compressor, where zlib is twice as fast at the default level. Its 4
 MB of code are imported on first use, so a broker without compressed batches never loads them.
@@ -66,7 +67,7 @@ class Codec(IntEnum):
 
 
 class DecompressedTooLargeError(DecodeError):
-    """A stream that decompresses to more than the limit."""
+    """The output would exceed the limit."""
 
 
 LEVEL_RANGES: dict[Codec, tuple[int, int, int]] = {
@@ -79,10 +80,11 @@ LEVEL_RANGES: dict[Codec, tuple[int, int, int]] = {
 
 
 def compress(codec: Codec, data: Buffer, level: int | None = None) -> bytes:
-    """Return `data` as the records section of a batch of that codec.
+    """Compress a batch's records section.
 
     Args:
-        level: of LEVEL_RANGES; None is the codec's default. Snappy has none.
+        level: within LEVEL_RANGES; None is the codec's default. Snappy has none.
+
     Raises:
         ValueError: a level outside the range.
     """
@@ -111,7 +113,7 @@ def decode(codec: Codec, data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
 
     Raises:
         DecompressedTooLargeError: more than `bytes_max`.
-        DecodeError: Apache Kafka cannot read it either.
+        DecodeError: so malformed that Apache Kafka cannot read it either.
     """
     if codec is Codec.NONE:
         if len(data) > bytes_max:
@@ -157,7 +159,7 @@ def _cramjam() -> Any:
 
 
 def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max: int) -> bytearray:
-    """Decompress into a fixed buffer of the smaller of the two sizes."""
+    """Decompress into a buffer of the smaller of `size_max` (the framing's bound) and `bytes_max`."""
     output = bytearray(min(size_max, bytes_max))
     try:
         size: int = module.decompress_into(data, output)
@@ -170,9 +172,9 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
 
 
 def _decode_gzip(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
-    """Return the decompressed gzip data, and whether all clients can read it: only a single member.
+    """Return the decompressed gzip data, and whether all clients can read it.
 
-    Trailing bytes are ignored.
+    They can read one member without reserved flags or trailing bytes. Trailing bytes are ignored here.
     """
     size, _ = gzip_size(data)
     # cramjam is faster. If the last member's size suffices and the first is not empty, there is only one.

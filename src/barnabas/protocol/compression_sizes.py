@@ -1,9 +1,9 @@
 """Bounds the decompressed size of a stream from its framing, without decompressing it.
 
 Snappy states its size, and gzip ends with it. lz4 and zstd frames are chains of blocks whose size is known or
-bounded by the frame header, so walking the chain gives the total to within one block. The walk reads a few
-bytes per block and checks every length, so it also detects a malformed chain. A frame's optional content size
-is not trusted: Java and librdkafka do not write it, and an attacker can forge it.
+bounded by the frame header, so walking the chain gives the total to within one block. The walk checks every
+length, so it also detects a malformed chain. A frame's optional content size is not trusted: Java and
+librdkafka do not write it, and an attacker can forge it.
 
 The walks accept what Apache Kafka's Java libraries accept, since its logs can hold any of that.
 """
@@ -157,8 +157,8 @@ def lz4_blocks(data: Buffer) -> tuple[int, int, int, bool]:
 
 
 def lz4_unchecked_header(header: Buffer) -> bytes:
-    """Return a frame's header without the content size and the content checksum, which Java ignores."""
-    from xxhash import xxh32_intdigest  # noqa: PLC0415 - no usual frame comes here
+    """Rewrite a frame header to announce no content size or content checksum, which Java ignores."""
+    from xxhash import xxh32_intdigest  # noqa: PLC0415 - rarely needed
 
     if xxh32_intdigest(header[4:-1]) >> 8 & 0xFF != header[-1]:
         raise DecodeError("lz4 frame header with a wrong checksum")
@@ -167,8 +167,6 @@ def lz4_unchecked_header(header: Buffer) -> bytes:
 
 
 class ZstdFrames(NamedTuple):
-    """The size bounds and structure of a zstd stream."""
-
     size_max: int
     window_max: int
     is_single: bool
@@ -178,7 +176,7 @@ class ZstdFrames(NamedTuple):
 
 
 def zstd_frames(data: Buffer) -> ZstdFrames:
-    """Return a zstd stream's size bound and largest window, and whether it is one frame or truncated."""
+    """Describe a zstd stream from its frame and block headers, without decompressing it."""
     position = total = window_max = frames = magic = 0
     end = len(data)
     while position < end:
@@ -202,7 +200,7 @@ def zstd_frames(data: Buffer) -> ZstdFrames:
 def _zstd_frame(data: Buffer, position: int, end: int) -> tuple[int, int, int]:
     """Return (size bound, window, end) of the frame whose descriptor is at `position`.
 
-    A truncated frame ends after `end`.
+    For a truncated frame, the returned end is greater than `end`.
     """
     window, content_size, has_checksum, position = _zstd_frame_header(data, position)
     if position > end:

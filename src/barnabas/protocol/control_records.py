@@ -33,7 +33,7 @@ class ControlType(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EndTxnMarker:
-    """The end of one producer's transaction on a partition."""
+    """A transaction's COMMIT or ABORT marker."""
 
     control_type: ControlType
     coordinator_epoch: int
@@ -45,7 +45,7 @@ def control_key(control_type: ControlType) -> bytes:
 
 
 def parse_control_type(key: bytes | None) -> ControlType:
-    """Read a control record's key; newer versions are read as far as they are known.
+    """Return the type in a control record's key, or UNKNOWN. Newer key versions are accepted.
 
     Raises:
         DecodeError: the key is missing or truncated, or its version is negative.
@@ -88,11 +88,7 @@ def build_end_txn_batch(
     base_offset: int = 0,
     partition_leader_epoch: int = -1,
 ) -> bytes:
-    """Return the control batch that ends a producer's transaction.
-
-    Args:
-        control_type: ABORT or COMMIT.
-    """
+    """Return the control batch with an ABORT or COMMIT marker for a producer's transaction."""
     builder = BatchBuilder(
         base_offset=base_offset,
         partition_leader_epoch=partition_leader_epoch,

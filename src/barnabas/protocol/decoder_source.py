@@ -3,7 +3,8 @@
 The whole message becomes one function, with nested structs inlined, because a call costs as much as decoding
 five integers. A run of adjacent fixed-size fields, including the length of the next field, is read by one
 precompiled Struct directly into attributes. Before a list grows, its count is checked against the remaining
-bytes (using an element's minimum size) and charged to the budget.
+bytes (using an element's minimum size) and against the budget: the number of objects that one message may
+create.
 
 As in Apache Kafka, bytes that are not UTF-8 become U+FFFD and any negative length is null. Unlike there, a
 tagged field must fill exactly the size it states.
@@ -26,8 +27,6 @@ _TEXT = 'str(b[p : p + n], "utf-8", "replace") if n else ""'
 
 
 class DecoderSource:
-    """Generates the Python source that decodes one version of a message; `writer` holds the result."""
-
     def __init__(self, message: MessageSpec, version: int) -> None:
         self.message = message
         self.version = version

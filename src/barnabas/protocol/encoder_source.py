@@ -15,8 +15,6 @@ from barnabas.protocol.source_writer import SourceWriter, absent_fields, tagged_
 
 
 class EncoderSource:
-    """Generates the Python source that encodes one version of a message; `writer` holds the result."""
-
     def __init__(self, message: MessageSpec, version: int) -> None:
         self.message = message
         self.version = version
@@ -56,7 +54,7 @@ class EncoderSource:
             writer.emit(f"if {source}.unknown_tags:", "    no_tags()")
 
     def _is_set(self, field: FieldSpec, source: str) -> str:
-        """Return an expression for whether a field of `source` is set, without creating a lazy default."""
+        """Return an expression for whether a field differs from its default, without creating a lazy one."""
         if slot := self.message.lazy_slot(field):
             return f"({source}.{slot} is not UNSET and {differs(field, f'{source}.{slot}')})"
         return differs(field, f"{source}.{field.attribute}")

@@ -27,10 +27,9 @@ _NO_CLIENT_ID = -1
 
 
 class RequestHeader(NamedTuple):
-    """A decoded request header.
+    """A decoded request header. As in Kafka, a null `client_id` is empty.
 
-    `client_id` is empty when the client sent null; Kafka makes no difference either. `body_offset` is
-    where the body starts in the frame.
+    `body_offset` is where the body starts in the frame.
     """
 
     api_key: int
@@ -94,7 +93,7 @@ def _skip_tags(frame: memoryview, position: int) -> int:
 def encode_request_header(
     api_key: int, api_version: int, correlation_id: int, client_id: str | None
 ) -> bytes:
-    """Return the header of a request, for clients and brokers that talk to brokers.
+    """Encode a request header.
 
     Raises:
         KeyError: no such API.
@@ -121,7 +120,7 @@ def response_header_packer(api_key: int, api_version: int) -> Callable[[int], by
 
 
 def response_prefix(api_key: int, api_version: int, correlation_id: int) -> bytes:
-    """Return the header of a response."""
+    """Encode a response header."""
     return response_header_packer(api_key, api_version)(correlation_id)
 
 

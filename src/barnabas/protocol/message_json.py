@@ -2,8 +2,7 @@
 
 It walks the catalogue's field specifications instead of compiling code, since it is not on the hot path.
 Fields that the version lacks and tagged fields at their default are omitted, and records are shown only by
-size. A budget limits the values per message: a list that exceeds it is truncated and states how many are
-missing.
+size.
 """
 
 from __future__ import annotations
@@ -34,9 +33,7 @@ class _Budget:
 def message_json(message: Message, version: int, *, values_max: int = VALUES_MAX) -> dict[str, Any]:
     """Return a message as a JSON-serializable dict, in the format of Kafka's request log.
 
-    Args:
-        version: of the message's API.
-        values_max: values shown; a longer list ends with the text "... N more".
+    Once `values_max` values are shown in all, each remaining list ends with "... N more".
     """
     return _struct(message, _root(type(message).__name__), version, _Budget(values_max))
 

@@ -1,7 +1,6 @@
-"""Generates the source of a message's classes and codecs, for `compiler`.
+"""Generates the source of a message's classes and codecs.
 
-It is a separate module so that the generators are imported only when something must be compiled. A normal
-startup finds all it needs in `start_codecs`.
+It is separate from `compiler` so that a normal startup, which needs only `start_codecs`, does not import it.
 """
 
 from barnabas.protocol.decoder_source import DecoderSource
@@ -13,7 +12,7 @@ from barnabas.protocol.source_writer import SourceWriter, default_source
 def _class_lines(message: MessageSpec, struct_spec: StructSpec) -> list[str]:
     """Return the source lines of a struct's class.
 
-    Keyword-only defaults are slower, so only the type stub has them.
+    Keyword-only parameters are slower, so the constructor's are keyword-only in the type stub alone.
     """
     slots, parameters, assignments, lazy = [], [], [], []
     for field in struct_spec.fields:
@@ -61,12 +60,12 @@ def class_source(message: MessageSpec) -> list[str]:
 
 
 def codec_source(message: MessageSpec, version: int, *, decoding: bool) -> tuple[list[str], SourceWriter]:
-    """Return the source of a codec, as the lines of a function that returns it by name, and its constants."""
+    """Return the source lines of a function that defines a codec, and the SourceWriter that wrote it."""
     writer = (DecoderSource if decoding else EncoderSource)(message, version).writer
     verb = "decode" if decoding else "encode"
     return as_function(f"{verb}_{message.head.name}_{version}", writer.lines), writer
 
 
 def as_function(name: str, lines: list[str]) -> list[str]:
-    """Return the lines inside a function that returns what they define; line n becomes line n + 1."""
+    """Wrap source lines in a function that returns what they define; line n becomes line n + 1."""
     return [f"def {name}():", *(f"    {line}" if line else "" for line in lines), "    return locals()"]

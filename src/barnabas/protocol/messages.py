@@ -27,7 +27,7 @@ _LOADED: dict[str, dict[str, type[Struct]]] = {}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApiSpec:
-    """One API of the catalogue.
+    """One Kafka API.
 
     `listeners` says where Apache Kafka serves it: broker, controller. `flexible_from` is the first version
     with compact encoding, or None. `latest_unstable` means that the highest version is not released.
@@ -131,7 +131,6 @@ class Apis(Mapping[int, ApiSpec]):
 
 
 BY_KEY: Mapping[int, ApiSpec] = Apis()
-"""All APIs by their key."""
 
 METADATA_RECORDS = RecordTypes("metadata", "metadata_records")
 """The records of `__cluster_metadata` by type."""

@@ -1,4 +1,4 @@
-"""Plans by which the C extension decodes messages with many partitions (`native/messages.c`).
+"""Builds the plans (field layouts) with which `native/messages.c` decodes messages with many partitions.
 
 A plan is derived from the catalogue, like the generated decoder that is its reference and its fallback.
 """
@@ -27,7 +27,7 @@ _KINDS = {"int8": 1, "int16": 2, "int32": 4, "int64": 8, "uuid": 16, "string": o
 _ARRAY, _NULLABLE_ARRAY, _STRUCT, _CONSTANT, _CALL, _NO_TAGS, _ONE_TAG = b"[?{=(tT"
 
 _COMMON_TAG = "ReplicaState"
-"""In every fetch of a follower. The other tagged fields are rare."""
+"""The only tagged field decoded in C. Followers send it in every fetch; the others are rare."""
 
 _Step = tuple[int, object]
 

@@ -1,8 +1,7 @@
 """Record batches v2: header parsing, checksums, iteration and in-place header updates.
 
 A batch is a 61-byte header and a records section, the same on the wire and on disk. The log needs only the
-header, which one precompiled Struct reads into a named tuple. records.py decodes the records, and
-record_batch_builder.py builds batches.
+header, which one precompiled Struct reads into a named tuple.
 
     base offset i64, batch length i32 (of what follows), partition leader epoch i32, magic i8, crc u32,
     attributes i16, last offset delta i32, base timestamp i64, max timestamp i64, producer id i64,
@@ -97,7 +96,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def size_bytes(self) -> int:
-        """The size of the whole batch, including its header."""
+        """The whole batch's size, including its header."""
         return self.batch_length + LOG_OVERHEAD_BYTES
 
     @property
@@ -156,10 +155,8 @@ class BatchHeader(NamedTuple):
 def parse_header(buffer: Buffer, position: int = 0) -> BatchHeader:
     """Parse the batch header at `position`. The records need not be in the buffer.
 
-    Args:
-        buffer: must contain the header. The batch length is only checked for plausibility.
     Raises:
-        UnsupportedMagicError: magic 0, 1 or above 2.
+        UnsupportedMagicError: the magic is not 2.
         DecodeError: the header is truncated, or the batch length is shorter than a header.
     """
     if len(buffer) - position < HEADER_BYTES:
@@ -226,7 +223,7 @@ def records_section(
     *,
     decompressed_bytes_max: int = limits.DECOMPRESSED_BATCH_BYTES_MAX,
 ) -> Buffer:
-    """Return the records of a batch as bytes, decompressed within a bound; a view when not compressed.
+    """Return a batch's decompressed records section; a view if it is not compressed.
 
     Raises:
         DecodeError: the batch is truncated, or its compressed stream is malformed or too large.
@@ -271,11 +268,7 @@ def parse_records(
 def stamp_offset_and_epoch(
     batch: bytearray | memoryview, position: int, base_offset: int, partition_leader_epoch: int
 ) -> None:
-    """Write the base offset and the leader epoch in place. The CRC covers neither.
-
-    Args:
-        batch: writable; holds a whole header at `position`.
-    """
+    """Write the base offset and the leader epoch in place. The CRC covers neither."""
     _OFFSET.pack_into(batch, position, base_offset)
     _EPOCH.pack_into(batch, position + _EPOCH_POSITION, partition_leader_epoch)
 
@@ -287,11 +280,7 @@ def stamp_max_timestamp(
     timestamp_type: TimestampType,
     max_timestamp: int,
 ) -> None:
-    """Write the timestamp type and max timestamp in place, and recompute the CRC.
-
-    Args:
-        batch: writable; holds the whole batch at `position`.
-    """
+    """Write the timestamp type and max timestamp in place, and recompute the CRC. Needs the whole batch."""
     attributes = _with_timestamp_type(header.attributes, timestamp_type)
     _ATTRIBUTES_TO_MAX_TIMESTAMP.pack_into(
         batch,
@@ -310,8 +299,7 @@ def restamped_header(
 ) -> BatchHeader:
     """Return the header with a new timestamp type, max timestamp and CRC, without modifying the batch.
 
-    Args:
-        records: the batch's bytes after the header, as stored.
+    `records` is the stored bytes after the header.
     """
     changed = header._replace(
         attributes=_with_timestamp_type(header.attributes, timestamp_type), max_timestamp=max_timestamp

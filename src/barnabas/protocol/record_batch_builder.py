@@ -1,8 +1,7 @@
-"""Builds record batches v2 that are byte-identical to those of Java's client.
+"""Builds record batches v2. Uncompressed ones are byte-identical to those of Java's client.
 
-Records are encoded as they are appended; build() compresses the section once, at the end, since the
-codecs of this package take whole buffers. The first record's timestamp is the base of all deltas, as in
-Java, so that an uncompressed batch of the same records is the same bytes.
+Compression happens once, in build(), since the codecs take whole buffers. The first record's timestamp is the
+base of all deltas, as in Java.
 """
 
 from collections.abc import Sequence
@@ -74,12 +73,11 @@ def _with_header(base_offset: int, leader_epoch: int, head: tuple[int, ...], rec
 
 
 class BatchBuilder:
-    """Collects records and makes one batch of them.
+    """Builds one batch from appended records.
 
     Args:
-        codec, compression_level: how the records are compressed; see `compression.compress`.
-        base_offset: the first offset; a producer leaves 0.
-        partition_leader_epoch: a producer leaves -1.
+        compression_level: see `compression.compress`.
+        base_offset, partition_leader_epoch: a producer leaves the defaults.
         producer_id, producer_epoch, base_sequence: of an idempotent producer (KIP-98).
         is_control: markers of a transaction or of the quorum; see control_records.py.
         log_append_time_ms: makes a LogAppendTime batch of that time; None is CreateTime.
@@ -167,7 +165,7 @@ class BatchBuilder:
 
         Args:
             timestamp: milliseconds since 1970, or -1.
-            offset: for a rewrite that keeps offsets; above the last one. None is the next.
+            offset: must exceed the previous record's; None takes the next offset.
         """
         offset = self._last_offset + 1 if offset is None else offset
         if not self._last_offset < offset <= self.base_offset + _OFFSET_DELTA_MAX:

@@ -22,11 +22,9 @@ class RecordPlaces(NamedTuple):
     """The positions, offsets and keys of consecutive records in a batch.
 
     Attributes:
-        first_index: the first record's index in the batch.
+        first_index: within the batch.
         starts: the position of each record's length field, followed by the end of the last record.
-        offset_deltas: one per record.
-        keys: one per record; None for a null key.
-        valueless: the indexes of tombstones in these lists.
+        valueless: the indexes of tombstones, counted from the first of these records.
     """
 
     first_index: int
@@ -50,7 +48,7 @@ def iter_record_places(
         section: the uncompressed records.
         is_dense: the offset deltas are 0, 1, 2, ... as a producer sends them, and need not be read.
         offset_delta_max: the batch's last offset delta. Deltas that are read must ascend and not exceed it.
-        wants_keys: False leaves them None.
+        wants_keys: if False, every key is reported as None.
     Raises:
         DecodeError: malformed, truncated, or bytes left over.
     """

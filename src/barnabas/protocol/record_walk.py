@@ -18,9 +18,7 @@ _INT64_MAX = (1 << 63) - 1
 class RecordsSummary:
     """The range of a batch's timestamp deltas, and its first keyless and misnumbered records.
 
-    Attributes:
-        keyless_index: the first record without a key; -1 when all have one.
-        misplaced_index: the first record whose offset delta is not its index; -1 when there is none.
+    A misnumbered record's offset delta is not its index. An index of -1 means that there is none.
     """
 
     timestamp_delta_max: int = ~_INT64_MAX
@@ -30,9 +28,7 @@ class RecordsSummary:
 
 
 def summarize_records(section: Buffer, records_count: int) -> RecordsSummary:
-    """Check that exactly `records_count` records, at least one, fill `section`, and summarize them.
-
-    `section` is uncompressed.
+    """Check that `records_count` records, at least one, fill the uncompressed `section`; summarize them.
 
     Raises:
         DecodeError: malformed, truncated, or bytes left over.
@@ -41,10 +37,7 @@ def summarize_records(section: Buffer, records_count: int) -> RecordsSummary:
 
 
 def walk_records_in_python(section: Buffer, count: int, /) -> tuple[int, int, int, int]:
-    """Check the records; return the max and min timestamp delta, and the first keyless and misnumbered index.
-
-    These are the fields of RecordsSummary; see `summarize_records`.
-    """
+    """Check the records as `summarize_records` describes, and return the fields of RecordsSummary."""
     highest, lowest = ~_INT64_MAX, _INT64_MAX
     keyless = misplaced = -1
     position, end = 0, len(section)
@@ -68,7 +61,6 @@ walk_records = accelerated("walk_records", walk_records_in_python)
 
 
 def malformed_record(index: int, count: int) -> DecodeError:
-    """Return the error for a record that cannot be parsed."""
     return DecodeError(f"record {index} of {count} is truncated or malformed")
 
 
@@ -79,7 +71,7 @@ def read_record(data: Buffer, position: int, end: int) -> tuple[int, int, int, b
 
 
 def parse_record(data: Buffer, position: int, end: int) -> tuple[int, int, int, int, int, int]:
-    """Check one record; return its end, both deltas, its key's position and size, and its value's size.
+    """Check one record; return (end, timestamp delta, offset delta, key position, key size, value size).
 
     A negative size is null. A field that overruns the record fails the next read or the last check.
     """

@@ -3,10 +3,10 @@
     length varint, attributes i8 (unused), timestamp delta varlong, offset delta varint,
     key (varint length, -1 null), value (the same), headers (varint count; key and value each with length)
 
-Decoding walks one contiguous buffer with local variables and the one-byte varint inlined, since that is
-what nearly every varint of a record is. Each length is compared with what is left before it is used, so
-the work and the memory are proportional to the bytes given. Header keys that are not UTF-8 survive a
-round trip as lone surrogates; replacing them, as Java does, would change what a rewrite stores.
+Decoding inlines the one-byte varint, since nearly every varint of a record is one. Each length is compared
+with what is left before it is used, so the work and the memory are proportional to the bytes given. Header
+keys that are not UTF-8 survive a round trip as lone surrogates; replacing them, as Java does, would change
+what a rewrite stores.
 """
 
 from collections.abc import Sequence
@@ -56,11 +56,10 @@ def decode_records(  # noqa: PLR0912 - one-byte varints are inlined: a batch hol
     base_timestamp: int,
     log_append_time_ms: int | None = None,
 ) -> list[Record]:
-    """Read exactly `records_count` records that fill `section`.
+    """Decode the uncompressed `section`, which exactly `records_count` records must fill.
 
-    Args:
-        section: the uncompressed records.
-        log_append_time_ms: if given, replaces every record's timestamp.
+    `log_append_time_ms`, if given, replaces every record's timestamp.
+
     Raises:
         DecodeError: malformed, truncated, or bytes left over.
     """
@@ -111,7 +110,7 @@ def decode_records(  # noqa: PLR0912 - one-byte varints are inlined: a batch hol
 
 
 def _decode_bytes(data: bytes, position: int, end: int) -> tuple[bytes | None, int]:
-    """Read a length and as many bytes; a negative length is null, as Kafka reads it."""
+    """Return length-prefixed bytes and the next position. Any negative length is null, as in Kafka."""
     byte = data[position]
     if byte < 0x80:
         position += 1

@@ -1,6 +1,6 @@
-"""The slow, per-record steps of validation: finding invalid records and reassigning offset deltas.
+"""The slow, per-record steps of validation: checking sizes, finding invalid records and renumbering them.
 
-They run only for batches in which `record_walk.summarize_records` has found a problem.
+They run only for an oversized batch, or one in which `record_walk.summarize_records` has found a problem.
 """
 
 from collections.abc import Iterator
@@ -29,11 +29,8 @@ def check_record_sizes(section: Buffer, bytes_max: int, position: int = 0, end: 
 def iter_record_facts(section: Buffer, records_count: int) -> Iterator[tuple[int, int, bool]]:
     """Yield (index, timestamp delta, has a key) of each record, so that invalid ones can be reported.
 
-    Nothing is kept of a record once it was yielded, so that a batch of millions of tiny records cannot
-    be turned into millions of objects.
-
-    Args:
-        section: has passed `summarize_records` with the same count.
+    The records must have passed `summarize_records`. It is lazy, so that millions of tiny records do not
+    become millions of objects.
     """
     end = len(section)
     position = 0
@@ -46,11 +43,7 @@ def iter_record_facts(section: Buffer, records_count: int) -> Iterator[tuple[int
 
 
 def renumber_records(section: Buffer, records_count: int) -> bytes:
-    """Return the records with offset deltas 0, 1, 2, ...
-
-    Args:
-        section: has passed `summarize_records` with the same count.
-    """
+    """Return the records with offset deltas 0, 1, 2, ... They must have passed `summarize_records`."""
     view = memoryview(section)
     end = len(section)
     renumbered = bytearray()

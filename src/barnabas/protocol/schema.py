@@ -28,7 +28,6 @@ from typing import NamedTuple
 from barnabas.system.descriptors import retrying
 
 CATALOGUE = os.path.join(os.path.dirname(__file__), "catalogue")
-"""The folder of the catalogue's text files."""
 
 FOREVER = 32767
 """The upper end of `3+`: versions are int16 on the wire."""
@@ -84,7 +83,7 @@ class FieldSpec:
 
 @dataclass(slots=True, kw_only=True)
 class StructSpec:
-    """A struct: the fields of a message itself or of something nested in it.
+    """The fields of a message or of a struct nested in it.
 
     `class_name` is unique in the whole catalogue: the message's name followed by the struct's.
     Filled in while its block is read, constant afterwards.
@@ -146,7 +145,7 @@ def parse_versions(text: str) -> range:
 
 
 def attribute_name(name: str) -> str:
-    """Return the Python attribute for a field of Kafka's: `MaxWaitMs` is max_wait_ms."""
+    """Return the Python attribute for a Kafka field: `MaxWaitMs` is max_wait_ms."""
     text = name.replace("KRaft", "Kraft")
     made = text[:1]
     for before, here, after in zip(text, text[1:], text[2:] + " ", strict=False):
@@ -232,12 +231,11 @@ class Index(Mapping[str, MessageHead]):
 
 @cache
 def index() -> Index:
-    """Return the names, kinds and versions of all messages in the protocol catalogue."""
     return Index()
 
 
 def zero_value(type_name: str) -> Constant:
-    """Return the default of a primitive that states none."""
+    """Return the default of a primitive field that declares none."""
     match type_name:
         case "bool":
             return False
@@ -266,7 +264,7 @@ def _parse_default(text: str | None, *, type_name: str, is_array: bool, is_struc
 
 
 class _BlockReader:
-    """Builds one MessageSpec from the lines of its block."""
+    """Parses one message's block of the catalogue."""
 
     def __init__(self, head: MessageHead, lines: list[str]) -> None:
         self.head = head

@@ -57,7 +57,7 @@ class SourceWriter:
         self._path[-1] = present
 
     def fresh(self, prefix: str) -> str:
-        """Return a variable name not used before."""
+        """Return an unused variable name."""
         self._names += 1
         return f"{prefix}{self._names}"
 
@@ -94,7 +94,7 @@ class FixedRun:
 
 
 def minimum_size(struct: StructSpec, version: int, flexible: bool) -> int:
-    """Return a struct's minimum encoded size, which is at least 1 so that counts stay bounded."""
+    """Return a struct's minimum encoded size; at least 1, so that the bytes left limit an array's count."""
     size = sum(_field_minimum(field, version, flexible) for field in untagged_fields(struct, version))
     return max(1, size + (1 if flexible else 0))
 
@@ -119,7 +119,6 @@ def _field_minimum(field: FieldSpec, version: int, flexible: bool) -> int:
 
 
 def untagged_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
-    """Return a version's regular (untagged) fields."""
     return [f for f in struct.fields if version in f.versions and version not in f.tagged]
 
 
@@ -130,7 +129,6 @@ def tagged_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
 
 
 def absent_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
-    """Return the fields a version does not have."""
     return [f for f in struct.fields if version not in f.versions]
 
 

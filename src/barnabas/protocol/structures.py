@@ -1,8 +1,7 @@
 """The base classes of messages and nested structs: equality, a short repr, and encoding and decoding.
 
-The classes themselves are compiled from the catalogue on first use, one for all versions of a struct;
-see `compiler`. Attributes live in slots. dataclasses would offer the same surface, but creating one
-costs 20 times as much as these, and several hundred exist.
+`compiler` generates one class for all versions of a struct. They are not dataclasses, because defining one of
+those costs 20 times as much, and several hundred exist.
 """
 
 from collections.abc import Callable
@@ -20,8 +19,6 @@ _REPR_ITEMS_MAX = 8
 
 @final
 class Unset:
-    """The type of UNSET."""
-
     __slots__ = ()
 
     def __repr__(self) -> str:
@@ -59,8 +56,8 @@ def _short(value: object) -> str:
 class Struct:
     """A message or a struct nested in one.
 
-    Compares by value with its own kind; mutable, hence not hashable. `unknown_tags` holds tagged fields
-    that this catalogue does not know, as (tag, bytes), in the order they came. `__slots__` names the fields.
+    Compares by value within its class; mutable, hence not hashable. `unknown_tags` holds tagged fields that
+    this catalogue does not know, as (tag, bytes), in the order they came. `__slots__` names the fields.
     """
 
     __slots__: tuple[str, ...] = ()
@@ -141,7 +138,7 @@ class Message(Struct):
         return made
 
     def encode(self, version: int) -> bytes:
-        """Return the body's bytes.
+        """Return the encoded message, without a request or response header.
 
         Raises:
             ValueError: a value does not fit its field, or the version lacks a field that is set and not
@@ -158,6 +155,6 @@ class Message(Struct):
         parts, cuts = self._encoders[version](self)
         return pieces(parts, cuts, prefix)
 
-    # `Any` keeps the lookup in the tables free of casts on the hot path.
+    # Generated subclasses override this.
     def __init__(self, **fields: Any) -> None:
         raise NotImplementedError

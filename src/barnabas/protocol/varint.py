@@ -1,8 +1,8 @@
 """The variable-length integers of record batches: base 128, little-endian, zigzag-encoded when signed.
 
-Records use the zigzag forms of 32 and 64 bits; KRaft record frames and compact types the unsigned one.
-A decoder returns (value, next position), so that a caller's loop keeps its position in a local. The
-message codecs inline their own one-byte case; these functions are for everything that is not generated.
+Records use the zigzag forms of 32 and 64 bits; KRaft record frames and compact types the unsigned one. A
+decoder returns (value, next position), so that a caller's loop keeps its position in a local. Generated
+codecs have their own varint functions.
 """
 
 from barnabas.base.errors import DecodeError
@@ -31,12 +31,10 @@ def _decode(buffer: Buffer, position: int, end: int, bits: int) -> tuple[int, in
 
 
 def decode_uvarint(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
-    """Read an unsigned varint of at most 32 bits from buffer[position:end].
+    """Read an unsigned varint of at most 32 bits; return it and the next position.
 
-    Returns:
-        The value and the position after it.
     Raises:
-        DecodeError: truncated, or longer than five bytes.
+        DecodeError: truncated, or more than 32 bits.
     """
     return _decode(buffer, position, end, _INT32_BITS)
 
@@ -63,7 +61,7 @@ def decode_varlong(buffer: Buffer, position: int, end: int) -> tuple[int, int]:
 
 
 def encode_uvarint(value: int) -> bytes:
-    """Return the bytes of a non-negative integer below 2**64."""
+    """Return the unsigned varint of an integer from 0 to 2**64 - 1."""
     if 0 <= value < 0x80:
         return _ONE_BYTE[value]
     if value < 0 or value >> _INT64_BITS:
@@ -82,7 +80,7 @@ def encode_varint(value: int) -> bytes:
 
 
 def varint_bytes(value: int) -> int:
-    """Return how many bytes `encode_varint(value)` has."""
+    """Return `len(encode_varint(value))`."""
     raw = value << 1 if value >= 0 else (-value << 1) - 1
     return (raw.bit_length() + 6) // 7 or 1
 
