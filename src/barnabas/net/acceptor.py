@@ -80,12 +80,10 @@ class Acceptor:
         self._poll_listeners()
 
     def limit(self, limits: ConnectionLimits) -> None:
-        """Apply new broker-wide limits."""
         self.counts.limits = limits
         self._set_rate(self._rate, limits.connection_creation_rate)
 
     def limit_listener(self, listener: Listener, max_connections: int, creation_rate: int) -> None:
-        """Apply new limits to one listener."""
         listener.max_connections = max_connections
         self._set_rate(listener.traffic.rate, creation_rate)
 
@@ -96,7 +94,7 @@ class Acceptor:
         self._poll_listeners()
 
     def closed(self, address: str) -> None:
-        """Release a closed connection's slot and resume paused listeners."""
+        """Stop counting a closed connection, and resume listeners that waited for it or for a descriptor."""
         self.counts.release(address)
         while self._paused:
             self._paused.popitem()[1].cancel()
@@ -145,7 +143,7 @@ class Acceptor:
             listener.is_polled = wanted
 
     def _accept(self, listener: Listener) -> None:
-        """Accept pending connections, up to the limits and ACCEPTS_PER_TURN_MAX."""
+        """Accept pending connections, up to the limits."""
         now_ms = self._clock.monotonic_ms()
         for _ in range(ACCEPTS_PER_TURN_MAX):
             if (self.counts.is_full and not listener.is_local) or listener.is_full:
@@ -201,7 +199,7 @@ class Acceptor:
         return self._handshakes
 
     def _throttle_if_over_rate(self, listener: Listener, now_ms: int) -> bool:
-        """If a connection creation rate is exceeded, pause the listener until it is not and return True."""
+        """Return whether a connection creation rate is exceeded; if so, pause the listener for a while."""
         wait_ms = max(self._rate.wait_ms(now_ms, 1), listener.traffic.rate.wait_ms(now_ms, 1))
         if wait_ms == 0:
             return False

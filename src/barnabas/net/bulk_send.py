@@ -1,4 +1,4 @@
-"""Sends the head of a large response in one C call, which a sender thread can make without the GIL.
+"""Sends the first parts of a large response in one C call, which a sender thread makes without the GIL.
 
 The call never waits. It stops when the socket is full, at a slice that is not in the page cache, and at any
 error. `OutputQueue` then goes on part by part, so it alone schedules cold reads and attributes errors. That
@@ -25,11 +25,7 @@ send_spans: Callable[[int, list[Span], bool], tuple[int, bool]] | None = (
 class BulkSend:
     """One send of a connection's queued output, usually on a sender thread.
 
-    Its owner keeps the socket and the leases until it has run or is cancelled.
-
-    Attributes:
-        sent_bytes: how much the socket took.
-        is_blocked: whether the socket is full.
+    The caller must keep the socket open and the slices leased until it has run or is cancelled.
     """
 
     __slots__ = (
@@ -49,7 +45,7 @@ class BulkSend:
         """Prepare to send about `bytes_max` bytes of `parts`, from `offset` in the first.
 
         Args:
-            yields: offer the CPU after each slice, trading throughput for the latency of small requests.
+            yields: yield the CPU after each slice, trading throughput for the latency of small requests.
         """
         self._yields = yields
         self._socket_fd = socket_fd
@@ -61,7 +57,10 @@ class BulkSend:
         self.is_blocked = False
 
     def run(self) -> None:
-        """Send the parts until the socket is full or a slice is not cached; set `sent_bytes`. Any thread."""
+        """Send until the socket is full, a slice is not cached or `bytes_max` is reached. Any thread.
+
+        Sets `sent_bytes`, and `is_blocked` if the socket is full.
+        """
         assert send_spans is not None
         with self._lock:
             spans: list[Span] = []
@@ -83,6 +82,6 @@ class BulkSend:
             self.sent_bytes, self.is_blocked = send_spans(self._socket_fd, spans, self._yields)
 
     def cancel(self) -> None:
-        """Wait for a call in progress and prevent a later one, so that the descriptors may be closed."""
+        """Wait for a `run` in progress and make a later one send nothing, so descriptors may be closed."""
         with self._lock:
             self._parts = ()

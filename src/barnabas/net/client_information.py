@@ -8,7 +8,7 @@ UNKNOWN: Final = "unknown"
 
 
 class ClientInformation(NamedTuple):
-    """The client's software name and version from ApiVersions, stored as the connection's `context`."""
+    """A client's software name and version, stored as its connection's `context`."""
 
     name: str = UNKNOWN
     version: str = UNKNOWN

@@ -42,16 +42,16 @@ from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLR
 log = logging.getLogger(__name__)
 
 REQUESTS_PER_TURN_MAX = 32
-"""Pipelined requests of one connection that a loop iteration serves, unless they take longer than STEP_US."""
+"""The most requests of one connection that a loop iteration serves; fewer once STEP_US has passed."""
 
 GATHERED_RESPONSES_MAX = 16
-"""The most connections whose small responses are held before all are sent."""
+"""Small responses are held back and sent together, for at most this many connections."""
 
 FRAME_OVERHEAD_BYTES = 400
 """Object overhead of a waiting frame; one read can hold thousands of frames."""
 
 LINGER_READS_MAX = 16
-"""Reads that discard a peer's last bytes before an orderly close."""
+"""The most reads that discard unread input before a graceful close."""
 
 READ_INTEREST = EPOLLIN | EPOLLRDHUP
 
@@ -59,8 +59,6 @@ _unpack_length = Struct(">i").unpack_from
 
 
 class ConnectionState(Enum):
-    """The lifecycle of a connection."""
-
     OPEN = auto()
     DRAINING = auto()
     """Accepts no more requests, and closes when its responses are sent."""
@@ -80,7 +78,7 @@ class InputState(Enum):
     READING = auto()
     """Bytes from the peer."""
     READY = auto()
-    """The next loop iteration, in which a request is delivered or announced."""
+    """The next loop iteration, which calls the handler's `request_received` or `request_waiting`."""
     BLOCKED = auto()
     """The response to the request in flight. A complete request is waiting after it."""
     PAUSED = auto()
@@ -89,8 +87,6 @@ class InputState(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConnectionStatistics:
-    """A connection's counters and buffers."""
-
     id: str
     listener_name: str
     state: ConnectionState
@@ -105,11 +101,10 @@ class ConnectionStatistics:
 
 
 class Connection:
-    """A `ClientConnection` on a socket; that protocol describes the handler's attributes and methods.
+    """Implements `ClientConnection`, where the handler's methods are documented, on a socket.
 
     Attributes:
         id: Kafka's local:port-remote:port-number.
-        frame_bytes_max: the longest request that is accepted.
         active_ms: when bytes were last transferred, on the loop's clock.
     """
 
@@ -213,7 +208,6 @@ class Connection:
         return size_bytes
 
     def statistics(self) -> ConnectionStatistics:
-        """Return the counters and buffer sizes."""
         frames = self._frames or ()
         return ConnectionStatistics(
             id=self.id,
@@ -344,12 +338,16 @@ class Connection:
     # Called by the loop
 
     def begin(self) -> None:
-        """Schedule a read of what the transport received during its handshake."""
+        """Schedule a read if TLS has buffered input during its handshake."""
         if self.transport.has_unread and self.is_open:
             self._schedule()
 
     def receive(self) -> None:
-        """Read from the socket. A single whole request is left in `loop.received`; others are served now."""
+        """Read from the socket, unless paused or earlier requests or output still wait.
+
+        If exactly one whole request arrives with none in flight, it is staged in `loop.received` for the loop
+        to deliver. Other requests are processed now.
+        """
         if self._frames is not None or self._output.queue is not None or self._is_paused:
             self._settle()
             return
@@ -416,7 +414,7 @@ class Connection:
             self._settle()
 
     def advance(self) -> None:
-        """Continue the work that was scheduled for this iteration."""
+        """Read input that TLS has buffered, or else send queued output and deliver waiting requests."""
         self._is_scheduled = False
         if self._has_unread_input():
             self._watch(READ_INTEREST)  # a pause may have ended
@@ -432,7 +430,7 @@ class Connection:
     # Input
 
     def _read(self, into: memoryview) -> int:
-        """Receive into a buffer and return the number of bytes. After 0 the connection may be closed."""
+        """Receive into a buffer and return the count; 0 if nothing is ready or the connection has ended."""
         transport = self.transport
         try:
             count = transport.receive_into(into)
@@ -457,7 +455,7 @@ class Connection:
         return count
 
     def _defer_end_of_stream(self) -> None:
-        """Read no further until the request in flight is complete. TLS cannot send once it has read a FIN."""
+        """Stop reading until the request in flight is complete: TLS cannot send after reading a FIN."""
         self._peer_events = 0
         self._watch(0 if self._output.queue is None else self._interest & EPOLLOUT)
 
@@ -485,7 +483,7 @@ class Connection:
             self.memory.count()
 
     def _has_unread_input(self) -> bool:
-        """Return whether input could be read that TLS has buffered, where the poller does not see it."""
+        """Return whether TLS has buffered input, unseen by the poller, that may be read now."""
         return (
             self.transport.has_unread
             and self.input_state is InputState.READING
@@ -551,7 +549,7 @@ class Connection:
             self.request_failed(error)
 
     def _settle(self) -> None:
-        """Close if nothing is left to do. Otherwise update the poll interest and schedule pending work."""
+        """Close a finished or failed connection; otherwise update polling and schedule pending work."""
         if self._is_processing or not self.is_open:
             return
         input_state, output_state = self.input_state, self._output.state

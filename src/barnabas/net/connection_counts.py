@@ -7,11 +7,7 @@ LOCAL_PEER = ""
 
 
 class ConnectionCounts:
-    """The open connections of one event loop.
-
-    Attributes:
-        refused_per_ip: connections rejected by max.connections.per.ip.
-    """
+    """One event loop's open connections. `refused_per_ip` counts rejections by max.connections.per.ip."""
 
     __slots__ = ("_per_ip", "limits", "refused_per_ip", "total")
 
@@ -27,7 +23,6 @@ class ConnectionCounts:
         return self.total >= self.limits.max_connections
 
     def of(self, address: str) -> int:
-        """Return the number of connections from an address."""
         return self._per_ip.get(address, 0)
 
     def admit(self, address: str) -> bool:
@@ -43,7 +38,6 @@ class ConnectionCounts:
         return True
 
     def release(self, address: str) -> None:
-        """Stop counting a closed connection."""
         if address == LOCAL_PEER:
             return
         self.total -= 1

@@ -1,4 +1,4 @@
-"""What one connection counts against its `MemoryLimit`. Any change may evict this connection or another."""
+"""Counts a connection's memory against a `MemoryLimit`. An increase may evict any connection."""
 
 from typing import TYPE_CHECKING
 from weakref import ref
@@ -14,10 +14,9 @@ TASK_BYTES_MIN = 64 * 1024
 
 
 class ConnectionMemory:
-    """Counts the memory of a connection's buffers and requests in flight against the broker's limit.
+    """The memory of one connection's buffers and requests in flight.
 
-    Attributes:
-        counted_bytes: the size last reported to the limit.
+    `counted_bytes` is the size last reported to the limit.
     """
 
     __slots__ = ("_connection", "_login_from", "_loop", "_request_bytes", "_tasks", "counted_bytes", "id")
@@ -38,16 +37,16 @@ class ConnectionMemory:
             self.count()
 
     def request_done(self, requests_in_flight: int) -> None:
-        """Release one request's share of the memory held by all requests in flight."""
+        """Stop counting a completed request: an equal share of the bytes held by `requests_in_flight`."""
         self._request_bytes -= self._request_bytes // requests_in_flight
         self.count(is_new=self._login_from is None)
 
     def add_task(self, task: Task) -> None:
-        """Keep counting the request's memory while this runs, even after the connection has closed."""
+        """Keep counting the request's memory while `task` runs, even after the connection has closed."""
         self._tasks += (ref(task),)
 
     def end_task(self, task: Task) -> None:
-        """Stop counting memory for a task from `add_task` that has finished."""
+        """Undo `add_task` for a finished task."""
         self._tasks = tuple([one for one in self._tasks if one() not in (task, None)])
         if self._connection is None:
             self.count()

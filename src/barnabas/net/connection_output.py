@@ -1,7 +1,7 @@
 """The responses of one connection that the socket has not accepted yet.
 
 Small responses are joined in a buffer, which one system call sends. A large response, or what that call
-leaves, goes to an `OutputQueue`. An idle connection has neither.
+leaves unsent, goes to an `OutputQueue`. An idle connection has neither.
 """
 
 from collections.abc import Callable, Sequence
@@ -35,7 +35,7 @@ class OutputState(Enum):
 
     IDLE = auto()
     BUFFERED = auto()
-    """The end of the current batch of requests."""
+    """The end of the current batch of requests, when buffered small responses are sent."""
     YIELDED = auto()
     """The next loop iteration."""
     BLOCKED = auto()
@@ -89,7 +89,7 @@ class ConnectionOutput:
         return len(self.buffer) if self.queue is None else self.queue.waiting_bytes
 
     def add(self, parts: Sequence[Part]) -> None:
-        """Append a response and take over its slices.
+        """Append a response, adding its length prefix, and take ownership of its slices.
 
         Raises:
             SliceError, SliceCutError: a slice cannot be read. The slices still belong to the caller.
@@ -107,7 +107,7 @@ class ConnectionOutput:
         self._enqueue([_pack_length(sum(map(len, parts))), *parts])
 
     def call_when_sent(self, callback: Callable[[], None]) -> None:
-        """Call once no output waits, or never if the queue is discarded."""
+        """Call `callback` once no output waits, or never if `close` comes first."""
         if self.buffer or self.queue is not None:
             self._when_sent += (callback,)
         else:
@@ -116,11 +116,7 @@ class ConnectionOutput:
     def flush(self, active_ms: int) -> int:
         """Send as much as the socket and the per-iteration limit allow, and return the bytes sent.
 
-        Args:
-            active_ms: when the connection last transferred bytes.
-
-        Raises:
-            OSError, SliceError, SliceCutError: as `OutputQueue.flush`.
+        `active_ms` is when the connection last transferred bytes. Raises as `OutputQueue.flush`.
         """
         try:
             if self.queue is not None:
@@ -146,7 +142,7 @@ class ConnectionOutput:
                     callback()
 
     def close(self) -> int:
-        """Discard all output, now and later. Return what a sender thread had sent meanwhile."""
+        """Discard all output, now and later. Return the bytes sent by a sender thread and not yet counted."""
         queue, self.queue = self.queue, None
         self.is_closed, self.buffer, self._when_sent, self._resume = True, b"", (), None
         if queue is None:
@@ -156,7 +152,7 @@ class ConnectionOutput:
         return sent
 
     def _join_head(self, parts: Sequence[Part]) -> list[Part]:
-        """Replace the leading parts, as far as they are small and in memory, with one copy."""
+        """Join the leading small parts, including small cached slices, into one bytes object."""
         loop, traffic = self._loop, self._traffic
         pieces, slices, staged_bytes = copy_head(
             parts, loop.staging[:JOIN_BYTES_MAX], traffic.zero_copy_min_bytes, loop.cold_reads

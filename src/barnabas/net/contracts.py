@@ -1,4 +1,4 @@
-"""The interfaces between `net` and its callers. They are protocols, so that doubles need no socket."""
+"""The interfaces between `net` and its callers. They are protocols, so that test doubles need no socket."""
 
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from barnabas.system.cold_reads import ColdReads
 
 Part = bytes | bytearray | memoryview | FileSlice
-"""A piece of a response."""
 
 
 class SaslState(Protocol):
@@ -47,13 +46,12 @@ class ClientConnection(Protocol):
     """What request handlers use of a connection. The defaults suit one without a socket.
 
     Attributes:
-        principal: who the peer has authenticated as.
         requests_in_flight: delivered and not yet completed; more than one only after `deliver_ahead`.
         outlives_peer: between `outlive_peer` and the completion of all requests in flight. Read-only.
-        context: the client's software, once ApiVersions has named it.
+        context: set by ApiVersions.
         sasl: None unless the listener requires a login.
         pipeline: None unless Produce requests wait together.
-        memory, traffic: None if the connection is not counted.
+        memory, traffic: None for a connection without a socket.
     """
 
     id: str
@@ -108,9 +106,9 @@ class ClientConnection(Protocol):
         raise error
 
     def defer(self, callback: Callable[[], None]) -> bool:  # noqa: ARG002
-        """Schedule one call of `callback` after all requests received with this one; return True if so.
+        """Schedule `callback` after the batch of requests that the loop is delivering; return whether it did.
 
-        Only from `request_received`. Returns False, and never calls, if the request must be served now.
+        Only from `request_received`. Equal callbacks run once. On False, serve the request now.
         """
         return False
 
@@ -179,14 +177,12 @@ class ConnectionHandler(Protocol):
 
 
 class Timer(Protocol):
-    """A scheduled call."""
-
     def cancel(self) -> object:
         """Cancel the call; harmless after it has run."""
 
 
 class Timers(Protocol):
-    """The loop's deadlines, such as a `barnabas.timing.timer_wheel.TimerWheel`."""
+    """The loop's timers, such as a `TimerWheel`."""
 
     def add(self, deadline_ms: int, callback: Callable[[], None]) -> Timer:
         """Call `callback` in the first `advance` at or after `deadline_ms`."""
@@ -209,7 +205,7 @@ class Transport(Protocol):
     """A plaintext or TLS socket.
 
     No call blocks: it raises BlockingIOError instead, or another OSError if the peer is gone. After a partial
-    send, the next one must begin with the bytes that were left, and may accept all that was offered before.
+    send, the next one must offer at least the bytes that were left, starting with them.
     """
 
     @property
@@ -244,7 +240,7 @@ class Transport(Protocol):
         """Send a file range from the page cache and return the bytes sent; 0 if the file ends before it."""
 
     def cork(self, on: bool) -> None:
-        """Delay partial packets, or send the delayed one."""
+        """Set or clear TCP_CORK, which holds back partial packets."""
 
     def finish_sending(self) -> None:
         """Close the sending half. The only error is BlockingIOError: retry when the socket is writable."""
@@ -254,16 +250,16 @@ class Transport(Protocol):
 
 
 class ConnectionLoop(Protocol):
-    """What a connection uses of its event loop.
+    """The event loop, as a connection sees it.
 
     Attributes:
         small_answer_ms: when any connection last sent a small response.
-        receive_buffer, staging: shared buffers for requests and for copied slices.
+        receive_buffer, staging: shared buffers for requests and for copied file slices.
         receive_view: the part of `receive_buffer` that an ordinary read fills.
         login_memory: a separate limit for connections that have not logged in, so they cannot evict others.
         cold_reads: reads slices into the page cache (F44); with None, the loop waits for the disk.
         received: requests of the current batch that are yet to be delivered.
-        deferred: what to call after them, without repetitions.
+        deferred: callbacks to run after those requests, as a set.
         is_gathering: whether small responses wait for `send_gathered`.
         gathered: the connections that have such responses.
     """
@@ -292,7 +288,7 @@ class ConnectionLoop(Protocol):
         """Send the small responses that connections held back while a batch of requests was served."""
 
     def watch(self, connection: "Connection", interest: int) -> None:
-        """Poll for these events from now on."""
+        """Change the events for which a connection is polled."""
 
     def advance_soon(self, connection: "Connection") -> None:
         """Call `advance` before the loop next waits."""

@@ -13,7 +13,7 @@ POOL_BUFFERS_MAX = 16
 
 
 class FrameMemory:
-    """One event loop's pool of buffers for large requests. They are allocated on demand and kept."""
+    """One event loop's pool. Buffers are allocated on demand and kept."""
 
     __slots__ = ("_buffers", "_lent")
 
@@ -36,11 +36,10 @@ class FrameMemory:
         return len(self._buffers) - 1
 
     def buffer(self, number: int) -> bytearray:
-        """Return a lent buffer."""
         return self._buffers[number]
 
     def give_back(self, number: int) -> None:
-        """End a loan. The buffer is not lent again while views of it exist."""
+        """Return a buffer to the pool. It is not reused while views of it exist."""
         self._lent.discard(number)
 
     @property

@@ -58,10 +58,9 @@ def split_frames(
 
 
 class FrameReader:
-    """Splits received bytes into length-prefixed frames, and buffers an incomplete one.
+    """Extracts frames from received bytes, and buffers an incomplete one.
 
-    Attributes:
-        failure: set by an invalid length, which ends the stream. Earlier frames are still returned.
+    An invalid length sets `failure` and ends the stream. Earlier frames are still returned.
     """
 
     __slots__ = ("_buffer", "_filled", "_frame_bytes_max", "_length", "_memory", "_number", "failure")
@@ -82,12 +81,12 @@ class FrameReader:
 
     @property
     def buffered_bytes(self) -> int:
-        """The memory of the incomplete frame."""
+        """The memory allocated for the incomplete frame."""
         return len(self._buffer)
 
     @property
     def large_frame_bytes(self) -> int:
-        """The length of a frame that is about to need memory of its own; otherwise 0."""
+        """The incomplete frame's length if it exceeds one read and DIRECT_MIN_BYTES have arrived; else 0."""
         return self._length if self._filled >= DIRECT_MIN_BYTES and self._length > READ_CHUNK_BYTES else 0
 
     def feed(self, data: memoryview, position: int, count: int) -> list[memoryview]:
@@ -139,7 +138,6 @@ class FrameReader:
         return self._take_frame() if self._filled == self._length else None
 
     def discard(self) -> None:
-        """Drop the incomplete frame."""
         self._give_back()
         self._buffer = bytearray()
         self._filled = self._length = 0

@@ -52,7 +52,7 @@ class _Handshake:
 
 
 class Handshakes:
-    """The TLS handshakes in progress on one event loop.
+    """One event loop's TLS handshakes.
 
     Args:
         opened: receives the transport after a successful handshake, unregistered from the poller.
@@ -125,7 +125,6 @@ class Handshakes:
             self._poller.modify(fd, handshake.interest)
 
     def close_all(self) -> None:
-        """Abort all handshakes."""
         for fd in list(self._in_progress):
             handshake = self._remove(fd)
             handshake.transport.abandon()

@@ -10,21 +10,21 @@ BUCKETS_PER_IDLE_TIME = 16
 
 
 class Idler(Protocol):
-    """A connection whose idle time is tracked."""
+    """A connection, as `IdleConnections` sees it."""
 
     active_ms: int
     idle_bucket: int
 
     @property
     def is_busy(self) -> bool:
-        """A connection that waits for the broker is not idle."""
+        """Whether the peer waits for the broker, which does not count as idle time."""
 
 
 IdlerT = TypeVar("IdlerT", bound=Idler)
 
 
 class IdleConnections(Generic[IdlerT]):
-    """Finds the connections that exceed connections.max.idle.ms, by grouping them by deadline."""
+    """Connections grouped by idle deadline."""
 
     __slots__ = ("_buckets", "_max_idle_ms", "_width_ms")
 
@@ -35,11 +35,9 @@ class IdleConnections(Generic[IdlerT]):
         self._buckets: dict[int, set[IdlerT]] = {}
 
     def add(self, connection: IdlerT) -> None:
-        """Start tracking a connection."""
         self._place(connection, connection.active_ms)
 
     def discard(self, connection: IdlerT) -> None:
-        """Stop tracking a connection, if it is tracked."""
         bucket = self._buckets.get(connection.idle_bucket)
         if bucket is not None:
             bucket.discard(connection)

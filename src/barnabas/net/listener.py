@@ -27,7 +27,7 @@ class ListenerStatistics:
     """Totals over a listener's connections since it was bound.
 
     Attributes:
-        connections: currently open.
+        connections: those open now.
         reads: system calls that received bytes.
         bytes_received, bytes_sent: including length prefixes.
         sends, send_files: system calls that sent from memory, and sendfile calls.
@@ -60,7 +60,6 @@ class Listener:
         host, port: the bound address, with the actual port if 0 was configured.
         admits: decides whether an address may open another connection now.
         is_local: whether this is the admin socket, which is exempt from client limits.
-        is_polled: maintained by the acceptor.
     """
 
     __slots__ = (
@@ -132,7 +131,7 @@ class Listener:
         self._socket.close()
 
     def statistics(self) -> ListenerStatistics:
-        """Return the totals. Takes time proportional to the open connections."""
+        """Return the totals, in time proportional to the open connections."""
         traffic = self.traffic
         output = traffic.output
         live = traffic.connections
@@ -156,7 +155,7 @@ class Listener:
 
 
 def plain_address(address: str | tuple[str, int] | tuple[str, int, int, int]) -> tuple[str, int]:
-    """Return host and port, unmapping IPv4-mapped addresses. A Unix socket has its path and port 0."""
+    """Return host and port, unmapping IPv4-mapped addresses. A Unix socket gives its path and port 0."""
     if isinstance(address, str):
         return address, 0
     host = address[0]
@@ -192,7 +191,7 @@ def _bind(config: ListenerConfig) -> socket.socket:
 
 
 def _resolve(config: ListenerConfig) -> tuple[int, tuple[str, int]]:
-    """Return the address to bind. Like Java, prefer the host's first IPv4 address."""
+    """Return the address family and address to bind. Like Java, prefer the host's first IPv4 address."""
     if not config.host:
         family = socket.AF_INET6 if _has_ipv6() else socket.AF_INET
         return family, ("::" if family == socket.AF_INET6 else "0.0.0.0", config.port)

@@ -1,6 +1,6 @@
 """Listener settings and connection limits, named after Kafka's configuration keys.
 
-Defaults are Apache Kafka's unless noted. Values are validated on construction, before anything is bound.
+Defaults are Apache Kafka's unless noted.
 """
 
 from collections.abc import Mapping
@@ -36,11 +36,10 @@ class ListenerConfig:
     Attributes:
         host: empty binds all interfaces, dual-stack if IPv6 is available.
         port: 0 picks a free one.
-        zero_copy_min_bytes: on loopback, sendfile and copying break even between 64 and 128 KiB.
+        zero_copy_min_bytes: the smallest slice for sendfile. On loopback it breaks even at 64 to 128 KiB.
         socket_request_max_bytes: a longer frame closes the connection.
         socket_send_buffer_bytes, socket_receive_buffer_bytes: -1 for the system default.
         max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
-        tls: None for plaintext.
         tls_read_bytes: read from a slice at a time for encryption; at most STAGING_BYTES.
     """
 
@@ -102,7 +101,6 @@ class ConnectionLimits:
             _require(limit >= 0, f"max.connections.per.ip.overrides of {address} must be at least 0")
 
     def per_ip(self, address: str) -> int:
-        """Return the connection limit of an address."""
         return self.max_connections_per_ip_overrides.get(address, self.max_connections_per_ip)
 
 

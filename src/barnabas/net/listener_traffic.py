@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class ListenerTraffic:
-    """The settings and traffic counters that the connections of one listener share."""
+    """A listener's settings, open connections and traffic counters."""
 
     __slots__ = (
         "bytes_received",

@@ -30,7 +30,7 @@ class CommandError(Exception):
 
 
 def socket_path(data_dir: str) -> str:
-    """Return the admin socket's path, given the first directory of `log.dirs`."""
+    """Return the admin socket's path in `data_dir`, the first of `log.dirs`."""
     return os.path.join(os.path.abspath(data_dir), SOCKET_FILE)
 
 
@@ -38,7 +38,6 @@ def ask(path: str, command: str, arguments: dict[str, Any] | None = None, *, tim
     """Send one command on a new connection and return its result.
 
     Args:
-        path: see `socket_path`.
         timeout_s: applies to connecting and to each read.
     Raises:
         NoBrokerError: no broker is running there, it belongs to another user, or it timed out.

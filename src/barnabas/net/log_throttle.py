@@ -1,6 +1,7 @@
 """Limits repeated log messages, so that hostile peers cannot fill the disk.
 
-Messages are counted by format string. The first message of a later period reports how many were suppressed.
+Messages are counted by format string, which bounds the memory. The first message of a later period reports
+how many were suppressed.
 """
 
 import logging
@@ -11,7 +12,7 @@ PERIOD_MS = 60_000
 
 
 class LogThrottle:
-    """Limits how often each log message is written. It counts per format string, so its size is bounded."""
+    """Limits each format string to LINES_PER_PERIOD_MAX log lines per PERIOD_MS."""
 
     __slots__ = ("_counts", "_now_ms", "_period_start_ms")
 
@@ -21,12 +22,11 @@ class LogThrottle:
         self._counts: dict[str, int] = {}
 
     def warning(self, logger: logging.Logger, message: str, *args: object) -> None:
-        """Log at WARNING, unless this message was logged too often lately."""
         if self._admit(logger, message):
             logger.warning(message, *args)
 
     def exception(self, logger: logging.Logger, message: str, *args: object) -> None:
-        """Log at ERROR with the current traceback, unless this message was logged too often lately."""
+        """Log at ERROR with the current traceback, within the limit."""
         if self._admit(logger, message):
             logger.exception(message, *args)
 

@@ -1,8 +1,8 @@
 """A total bound on the memory that connections hold for requests and responses.
 
-Past the bound, connections are evicted in order of bytes times how long they have held them. A client that
-sends its request and reads its response holds memory only briefly, so it goes last. Making newcomers wait
-instead would let a few stalled peers hold up everybody.
+Over the limit, connections are closed, starting with the highest product of bytes held and time held. A
+client that sends its request and reads its response holds memory only briefly, so it is closed last. Making
+newcomers wait instead would let a few stalled peers hold up everybody.
 """
 
 import logging
@@ -15,7 +15,7 @@ _log = logging.getLogger(__name__)
 
 
 class Holder(Protocol):
-    """What the limit needs of a connection."""
+    """A connection, as `MemoryLimit` sees it."""
 
     id: str
 
@@ -23,7 +23,10 @@ class Holder(Protocol):
 
 
 class MemoryLimit:
-    """Bounds the total memory of one event loop's connections, by closing some. `name` is for the log."""
+    """Bounds the total memory of one event loop's connections by closing some.
+
+    `name` names the limit in log messages.
+    """
 
     def __init__(self, bytes_max: int, name: str, now_ms: Callable[[], int], throttle: LogThrottle) -> None:
         self.held_bytes = 0

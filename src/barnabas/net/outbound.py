@@ -56,7 +56,7 @@ class OutboundConnection:
         reactor.resolvers.run(self._look_up, self._connect)
 
     def send(self, frame: bytes) -> None:
-        """Send a request with its length, now or once the connection is up."""
+        """Send a request that already has its length prefix, now or once connected."""
         self._unsent += frame
         if self._transport is not None:
             try:
@@ -93,7 +93,7 @@ class OutboundConnection:
             raise OSError("not a valid host name") from None
 
     def _connect(self, error: OSError | None) -> None:
-        """Try the host's next address; `error` is why the previous step failed."""
+        """Try the host's next address. If none is left, fail with `error`, the previous step's failure."""
         while self._candidates and not self._is_closed:
             self._close_socket()
             family, kind, protocol, _, address = self._candidates.pop(0)

@@ -1,9 +1,9 @@
-"""The queue of a large or blocked response.
+"""Queues and sends a response that is large or that the socket could not take at once.
 
 Consecutive heap parts are sent with one sendmsg. A large slice is sent with sendfile, after a header with
-MSG_MORE; enough of them go to a sender thread (`bulk_send`). A small slice is copied through the loop's
-staging buffer. What the socket does not accept of it is read again later, which is cheaper than a buffer per
-connection.
+MSG_MORE; from THREAD_BYTES_MIN, such slices go to a sender thread (`bulk_send`). A small slice is copied
+through the loop's staging buffer. What the socket does not accept of it is read again later, which is cheaper
+than a buffer per connection.
 
 A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44).
 
@@ -31,7 +31,7 @@ MiB, a bulk reader doubled the p99 of a small fetch.
 """
 
 BULK_TURN_BYTES = 1024 * 1024
-"""The same without small responses. The longer sendfile costs a fifth less per byte."""
+"""Replaces SHARED_TURN_BYTES when there are no small responses. Longer sends cost a fifth less per byte."""
 
 THREAD_BYTES_MIN = 512 * 1024
 """Below this much, waking a sender thread costs about as much as sending."""
@@ -88,11 +88,11 @@ class Progress(Enum):
     BLOCKED = auto()
     """The socket is full; continue when it is writable."""
     YIELDED = auto()
-    """This iteration's share is used up."""
+    """This iteration's byte limit is reached."""
     READING = auto()
     """The next bytes are being read from disk; `resume` follows (F44)."""
     SENDING = auto()
-    """A sender thread has the socket; `resume` follows."""
+    """A sender thread is writing to the socket; `resume` follows."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -100,7 +100,7 @@ class OutputCounters:
     """What the connections of one listener have sent.
 
     Attributes:
-        sends: calls that sent heap bytes.
+        sends: system calls that sent from memory.
         partial_sends: calls, including sendfile, that left something unsent.
         send_files, zero_copy_bytes: sendfile calls and their bytes.
         staged_bytes: bytes of slices that were copied.
@@ -118,7 +118,7 @@ class OutputQueue:
 
     Attributes:
         heap_bytes: the size of the parts in memory; a partly sent one counts in full.
-        is_sending: whether a sender thread has the socket.
+        is_sending: whether a sender thread is writing to the socket.
     """
 
     __slots__ = (
@@ -154,7 +154,7 @@ class OutputQueue:
         """Create an empty queue.
 
         Args:
-            staging: the loop's buffer for slices that are copied.
+            staging: the buffer for copied slices.
             zero_copy_min_bytes: the smallest slice that uses sendfile; COPY_ALL for none.
             cold_reads: with None, sending waits for the disk.
             resume: called when a flush that ended with READING or SENDING can continue.
@@ -178,7 +178,6 @@ class OutputQueue:
         self._warm_end = 0  # the first part, a slice, is known to be in the page cache up to here
 
     def __len__(self) -> int:
-        """Return the number of unsent parts."""
         return len(self._parts)
 
     @property
@@ -192,7 +191,7 @@ class OutputQueue:
         return sum(map(len, self._parts)) - self._offset
 
     def extend(self, parts: Sequence[Part]) -> None:
-        """Append the parts that are not empty."""
+        """Append parts, except empty ones. An empty slice is released."""
         for part in parts:
             if part.__class__ is FileSlice:
                 if part.length:
@@ -215,13 +214,13 @@ class OutputQueue:
         self._reading = self._resume = None
 
     def doubt(self) -> None:
-        """Forget which bytes were in the page cache, because they may have been evicted."""
+        """Forget that the slice being sent was in the page cache, since it may have been evicted."""
         self._warm_end = 0
 
     def flush(self, share_bytes: int) -> tuple[Progress, int]:
         """Send queued parts, and return why sending stopped and the bytes sent.
 
-        It stops when all is sent, the socket is full, a slice is not cached, or after `share_bytes`.
+        The calling thread sends about `share_bytes` at most.
 
         Raises:
             OSError: the peer is gone.
@@ -300,7 +299,7 @@ class OutputQueue:
             self._resume()
 
     def end_bulk(self) -> int:
-        """Take the socket back from the sender thread, if any. Count what it sent and return the bytes."""
+        """End the sender thread's send, if any. Remove what it sent from the queue and return those bytes."""
         bulk, self._bulk = self._bulk, None
         if bulk is None:
             return 0
@@ -388,7 +387,7 @@ class OutputQueue:
         staging = self._staging
         wanted = min(part.length - self._offset, len(staging))
         if part.guard is not None:
-            # A guard verifies whole pieces, so a read across a boundary would read one twice.
+            # Checksums cover whole pieces, so a read across a boundary would read one twice.
             wanted = min(wanted, GUARD_PIECE_BYTES - self._offset % GUARD_PIECE_BYTES)
         try:
             if self._cold_reads is None or self._warm_end >= self._offset + wanted:
@@ -445,13 +444,13 @@ class OutputQueue:
             self._resume()
 
     def _raise_read_error(self) -> None:
-        """Raise the error of the cold read for this range, if it failed."""
+        """Raise and clear the error of the last disk read, if it failed."""
         error, self._read_error = self._read_error, None
         if error is not None:
             raise error
 
     def _advance(self, sent: int) -> None:
-        """Remove `sent` bytes from the head."""
+        """Remove `sent` bytes from the head, releasing the slices that are fully sent."""
         parts = self._parts
         offset = self._offset + sent
         while parts:
@@ -474,7 +473,7 @@ def copy_head(
 ) -> tuple[list[Buffer], list[FileSlice], int]:
     """Read the slices among the leading parts into `staging`, so that one call can send them all.
 
-    Stops before a part that does not fit, a slice for sendfile, or a cold slice.
+    Stops before a part that does not fit, a slice for sendfile, or one that is not in the page cache.
 
     Returns:
         The bytes of each leading part, the slices among them (not released), and the size of those slices.

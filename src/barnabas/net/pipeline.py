@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 REQUESTS_MAX: Final = 16
 BYTES_MAX: Final = 1024 * 1024
-"""With n requests waiting, the next may be at most an nth of this, since their frames stay in memory."""
+"""With n requests waiting, another starts only if at most 1/n of this size: their frames stay in memory."""
 
 
 class Pipeline:
@@ -40,7 +40,7 @@ class Pipeline:
         return all_wait and count < self._requests_max and count * size_bytes <= BYTES_MAX
 
     def complete(self, request: Hashable, respond: Callable[[], None]) -> None:
-        """Call `respond` once all earlier requests are complete. One that was not added is the newest."""
+        """Call `respond` once all earlier requests are complete. A request never added goes last."""
         responses = self._responses
         responses[request] = respond
         for oldest, ready in list(responses.items()):

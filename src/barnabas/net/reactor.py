@@ -68,12 +68,7 @@ class Reactor:
         limits: ConnectionLimits | None = None,
         on_slice_error: Callable[[FileSlice, OSError], None] | None = None,
     ) -> None:
-        """Create a loop without listeners.
-
-        Args:
-            timers: deadlines on the clock's monotonic milliseconds.
-            on_slice_error: called when a slice's file cannot be read (F43).
-        """
+        """Create a loop. `timers` use monotonic ms; `on_slice_error` gets unreadable file slices (F43)."""
         self._clock = clock or SystemClock()
         self._timers = timers
         self._on_slice_error = on_slice_error
@@ -146,7 +141,6 @@ class Reactor:
         return self.add_listener(Listener(config, handler))
 
     def add_listener(self, listener: Listener) -> Listener:
-        """Accept the connections of a bound listener."""
         if send_spans is not None:
             listener.traffic.run_sender = self._senders.run
         self._acceptor.add(listener)
@@ -158,13 +152,12 @@ class Reactor:
         return tuple(self._acceptor.listeners)
 
     def limit_connections(self, limits: ConnectionLimits) -> None:
-        """Apply new limits to future connections. The idle timeout does not change."""
+        """Apply new connection counts and rates to future connections. Other limits do not change."""
         self._acceptor.limit(limits)
 
     def limit_listener(
         self, listener: Listener, max_connections: int, creation_rate: int = UNLIMITED
     ) -> None:
-        """Apply new limits to one listener."""
         self._acceptor.limit_listener(listener, max_connections, creation_rate)
 
     def admit_connections(self, admits: bool) -> None:
@@ -186,7 +179,7 @@ class Reactor:
     # Calls
 
     def call_soon(self, callback: Callable[[], object]) -> None:
-        """Call in this iteration or, if it is full, a later one. Calls keep their order."""
+        """Run `callback` in this iteration or, beyond CALLS_PER_TURN_MAX, a later one. Order is kept."""
         self._calls.append(callback)
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> Timer:
@@ -238,7 +231,7 @@ class Reactor:
             self._close_all()
 
     def run_turn(self) -> None:
-        """Run one iteration."""
+        """Run one event loop iteration."""
         connections = self._connections
         events = self._poller.poll(self._wait_s(), EVENTS_PER_TURN_MAX)
         self.now_ms = self._clock.monotonic_ms()
@@ -269,7 +262,6 @@ class Reactor:
         self._run_due()
 
     def handle_received(self) -> None:
-        """Deliver the received requests and send their responses."""
         received = self.received
         self.is_gathering = True
         for connection, frame in received:
@@ -284,7 +276,6 @@ class Reactor:
         self.send_gathered()
 
     def send_gathered(self) -> None:
-        """Send the small responses that connections held back while a batch of requests was served."""
         gathered, self.gathered = self.gathered, []
         for connection in gathered:
             try:
@@ -293,7 +284,6 @@ class Reactor:
                 self._connection_failed(connection)
 
     def statistics(self) -> ReactorStatistics:
-        """Return the loop's counters."""
         return ReactorStatistics(
             state=self._state,
             turns=self._turns,
@@ -308,17 +298,14 @@ class Reactor:
         )
 
     def connection_statistics(self) -> list[ConnectionStatistics]:
-        """Return the statistics of every open connection."""
         return [connection.statistics() for connection in self._connections.values()]
 
     # Called by connections
 
     def watch(self, connection: Connection, interest: int) -> None:
-        """Change the events for which a connection is polled."""
         self._poller.modify(connection.fd, interest)
 
     def advance_soon(self, connection: Connection) -> None:
-        """Call a connection's `advance` before the loop next waits."""
         self._advancing.append(connection)
 
     def forget(self, connection: Connection) -> None:
@@ -331,7 +318,6 @@ class Reactor:
         self._acceptor.closed(connection.peer_host)
 
     def slice_failed(self, failed: FileSlice, cause: OSError) -> None:
-        """Call `on_slice_error`, if set, because a file could not be read for a response (F43)."""
         if self._on_slice_error is not None:
             hook = self._on_slice_error
             self._run_call(lambda: hook(failed, cause))
@@ -362,7 +348,6 @@ class Reactor:
                 self._acceptor.handle(fd, self._turns)
 
     def _run_due(self) -> None:
-        """Run calls, timers, scheduled connections and end-of-iteration calls."""
         if self._calls_from_threads:
             self._take_calls_from_threads()
         self.is_gathering = True
@@ -404,7 +389,7 @@ class Reactor:
             self._calls.append(calls.popleft())
 
     def _connection_failed(self, connection: Connection) -> None:
-        """Close the one connection that an internal error outside its handler affects."""
+        """Log an internal error raised outside the handler, and close the affected connection."""
         self.throttle.exception(log, "Closing connection %s: unexpected error", connection.id)
         connection.close("unexpected error")
 
@@ -497,7 +482,7 @@ class Reactor:
             connection.close("the broker stops and its deadline has come")
 
     def _close_all(self) -> None:
-        """Close all connections, listeners, threads and the poller, also after an exception in the loop."""
+        """Close everything, also after an exception in the loop."""
         for connection in list(self._connections.values()):
             connection.close("the event loop has ended")
         self._acceptor.close()

@@ -7,8 +7,6 @@ from barnabas.net.listener import ListenerStatistics
 
 
 class ReactorState(Enum):
-    """The lifecycle of a loop."""
-
     RUNNING = auto()
     STOPPING = auto()
     """Listeners are closed, and each connection closes after its last response."""
@@ -28,8 +26,6 @@ class ReactorStatistics:
 
     Attributes:
         turns: loop iterations.
-        events: poll events handled.
-        calls_waiting: scheduled calls.
         frame_memory_bytes: pooled for large requests.
         refused_per_ip: connections refused for max.connections.per.ip.
         closed_idle: connections closed for connections.max.idle.ms.

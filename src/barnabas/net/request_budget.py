@@ -18,7 +18,7 @@ default request.timeout.ms."""
 
 
 class Sender(Protocol):
-    """What the limit on `queued.max.request.bytes` needs of a connection."""
+    """A connection, as `RequestBudget` sees it."""
 
     id: str
     bytes_received: int
@@ -29,7 +29,7 @@ class Sender(Protocol):
 
 
 class RequestBudget:
-    """Enforces `queued.max.request.bytes`: large requests reserve their memory, in order of arrival."""
+    """Lets large requests reserve their memory, in order of arrival."""
 
     def __init__(self, bytes_max: int, call_later: Callable[[int, Callable[[], None]], object]) -> None:
         self._free_bytes = bytes_max
@@ -40,7 +40,7 @@ class RequestBudget:
         self._is_checking = False
 
     def reserve(self, sender: Sender, length: int) -> bool:
-        """Return whether the rest of a request may be read. If not, `resume` is called once it may."""
+        """Reserve `length` bytes and return True; or return False and call `sender.resume` once reserved."""
         if sender in self._granted:
             return True
         if self._free_bytes > 0:

@@ -12,7 +12,7 @@ PROTOCOLS = ("TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3")
 HANDSHAKE_TIMEOUT_MS = 10_000
 
 TLS_READ_BYTES = 64 * 1024
-"""Four TLS records, the size of the staging buffer. CPU cost measured the same from 16 to 128 KiB."""
+"""Read from a file at a time for encryption: four TLS records. CPU cost is the same from 16 to 128 KiB."""
 
 
 class TlsConfigError(ValueError):
@@ -57,7 +57,6 @@ class TlsConfig:
     """The TLS settings of a listener or an outbound connection.
 
     Attributes:
-        enabled_protocols: a subset of PROTOCOLS.
         cipher_suites: IANA or OpenSSL names; empty for OpenSSL's defaults.
         is_client: for outbound connections, which need no key.
     """

@@ -181,7 +181,7 @@ def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
 
 
 def _proper_certificates(pem: str) -> bytes:
-    """Return the certificates in DER, except for authorities whose clients Java rejects."""
+    """Return the certificates in DER, skipping with a warning CAs without basicConstraints, as Java does."""
     kept = []
     for certificate in map(b64decode, re.findall("-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)", pem)):
         if is_improper_authority(certificate):

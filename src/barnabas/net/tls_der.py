@@ -7,14 +7,14 @@ SEQUENCE, SET, OBJECT_ID = 0x30, 0x31, 0x06
 
 
 class Element(NamedTuple):
-    """One element: its tag, its content, and all of its bytes."""
+    """A DER element; `encoded` includes its tag and length."""
 
     tag: int
     content: bytes
     encoded: bytes
 
     def children(self, tag: int | None = None) -> list["Element"]:
-        """Return the elements inside this one. Raise ValueError if they are malformed or have another tag."""
+        """Return the nested elements. Raise ValueError if one is malformed or lacks the given `tag`."""
         return list(elements(self.content, tag))
 
     def object_id(self) -> str:
@@ -32,7 +32,7 @@ class Element(NamedTuple):
 
 
 def elements(data: bytes, tag: int | None = None) -> Iterator[Element]:
-    """Yield consecutive elements. Raise ValueError if one is malformed or has another tag."""
+    """Yield consecutive elements. Raise ValueError if one is malformed or lacks the given `tag`."""
     position = 0
     while position < len(data):
         start = position + 2

@@ -31,7 +31,7 @@ _AES_CBC_KEY_BYTES: Final = {
 
 
 def trusted_certificates(store: bytes, password: bytes, *, has_key: bool) -> list[bytes] | None:
-    """Return the trusted certificates of a PKCS12 store in DER; None if it is not DER or predates AES."""
+    """Return a PKCS12 store's trusted certificates in DER; None if it is not DER or has a pre-AES cipher."""
     marks = {_JAVA_TRUST, _LOCAL_KEY_ID} if has_key else {_JAVA_TRUST}
     found = []
     try:
@@ -52,7 +52,7 @@ def marks_all(store: bytes, certificates: Sequence[tuple[bytes, str]]) -> bool:
     a mark takes 24 bytes and the padding hides at most 8.
 
     Args:
-        certificates: all that it holds, each in DER and with its alias.
+        certificates: all in the store, each in DER and with its alias.
     """
     bags = 0
     for der, alias in certificates:
@@ -69,7 +69,7 @@ def marks_all(store: bytes, certificates: Sequence[tuple[bytes, str]]) -> bool:
 
 
 def _wrapped(size: int, times: int = 1) -> int:
-    """Return the size of content inside nested DER elements."""
+    """Return the encoded size of `size` bytes of content inside `times` nested DER elements."""
     for _ in range(times):
         size += 2 if size < 128 else 2 + (size.bit_length() + 7) // 8
     return size

@@ -38,13 +38,7 @@ class HandshakeProgress(Enum):
 
 
 class TlsTransport:
-    """A connected TLS socket.
-
-    Attributes:
-        has_unread: whether input is buffered here, invisible to the poller.
-        wants_room: whether reading is blocked until the socket is writable.
-        peer_distinguished_name: set by the handshake if the peer presents a certificate.
-    """
+    """A connected TLS socket; see `Transport`. The handshake sets `peer_distinguished_name`."""
 
     __slots__ = (
         "_fd",
@@ -83,7 +77,7 @@ class TlsTransport:
         self._write = self._socket.write
 
     def handshake(self) -> HandshakeProgress:
-        """Advance the handshake. On failure, send the peer an alert if possible and raise OSError."""
+        """Advance the handshake. Raises OSError if it fails or the client's certificate is unusable."""
         try:
             self._socket.do_handshake()
         except ssl.SSLWantReadError:

@@ -13,7 +13,7 @@ _DIGITAL_SIGNATURE, _CERTIFICATE_SIGNING = 0x80, 0x04
 
 
 def may_authenticate(certificate: bytes) -> bool:
-    """Whether a client's key may sign a handshake. Raises ValueError if the certificate is malformed."""
+    """Whether a client certificate's key usage allows signing. Raises ValueError if it is malformed."""
     usage = _extensions(certificate).get(_KEY_USAGE)
     return usage is None or bool(_first_bits(usage) & _DIGITAL_SIGNATURE)
 

@@ -11,8 +11,6 @@ Buffer = bytes | bytearray | memoryview
 
 
 class PlaintextTransport:
-    """A connected, non-blocking stream socket."""
-
     __slots__ = ("_fd", "_socket", "has_unread", "receive_into", "send", "zero_copy")
 
     wants_room = False
