@@ -31,14 +31,7 @@ _READ_BYTES = 64 * 1024
 
 
 class ChildProcess:
-    """A process that runs `python -m MODULE`.
-
-    Args:
-        module: dotted name.
-
-    Attributes:
-        pid: 0 before it is started and after it has ended.
-    """
+    """A process that runs `python -m MODULE`. `pid` is 0 before it starts and after `close`."""
 
     def __init__(self, module: str) -> None:
         self._module = module
@@ -48,12 +41,12 @@ class ChildProcess:
         self.pid = 0
 
     def run(self, message: bytes) -> Iterator[bytes]:
-        """Start the child, send it the message, and yield its lines until it exits. Call it only once.
+        """Start the child, send it `message`, and yield its lines until it exits. Call it only once.
 
-        Args:
-            message: one line, without the newline.
+        `message` is one line, without the newline.
+
         Raises:
-            OSError: it cannot be started.
+            OSError: the child cannot be started.
         """
         try:
             yield from self.ask(message)
@@ -115,7 +108,7 @@ def spawn_module(arguments: Sequence[str], descriptors: Mapping[int, int]) -> in
     """Start `python -m ARGUMENTS` in a process group of its own and return its pid.
 
     Args:
-        descriptors: number in the child -> our descriptor.
+        descriptors: maps each descriptor number in the child to ours.
     Raises:
         OSError: it cannot be started.
     """
@@ -176,7 +169,7 @@ def read_messages() -> Iterator[bytes]:
 
 
 def write_line(line: bytes) -> None:
-    """In the child: write one line to the parent, adding the newline."""
+    """In the child: send the parent a line, adding the newline."""
     rest = memoryview(line + b"\n")
     while rest:
         rest = rest[os.write(1, rest) :]

@@ -1,14 +1,12 @@
 """Loads file ranges into the page cache in worker threads, so the loop does not block (F44, KAFKA-7504).
 
-Before sending or reading a range, the caller checks `is_ready`, which takes a system call or two and never
-blocks. `read` passes a cold range to a worker thread and calls back when it is loaded. The worker gets only
-an open file and a range. The file's lease is held here until the worker finishes, so the connection may close
-in the meantime.
+A caller checks `is_ready`, which never blocks, and passes a cold range to `read`. The worker gets only an
+open file and a range. The file is leased until it finishes, so the connection may close in the meantime.
 
-A sequential reader would otherwise stall at every range, so its ranges are tracked as a stream and workers
-read ahead of it, in steps that double up to `cold.read.ahead.bytes`. Read-ahead begins only with the second
-consecutive range, so random reads cause no extra I/O. At most half of the workers read ahead; the rest are
-kept for waiting requests.
+So that a sequential reader does not stall at every range, it is tracked as a stream and workers read ahead of
+it, in steps that double up to `cold.read.ahead.bytes`. Read-ahead begins only with the second consecutive
+range, so random reads cause no extra I/O. At most half of the workers read ahead; the rest are kept for
+waiting requests.
 
 Relying on the kernel's read-ahead was rejected: it runs in the thread that touches a marked page, which would
 be the event loop.
@@ -73,17 +71,13 @@ class ColdReadStatistics:
     """Page cache hits, misses and read-ahead.
 
     Attributes:
-        hits: ranges that were in memory when they were to be sent or read.
-        misses: ranges that were not.
+        hits, misses: ranges that were, or were not, in memory when needed.
         waits: completed reads that a request waited for.
         waiting: such reads in progress. At most one per connection, which has one request in flight.
-        wait_us: the total wait time.
-        wait_us_max: the longest wait.
-        failures: reads that failed with an I/O error.
-        read_bytes: bytes loaded for waiting requests.
-        ahead_bytes: bytes loaded by read-ahead.
-        ahead_now: read-aheads in progress.
-        ahead_max: the limit on `ahead_now`.
+        wait_us, wait_us_max: the total and the longest wait.
+        failures: I/O errors.
+        read_bytes, ahead_bytes: bytes loaded for waiting requests, and by read-ahead.
+        ahead_now, ahead_max: read-aheads in progress, and their limit.
         streams: sequential readers being tracked.
     """
 
@@ -118,12 +112,10 @@ class ColdReads:
 
     Args:
         run: runs work in a worker thread and delivers its result on the loop; `WorkerPool.run`.
-        threads: the number of worker threads.
         ahead_bytes_max: `cold.read.ahead.bytes`; 0 disables read-ahead.
 
     Attributes:
-        hits: see ColdReadStatistics.
-        misses: see ColdReadStatistics. Callers also increment it when a nonblocking read fails.
+        hits, misses: see ColdReadStatistics. Callers also increment `misses` when a nonblocking read fails.
     """
 
     __slots__ = (
@@ -208,7 +200,7 @@ class ColdReads:
             self._read_ahead(leased, stream, position + length)
 
     def read_all(self, cold: ColdReadError, ready: Callable[[], None]) -> None:
-        """Load and release the ranges of a ColdReadError; call `ready` when all have loaded or failed.
+        """Load a ColdReadError's ranges and release its leases; call `ready` when all have loaded or failed.
 
         Errors are not reported here: the caller's retry runs into them.
         """
@@ -234,7 +226,6 @@ class ColdReads:
         self._streams.clear()
 
     def statistics(self) -> ColdReadStatistics:
-        """Return a snapshot of the counters."""
         return ColdReadStatistics(
             hits=self.hits,
             misses=self.misses,

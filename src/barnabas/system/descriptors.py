@@ -1,10 +1,10 @@
-"""The descriptor budget, and what happens when descriptors or kernel memory run out anyway.
+"""Keeps connections and files within the descriptor limit, and retries calls that hit a shortage.
 
 The kernel hands out the lowest free number, so a ceiling on numbers bounds the count, including descriptors
 that other code in the process holds. Connections stay below one ceiling and files below a higher one. The
 numbers above remain for imports, directory listings, child processes and the admin socket.
 
-Any number of files may be open: beyond the budget the oldest are suspended, which closes the descriptor, and
+Any number of files may be open: at the ceiling the oldest are suspended, which closes the descriptor, and
 reopened on their next use. The limit is per process, so there is one table per process.
 """
 
@@ -61,7 +61,7 @@ def _file_share() -> int:
 
 
 def retrying(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Make a repeatable call; during a shortage, free descriptors and retry until it succeeds.
+    """Return `call(...)`, retrying it while descriptors or kernel memory are short. It must be repeatable.
 
     A segment roll or a topic creation cannot be abandoned halfway, so to its caller a shortage looks like a
     slow disk. The first retry is immediate and normally succeeds.
@@ -79,7 +79,7 @@ def retrying(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
 
 
 class Descriptor:
-    """A descriptor that closes with its last reference, so that no thread loses it during a call."""
+    """A descriptor that closes with its last reference, so that it stays open during any thread's call."""
 
     __slots__ = ("fd",)
 
@@ -99,8 +99,8 @@ class FileEntry:
 
     Attributes:
         descriptor: None while it is suspended. Keep a reference for as long as the number is in use.
-        path: where it is now, following renames.
-        is_lost: it was deleted with no descriptor to spare, and reads as empty.
+        path: follows renames.
+        is_lost: the file was deleted or replaced when too many such were open, and now reads as empty.
     """
 
     __slots__ = ("descriptor", "flags", "is_lost", "path")
@@ -118,7 +118,7 @@ class DescriptorTable:
     def __init__(self) -> None:
         self._lock = threading.RLock()
         self._by_path: dict[str, set[FileEntry]] = {}  # a file's entries, and those of a directory's files
-        self._suspendable: dict[FileEntry, int] = {}  # to its number, oldest first
+        self._suspendable: dict[FileEntry, int] = {}  # descriptor numbers, oldest first
         self._pinned: set[FileEntry] = set()  # deleted or replaced, so they cannot be reopened
         self._spares: list[Descriptor] = []
         self._next_warning_s = 0.0
@@ -139,7 +139,6 @@ class DescriptorTable:
             return entry.descriptor
 
     def close(self, entry: FileEntry) -> None:
-        """Close a file for good."""
         with self._lock:
             self._unindex(entry)
             self._suspendable.pop(entry, None)
@@ -163,7 +162,7 @@ class DescriptorTable:
         os.replace(source, target)
 
     def unlink(self, path: str) -> None:
-        """Delete a file; those who have it open can still read it."""
+        """Delete a file. Those who have it open can still read it, up to the limit in `_pin`."""
         with self._lock:
             self._pin(path)
         os.unlink(path)
@@ -225,9 +224,10 @@ class DescriptorTable:
             self._pinned.add(entry)
 
     def _pin(self, path: str) -> None:
-        """Keep files open that are about to lose their path, up to a limit.
+        """Keep the descriptors of a file about to be deleted or replaced, since it cannot be reopened.
 
-        The limit stops a stalled consumer from pinning the whole budget.
+        Once such files hold a sixteenth of the descriptor limit, the file is marked lost instead, so that a
+        stalled consumer cannot hold all descriptors.
         """
         for entry in self._at(path):
             is_affordable = len(self._pinned) < limit() // 16

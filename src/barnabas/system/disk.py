@@ -1,8 +1,7 @@
 """The file system interface, injected so that a simulated disk can lose, tear or reorder unsynced writes.
 
-The interface is what a log needs and no more: positioned reads and writes on open files, and the few
-directory operations whose order matters for a crash. Every write is complete or raises OSError. A shortage of
-descriptors or kernel memory is not raised: the call is retried (see `descriptors`).
+Every write is complete or raises OSError. A shortage of descriptors or kernel memory is not raised: the call
+is retried (see `descriptors`).
 """
 
 import os
@@ -32,7 +31,7 @@ _lent = threading.local()
 
 
 class DiskFile(Protocol):
-    """An open file. Positions and lengths are bytes; it knows no current position."""
+    """An open file, without a current position. Positions and lengths are in bytes."""
 
     path: str
 
@@ -40,7 +39,7 @@ class DiskFile(Protocol):
         """Return the descriptor, valid only for immediate use. A simulated file raises OSError."""
 
     def size(self) -> int:
-        """The file's length now."""
+        """Return the current length."""
 
     def read_at(self, position: int, length: int) -> bytes:
         """Return up to `length` bytes; fewer only at the end of the file."""
@@ -49,10 +48,10 @@ class DiskFile(Protocol):
         """Fill `buffer` and return how many bytes there were; fewer only at the end of the file."""
 
     def try_read_at(self, position: int, length: int) -> Buffer | None:
-        """Like `read_at`, but return None instead of blocking on the disk. That may start loading it."""
+        """Like `read_at`, but return None instead of blocking on the disk. A miss may start loading."""
 
     def try_read_into(self, position: int, buffer: memoryview) -> int | None:
-        """Like `read_into`, but return None instead of blocking on the disk. That may start loading it."""
+        """Like `read_into`, but return None instead of blocking on the disk. A miss may start loading."""
 
     def is_cached(self, position: int, length: int) -> bool:
         """Return whether a range can be read without blocking on the disk.
@@ -111,10 +110,10 @@ class Disk(Protocol):
     def is_dir(self, path: str) -> bool: ...
 
     def make_dirs(self, path: str) -> None:
-        """Make a directory and its parents; present ones are fine."""
+        """Create a directory and its parents, unless they exist."""
 
     def make_dir(self, path: str) -> None:
-        """Make a directory whose parent is there; a present one is fine."""
+        """Create a directory in an existing parent, unless it exists."""
 
     def rename(self, source: str, target: str) -> None:
         """Replace `target` atomically. Durable only after sync_dir."""
@@ -151,7 +150,7 @@ class OsFile:
     __slots__ = ("_can_refuse", "_entry", "_page_cache", "path")
 
     def __init__(self, path: str, fd: int, page_cache: PageCache, reopen_flags: int | None = None) -> None:
-        """Take over a descriptor. With `reopen_flags` it may be closed while the file is idle."""
+        """Take ownership of `fd`. With `reopen_flags` it may be closed while idle and reopened on use."""
         self.path = path
         held, entry = getattr(_lent, "last", (None, None))
         # A wrapper built on another file's `fileno()` shares its entry: a descriptor has one owner.
@@ -260,7 +259,7 @@ class OsFile:
 
 
 def open_descriptor(file: DiskFile) -> Descriptor | None:
-    """Return an OsFile's descriptor; None if it is closed for now, or for any other kind of file."""
+    """Return an OsFile's descriptor; None if it is suspended, or for any other kind of file."""
     return file._entry.descriptor if type(file) is OsFile else None
 
 
@@ -279,8 +278,6 @@ class _LockedFile(OsFile):
 
 
 class OsDisk:
-    """The operating system's file system."""
-
     __slots__ = ("_page_cache",)
 
     def __init__(self) -> None:
@@ -354,7 +351,7 @@ class OsDisk:
 
 
 def _mode(path: str) -> int:
-    """Return a path's mode, 0 if it is missing. `os.path.exists` would mistake a shortage for that."""
+    """Return a path's mode; 0 if stat fails. Unlike `os.path.exists`, it retries during a shortage."""
     try:
         return retrying(os.stat, path).st_mode
     except (OSError, ValueError):
@@ -409,10 +406,7 @@ class FileReplacements:
 
 
 def write_file_durably(disk: Disk, path: str, content: bytes) -> None:
-    """Replace a small file so that a crash leaves the old or the new content, whole.
-
-    Writes `path`.tmp, syncs it, renames it over `path` and syncs the directory.
-    """
+    """Replace a small file atomically and durably: a crash leaves either the old or the new content."""
     replace_file(disk, path, content)
     disk.sync_dir(os.path.dirname(path))
 

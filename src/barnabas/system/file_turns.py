@@ -1,8 +1,8 @@
 """Serializes writes to one small file from two threads, so that older content never replaces newer.
 
-The event loop numbers each version of the content. A worker thread that is late with an older version writes
-nothing. When the loop cannot wait for the worker, it writes the file itself and waits at most for the write
-in progress. A plain queue was rejected: an urgent write would wait behind the worker's other tasks.
+The event loop numbers each version of the content. When the loop cannot wait for the worker, it writes the
+file itself and waits at most for the write in progress. A plain queue was rejected: an urgent write would
+wait behind the worker's other tasks.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from threading import Lock
 
 
 class FileTurns:
-    """Orders the writes to one file from several threads, so that older content never replaces newer."""
+    """Orders the writes to one file by version number."""
 
     __slots__ = ("_lock", "_number", "_written")
 

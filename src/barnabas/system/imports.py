@@ -18,7 +18,7 @@ _PACKAGES: Final = frozenset(
 
 
 def retry_lazy_imports() -> None:
-    """Make imports of the broker's modules retry during a descriptor shortage. Others are left alone."""
+    """Make imports of the packages in _PACKAGES retry during a descriptor shortage."""
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())
 

@@ -28,7 +28,7 @@ _held_lock = threading.Lock()
 
 
 def lock_file(path: str, mode: int) -> tuple[int, ExitStack] | None:
-    """Create and lock a file. Return its descriptor and what closes it, or None if it is already locked.
+    """Create and lock a file. Return its descriptor and an ExitStack that unlocks it; None if locked.
 
     Raises:
         OSError: the file cannot be opened, or no lock is available.
@@ -62,7 +62,7 @@ def _identity(file: str | int) -> tuple[int, int]:
 
 
 def _lock_description(fd: int, _flags: int) -> None:
-    """Take a record lock that survives when other code in this process opens and closes the file."""
+    """Take an open file description lock, which survives if other code here opens and closes the file."""
     fcntl.fcntl(fd, features.F_OFD_SETLK, _WHOLE_FILE)
 
 

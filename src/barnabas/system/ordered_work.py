@@ -1,7 +1,7 @@
 """Runs calls in parallel threads and returns their results in order, with bounded lookahead.
 
 Log recovery uses it to check segments in parallel and apply the results as if sequentially. The threads exit
-when the work is done. Import it lazily, because threading adds to the startup time.
+when the work is done.
 """
 
 import threading
@@ -17,12 +17,11 @@ _WAIT_S = 0.25
 
 
 class OrderedWork(Generic[T]):
-    """Runs a list of calls ahead in worker threads, and hands out their results in order.
+    """Runs calls in worker threads, ahead of the caller that takes their results in order.
 
     Args:
         calls: must not share mutable state with each other or with the caller.
-        threads: at least one.
-        ahead_max: the most results that may wait to be taken.
+        ahead_max: the most results that may wait to be taken, or `threads` if that is more.
     """
 
     def __init__(self, calls: Sequence[Callable[[], T]], *, threads: int, ahead_max: int) -> None:
@@ -40,7 +39,7 @@ class OrderedWork(Generic[T]):
         ]
 
     def take(self, number: int, while_waiting: Callable[[], None]) -> T:
-        """Wait for a call and return its result or raise its error. Earlier results are discarded.
+        """Wait for call `number` and return its result or raise its error. Earlier results are discarded.
 
         Args:
             while_waiting: called a few times a second.

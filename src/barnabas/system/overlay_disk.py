@@ -36,7 +36,6 @@ class OverlayDisk:
         self._made_dirs: set[str] = set()
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> "OverlayFile":
-        """Open for reading and writing; see Disk."""
         known = self.exists(path)
         if known and create and exclusive:
             raise FileExistsError(path)
@@ -52,13 +51,12 @@ class OverlayDisk:
         return OverlayFile(path, content, self)
 
     def open_readonly(self, path: str) -> DiskFile:
-        """Open for reading."""
         if path in self._changed:
             return self.open(path)
         return self._below.open_readonly(path)
 
     def closed(self, path: str, content: "_Content") -> None:
-        """Close a handle. An unchanged file is then dropped, so the underlying one is visible again."""
+        """Release one handle. After the last, an unchanged file is dropped from the overlay."""
         content.handles -= 1
         if not content.handles:
             content.close()
@@ -71,7 +69,6 @@ class OverlayDisk:
         return path in self._made_dirs or self._below.exists(path)
 
     def list_dir(self, path: str) -> list[str]:
-        """Return the names in a directory, sorted."""
         names = set(self._below.list_dir(path)) if self._below.is_dir(path) else set()
         for changed, content in self._changed.items():
             parent, name = os.path.split(changed)
@@ -84,17 +81,15 @@ class OverlayDisk:
         return path in self._made_dirs or (path not in self._changed and self._below.is_dir(path))
 
     def make_dirs(self, path: str) -> None:
-        """Make a directory and its parents, in memory."""
         while path and not self.is_dir(path):
             self._made_dirs.add(path)
             path = os.path.dirname(path)
 
     def make_dir(self, path: str) -> None:
-        """Make a directory, in memory."""
         self.make_dirs(path)
 
     def rename(self, source: str, target: str) -> None:
-        """Replace a file.
+        """Rename a file in the overlay, replacing `target`.
 
         Raises:
             OSError: `source` is a directory of the underlying disk.
@@ -137,7 +132,6 @@ class OverlayDisk:
         """Do nothing: the overlay does not store modification times."""
 
     def size(self, path: str) -> int:
-        """Return a file's length."""
         if not self.exists(path):
             raise _missing(path)
         content = self._changed.get(path)
@@ -146,11 +140,9 @@ class OverlayDisk:
         return content.size_own
 
     def identity(self, path: str) -> tuple[int, int]:
-        """Return the identity of the underlying file."""
         return self._below.identity(path)
 
     def space(self, path: str) -> tuple[int, int]:
-        """Return the total and usable bytes of the underlying volume."""
         return self._below.space(path)
 
     def lock(self, path: str) -> DiskFile | None:
@@ -159,13 +151,13 @@ class OverlayDisk:
 
 
 class _Content:
-    """One changed file.
+    """The overlay's state of one opened or renamed file.
 
     Attributes:
         path_below: the underlying file's path; empty for a file created in the overlay.
         kept_bytes: the length of the underlying file that is still valid; None for all of it.
         pieces: the (position, bytes) written, in order. Later ones take precedence.
-        moved: whether it was renamed.
+        moved: whether the file was renamed.
     """
 
     __slots__ = ("_below", "_is_new", "handles", "kept_bytes", "moved", "path_below", "pieces", "size_own")
@@ -187,7 +179,6 @@ class _Content:
 
     @property
     def below(self) -> DiskFile | None:
-        """The open underlying file."""
         return self._below
 
     def reopen(self, disk: Disk) -> None:
@@ -271,11 +262,9 @@ class OverlayFile:
         return self._content.read_into(position, buffer)
 
     def try_read_at(self, position: int, length: int) -> Buffer | None:
-        """The same as `read_at`: offline tools may block."""
         return self.read_at(position, length)
 
     def try_read_into(self, position: int, buffer: memoryview) -> int | None:
-        """The same as `read_into`: offline tools may block."""
         return self.read_into(position, buffer)
 
     def is_cached(self, position: int, length: int) -> bool:
@@ -299,7 +288,6 @@ class OverlayFile:
         """Do nothing: the overlay is not durable."""
 
     def sync_volume(self) -> bool:
-        """Return False: the overlay is not durable."""
         return False
 
     def close(self) -> None:

@@ -49,7 +49,7 @@ class PageCache:
 
     @property
     def has_cachestat(self) -> bool:
-        """Whether cachestat is available, as far as is known yet."""
+        """Whether cachestat may be available; False once a call has failed."""
         if self._range is None:
             self._load()
         return self._call is not None
@@ -121,7 +121,7 @@ class PageCache:
 
 
 def _read_through(fd: int, position: int, length: int) -> int:
-    """Load a range into the page cache with plain reads, where sendfile fails; return the bytes read."""
+    """Load a range with plain reads, without sendfile; return the bytes read."""
     scratch = memoryview(bytearray(min(length, _BRING_IN_BYTES)))
     done = 0
     while done < length:

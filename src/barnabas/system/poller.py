@@ -1,4 +1,4 @@
-"""Waiting for sockets: epoll where it works, otherwise `selectors` (kqueue on macOS) with the same calls."""
+"""Polls sockets with epoll, or else with `selectors` (kqueue on macOS) behind the same interface."""
 
 import os
 import select
@@ -33,7 +33,6 @@ class Poller(Protocol):
 
 
 def make_poller() -> Poller:
-    """Return an epoll object where the system has epoll, and otherwise a SelectorPoller."""
     return select.epoll() if features.HAS_EPOLL else SelectorPoller()
 
 

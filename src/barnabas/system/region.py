@@ -12,14 +12,14 @@ from typing import Final
 from barnabas.system.disk import Buffer, DiskFile, OsFile
 
 GUARD_PIECE_BYTES: Final = 64 * 1024
-"""The chunk size in which a guarded slice is checksummed."""
+"""The bytes that each checksum of a `SliceGuard` covers."""
 
 
 class LeasedFile:
     """A reference-counted open file, which closes when its owner and all slices have released it.
 
     Attributes:
-        is_plain: the C extension may use the file's descriptor instead of its methods.
+        is_plain: it is an OsFile, so the C extension may use the file's descriptor instead of its methods.
     """
 
     __slots__ = ("_holders", "file", "is_plain")
@@ -35,7 +35,6 @@ class LeasedFile:
         self._holders += 1
 
     def release(self) -> None:
-        """Release one lease. The last release closes the file."""
         assert self._holders > 0, f"released too often: {self.file.path}"
         self._holders -= 1
         if self._holders == 0:
@@ -100,11 +99,10 @@ class FileSlice:
         return self.leased.file.path
 
     def fileno(self) -> int:
-        """The descriptor to send from."""
         return self.leased.file.fileno()
 
     def read(self) -> bytes:
-        """Return the bytes; fewer than `length` if the file has been truncated."""
+        """Return the bytes; fewer than `length`, possibly none, if the file has been truncated."""
         if self.guard is not None:
             content = bytearray(self.length)
             return bytes(content[: self.read_into(0, memoryview(content))])
@@ -137,7 +135,10 @@ class FileSlice:
         buffer: memoryview,
         read_into: Callable[[int, memoryview], int | None],
     ) -> int | None:
-        """Read and verify the enclosing chunks, then copy out the requested range."""
+        """Read the chunks that enclose a range, verify their checksums, and copy the range into `buffer`.
+
+        Return its length, 0 if the file was truncated, or None if `read_into` returns None.
+        """
         first = offset - offset % GUARD_PIECE_BYTES
         end = offset + len(buffer)
         last = min(-(-end // GUARD_PIECE_BYTES) * GUARD_PIECE_BYTES, guard.checked_bytes)

@@ -42,7 +42,7 @@ class WorkerPool:
 
     Args:
         deliver: runs a call on the loop's thread, from any thread.
-        may_run_inline: while no thread can be started, work runs on the caller's; if False it gets ENOMEM.
+        may_run_inline: if no thread can be started, run work on the caller's thread, not fail with ENOMEM.
     """
 
     def __init__(
@@ -64,7 +64,6 @@ class WorkerPool:
 
     @property
     def threads(self) -> int:
-        """The number of threads started."""
         return len(self._threads)
 
     def run(self, work: Work, done: Done) -> None:
