@@ -1,1 +1,1 @@
-"""Timer wheel and purgatory. Pure: time is an argument."""
+"""Timers, delayed operations, time slicing and rate limits. Time is passed in, never read from the system."""

@@ -1,4 +1,4 @@
-"""The owner of a request that waits.
+"""Protocols for the owner of a waiting request.
 
 Any hashable object can be an owner. In the broker it is the client's connection, which implements these
 protocols.
@@ -11,7 +11,7 @@ from typing import Protocol, runtime_checkable
 
 @runtime_checkable
 class Disconnecting(Protocol):
-    """The owner of a request, usually a connection, that can close while the request waits."""
+    """A request's owner that can close while the request waits."""
 
     @property
     def is_open(self) -> bool: ...
@@ -19,7 +19,7 @@ class Disconnecting(Protocol):
 
 @runtime_checkable
 class AwaitingResponses(Protocol):
-    """The owner of a request, usually a connection, that must be closed if a response is lost."""
+    """A request's owner that must be closed if a response is lost."""
 
     requests_in_flight: int
 
@@ -28,7 +28,7 @@ class AwaitingResponses(Protocol):
 
 @runtime_checkable
 class HalfClosing(Protocol):
-    """The owner of a request, usually a connection, whose peer may stop sending and still read."""
+    """A request's owner whose peer may stop sending and still read."""
 
     def outlive_peer(self) -> None: ...
 
@@ -41,10 +41,7 @@ def is_gone(owner: object) -> bool:
 
 
 def outlive_peer(owner: object) -> Callable[[], None] | None:
-    """Keep a connection's request alive if the peer half-closes. Return the function that undoes this.
-
-    Return None for an owner that cannot be half-closed.
-    """
+    """Keep a request alive if the peer half-closes; return the undo function, or None if it cannot."""
     if not isinstance(owner, HalfClosing):
         return None
     owner.outlive_peer()

@@ -29,7 +29,6 @@ class PurgatoryStatistics:
     Attributes:
         num_delayed_operations: NumDelayedOperations, the operations waiting now (F32).
         purgatory_size: PurgatorySize, one watch entry per operation and key.
-        watched_keys: keys with at least one watcher.
         completed: ended by their condition or on demand.
         expired: ended by their deadline.
         cancelled: dropped without a response.
@@ -46,10 +45,9 @@ class PurgatoryStatistics:
 
 
 class DelayedOperation(Timer):
-    """A waiting operation. A subclass supplies the condition and the response.
+    """A waiting operation, with a deadline on the timer wheel's clock.
 
-    Args:
-        deadline_ms: on the timer wheel's clock.
+    A subclass supplies the condition and the response.
     """
 
     __slots__ = ("_keys", "_owner", "_purgatory", "_seen", "is_done")
@@ -138,7 +136,6 @@ class Purgatory:
         name: Kafka's name for it in metrics: Fetch, Produce or DeleteRecords.
         wheel: holds the deadlines; its owner advances it.
         call_soon: runs a function at the end of this loop iteration, or of the next if called from there.
-        tries_max: watchers tried per iteration.
     """
 
     name: str = ""
@@ -170,7 +167,7 @@ class Purgatory:
     def try_complete_else_watch(
         self, operation: DelayedOperation, keys: Sequence[Hashable], owner: Hashable | None = None
     ) -> bool:
-        """Complete the operation now and return True, or let it wait until its deadline.
+        """Complete the operation now and return True, or else make it watch `keys` until its deadline.
 
         It is tried again once its keys are watched, so that no change in between is missed (F25).
 
@@ -262,7 +259,7 @@ class Purgatory:
         return sum([operation.complete(reason) for operation in list(self._owned.get(owner, ()))])
 
     def shutdown(self, reason: Enum) -> int:
-        """Complete all present and future operations at once, and return how many were waiting."""
+        """Complete all waiting operations, and later ones on arrival. Return how many were waiting."""
         self._stop_reason = reason
         waiting = [operation for operations in self._watchers.values() for operation in operations]
         return sum([operation.complete(reason) for operation in waiting])
@@ -277,7 +274,7 @@ class Purgatory:
 
     @property
     def watched(self) -> Container[Hashable]:
-        """The keys that have watchers: a dict that stays current."""
+        """A live view of the keys that have watchers."""
         return self._watchers
 
     def is_watched(self, key: Hashable) -> bool:

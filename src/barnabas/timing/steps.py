@@ -1,4 +1,4 @@
-"""Long work as a generator that the event loop runs a few milliseconds at a time.
+"""Runs long work, written as a generator, a few milliseconds at a time on the event loop.
 
 A bare `yield` marks a point where other requests may run, so broker state can differ after it. Work that
 cannot be divided and touches no broker state goes to a worker thread with `in_thread`. Short work completes
@@ -61,7 +61,7 @@ def next_iteration() -> Steps[None]:
 
 
 def in_thread(work: Callable[[], T]) -> Steps[T]:
-    """Return or raise what `work` does on a worker thread."""
+    """Run `work` on a worker thread, or inline if none can start; return its result or raise its error."""
     results: list[T] = []
     errors: list[Exception] = []
 
@@ -92,7 +92,7 @@ def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[
 def run_slice(
     steps: Steps[None], now_us: Callable[[], int], slice_us: int = STEP_US, steps_max: int | None = None
 ) -> bool:
-    """Advance steps that never wait by one time slice or `steps_max` steps. Return whether they ended."""
+    """Run a generator for one time slice or `steps_max` steps; return whether it ended. It must not wait."""
     until_us = now_us() + slice_us
     return all(count != steps_max and now_us() < until_us for count, _ in enumerate(steps, 1))
 
@@ -116,12 +116,10 @@ def run_in_slices(
 
 
 class StepRunner:
-    """Runs generators round robin, one time slice per loop iteration. The defaults never pause.
+    """Runs generators round robin, one time slice per loop iteration. With the defaults, they run inline.
 
     Args:
-        now_us: reads the monotonic clock.
         call_soon: runs a call at the end of this loop iteration, or of the next if called from there.
-        run_blocking: runs work on a worker thread.
     """
 
     __slots__ = ("_now_us", "_paused", "call_soon", "run_blocking")
@@ -138,7 +136,7 @@ class StepRunner:
         self._paused: deque[Callable[[], None]] = deque()
 
     def run(self, steps: Steps[None], value: object = None) -> None:
-        """Advance `steps` until it ends, waits or has used its time slice. It handles its own errors."""
+        """Advance `steps` until it ends, waits or has used its time slice. `steps` must catch its errors."""
         until_us = self._now_us() + STEP_US
         try:
             while True:
@@ -159,7 +157,7 @@ class StepRunner:
             return
 
     def _start(self, wait: Wait, steps: Steps[None]) -> list[object]:
-        """Begin a generator's wait. Return [result] if it is ready now, or [] if `steps` resumes later."""
+        """Start a yielded wait. Return [result] if it ended at once, or [] if `steps` resumes later."""
         ready: list[object] = []
         deliver: Callable[[object], None] = ready.append
         wait(self, lambda value: deliver(value))  # noqa: PLW0108 - rebound below

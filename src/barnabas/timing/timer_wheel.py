@@ -16,13 +16,7 @@ TICK_MS: Final = 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TimerWheelStatistics:
-    """Counters of a timing wheel.
-
-    Attributes:
-        waiting: pending timers.
-        wheels: levels created so far.
-        fired: timers fired since startup.
-    """
+    """A timing wheel's counts of pending timers, levels, and timers fired since startup."""
 
     waiting: int
     wheels: int
@@ -49,7 +43,6 @@ class Timer:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether the timer is pending."""
         return self._bucket is not None
 
     def cancel(self) -> bool:

@@ -20,7 +20,7 @@ class Bucket:
     Times are monotonic. The default has no limit and, once it is given a rate, allows no burst.
 
     Attributes:
-        reservations: how many consumers have paid for a fetch that they have not received yet.
+        reservations: how many consumers have been charged for a fetch that is not yet served.
     """
 
     __slots__ = ("_credit", "_updated_ms", "rate", "reservations", "window_s")
