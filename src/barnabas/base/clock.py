@@ -1,7 +1,6 @@
 """The clock interface, and the system clock.
 
-No code above `base` reads the system time directly. It takes `now_ms` or a Clock, so that tests can control
-time.
+The broker's logic takes `now_ms` or a Clock, so that tests can control time.
 """
 
 import time
@@ -9,8 +8,6 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """A source of wall-clock and monotonic time."""
-
     def wall_ms(self) -> int:
         """Milliseconds since 1970, as record timestamps count them; may jump."""
 
@@ -22,8 +19,6 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The machine's clocks."""
-
     __slots__ = ()
 
     def wall_ms(self) -> int:

@@ -31,12 +31,7 @@ def bucket_of(duration_us: int) -> int:
 
 
 class DurationHistogram:
-    """A histogram of durations in microseconds.
-
-    Attributes:
-        counts: durations by bucket.
-        sum_us: of all durations.
-    """
+    """A histogram of durations in microseconds."""
 
     __slots__ = ("counts", "sum_us")
 
@@ -45,12 +40,10 @@ class DurationHistogram:
         self.sum_us = 0
 
     def add(self, duration_us: int) -> None:
-        """Count one duration."""
         self.counts[bucket_of(duration_us)] += 1
         self.sum_us += duration_us
 
     def statistics(self) -> HistogramStatistics:
-        """Return a snapshot of the histogram."""
         return statistics_of(self.counts, self.sum_us)
 
 
@@ -63,6 +56,5 @@ class HistogramStatistics:
 
 
 def statistics_of(counts: Sequence[int], sum_us: int) -> HistogramStatistics:
-    """Return a histogram snapshot of these bucket counts."""
     buckets = tuple((bucket, count) for bucket, count in enumerate(counts) if count)
     return HistogramStatistics(sum_us=sum_us, buckets=buckets)

@@ -1,12 +1,10 @@
-"""Randomness, injected, so that a simulation replays from its seed."""
+"""The interface to random numbers, injected so that a simulation replays from its seed."""
 
 import os
 from typing import Protocol
 
 
 class Entropy(Protocol):
-    """A source of random numbers."""
-
     def random_bytes(self, length: int) -> bytes:
         """Return `length` random bytes."""
 
@@ -15,8 +13,6 @@ class Entropy(Protocol):
 
 
 class SystemEntropy:
-    """Random numbers from the operating system."""
-
     __slots__ = ()
 
     def random_bytes(self, length: int) -> bytes:

@@ -157,9 +157,7 @@ _MESSAGE_CHARS_MAX = 8000
 class ApiError(Exception):
     """An error that is returned to the client, for one partition, resource or request.
 
-    Args:
-        code: what goes on the wire.
-        message: for error_message fields and the log. With None, the client shows its default message.
+    With `message` None, the client shows its default message.
     """
 
     def __init__(self, code: ErrorCode, message: str | None = None) -> None:

@@ -98,10 +98,10 @@ The bytes include what its batches decompress to.
 """
 
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000
-"""Partitions plus each member's topics, beyond which an assignor runs on a worker thread."""
+"""An assignment's size is its partitions plus each member's topics. Larger ones run on a worker thread."""
 
 PENDING_ASSIGNMENTS_SIZE_MAX = 1_000_000
-"""The same measure, summed over all such runs and the results that wait for a heartbeat."""
+"""The total size of assignments on worker threads, and of their results that wait for a heartbeat."""
 
 COORDINATOR_WRITE_BYTES_MAX = 16 * 1024 * 1024
 """Uncompressed records of one atomic coordinator write. Every record repeats the group id."""
@@ -110,7 +110,7 @@ COORDINATOR_STATE_BYTES_MAX = 512 * 1024 * 1024
 """The default of coordinator.max.state.bytes: about a million committed offsets."""
 
 CONFIG_CHANGES_MAX = 500
-"""Keys of one resource in one request: more than any resource has."""
+"""Configuration keys of one resource in one request: more than any resource has."""
 
 PATTERN_WORK_MAX = 5_000_000
 """Size of a pattern times the length of a transactional id. One match cannot be interrupted."""
@@ -137,7 +137,7 @@ One is for the index, one for the batch headers, and two for pages evicted or tr
 """
 
 TIME_SEARCH_TRIES_MAX = 64
-"""The same limit for a timestamp lookup, which may load the indexes of many segments, a few per attempt."""
+"""COLD_READ_TRIES_MAX for a timestamp lookup, which may load many segments' indexes, a few per attempt."""
 
 GROUPS_RESPONSE_BYTES_MAX = RESPONSE_BYTES_MAX
 """The size of a response about groups, not counting each group's first occurrence.

@@ -13,7 +13,7 @@ from typing import Final
 Matcher = Callable[[str], object]
 
 SIZE_MAX: Final = 40_000
-"""Of `pattern_size`. Matching takes time in proportion to that size times the length of the text."""
+"""The limit on `pattern_size`. Matching time is proportional to that size times the length of the text."""
 
 _UNICODE_CLASS_SIZE: Final = 2000
 """Compiling a case-insensitive Unicode class or range takes milliseconds."""
