@@ -1,4 +1,4 @@
-"""Decides whether a broker may join its cluster with the directories that it has (R22). Changes nothing.
+"""Decides whether a broker may join its cluster with its present log directories (R22). Read-only.
 
 The controller elects the last leader when it trusts no other replica, and followers then match that leader.
 So a broker that has lost records may join only while another replica leads.
@@ -33,11 +33,7 @@ _NAMES_MAX: Final = 20
 
 
 class Admission:
-    """Decides whether a broker may join, by comparing its log directories with the cluster's metadata.
-
-    Args:
-        image: the live image.
-    """
+    """Compares a broker's log directories with the cluster's live metadata image."""
 
     def __init__(
         self, image: MetadataImage, node_id: int, directories: Sequence[LogDirectory], log_dirs: LogDirs
@@ -53,7 +49,7 @@ class Admission:
 
     @property
     def position(self) -> MetadataPosition:
-        """The newest metadata record that these directories have seen."""
+        """The position of the newest metadata record that any of the log directories has seen."""
         return max((run.position for run in self._runs.values()), default=MetadataPosition())
 
     @property
@@ -70,7 +66,7 @@ class Admission:
         """Return a message if the controllers have lost metadata and local logs are at risk, else None.
 
         Args:
-            has_position: whether their metadata log has the record at `position`, as far as can be seen.
+            has_position: whether their metadata log appears to contain the record at `position`.
         """
         own = self._registration
         epoch = max([-1, *self._clean_epochs.values(), *(run.broker_epoch for run in self._runs.values())])
@@ -100,7 +96,7 @@ class Admission:
     # Directories that are empty, incomplete or restored
 
     def lost_replicas(self) -> dict[TopicPartition, str]:
-        """Return the replicas that could be elected although they may lack records, with the reason.
+        """Return the local replicas that may lack records but could be elected, each with the reason.
 
         Call while this broker is fenced, so that it cannot become the last leader of another partition.
         """
@@ -116,12 +112,11 @@ class Admission:
         return lost
 
     def _has_other_leader(self, partition: PartitionImage) -> bool:
-        """Return whether another broker, which is not fenced, leads the partition."""
         leader = self._image.brokers.get(partition.leader)
         return leader is not None and not leader.fenced and leader.broker_id != self._node_id
 
     def refusal(self, lost: Mapping[TopicPartition, str]) -> str | None:
-        """Return why the broker must not join, or None: a replica that lost records has no other leader."""
+        """Return why the broker must not join if a partition in `lost` has no other live leader, or None."""
         at_risk = {
             key: partition
             for key in sorted(lost)

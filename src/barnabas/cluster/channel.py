@@ -41,7 +41,7 @@ class Connector:
     """How the nodes on one listener are reached.
 
     Attributes:
-        dial: (address, on_frame, on_lost) -> a new link.
+        dial: opens a connection, given (address, on_frame, on_lost).
         setup_timeout_ms: for connecting, TLS, ApiVersions and authentication together.
         authenticate: starts a SASL login.
         run_blocking: runs the login's key derivation or token request.
@@ -58,8 +58,7 @@ class Connector:
 class Channel:
     """Pipelines requests over one connection. A failure fails all of them; the next request reconnects.
 
-    Attributes:
-        failure: why the last connection ended.
+    `failure` says why the last connection ended.
     """
 
     def __init__(self, connector: Connector, client_id: str) -> None:
@@ -76,7 +75,6 @@ class Channel:
 
     @property
     def in_flight(self) -> int:
-        """Requests that have no response yet."""
         return len(self._requests)
 
     def send(self, address: Address, request: Message, on_response: OnResponse, timeout_ms: int) -> None:
@@ -96,14 +94,14 @@ class Channel:
                 self.reset(str(error))
 
     def reset(self, why: str) -> None:
-        """Drop the connection and fail the requests in flight."""
+        """Drop the connection; the callbacks of the requests in flight soon get None."""
         self.failure = why
         for _, on_response, _ in self._requests:
             self._connector.call_later(0, partial(on_response, None))
         self.close()
 
     def close(self) -> None:
-        """Drop the connection and forget the requests in flight."""
+        """Drop the connection and the requests in flight, without calling their callbacks."""
         while self._requests:
             self._requests.pop()[2].cancel()
         if self._setup is not None:

@@ -17,9 +17,9 @@ _PER_REQUEST_MAX: Final = 2000
 
 
 class DirectoryAssignments:
-    """Reports each replica's log directory to the controller (KIP-858), one request at a time.
+    """Sends AssignReplicasToDirs requests, one at a time.
 
-    An outdated report changes the image, which triggers another.
+    If a report is outdated on arrival, the resulting metadata change triggers a new one.
 
     Attributes:
         is_offline: whether this broker cannot serve a partition. That replica is reported as lost, so the

@@ -1,4 +1,4 @@
-"""A leader's changes to the ISR: when to propose them, and what the controller's response means (R2-R8).
+"""A leader's ISR changes: proposes them to the controller and handles its responses (R2-R8).
 
 A partition has at most one proposal. Until its outcome is known, the high watermark waits for the replicas of
 both the old and the proposed ISR, because the controller may elect a leader from either. An accepted
@@ -41,7 +41,7 @@ Proposals = dict[Partition, m.AlterPartitionRequestPartitionData]
 
 
 class IsrChanges:
-    """Keeps the ISR of the partitions that this broker leads (`replica.replica_set.IsrPolicy`).
+    """Shrinks and expands the ISRs of the partitions that this broker leads; an `IsrPolicy`.
 
     Attributes:
         shrinks, expands, failures: ISR changes and failed proposals since startup.
@@ -70,13 +70,13 @@ class IsrChanges:
     # When to propose
 
     def partition_changed(self, partition: Partition) -> None:
-        """Report recovery from an unclean election to the controller; the ISR cannot grow before (R8)."""
+        """If this broker leads after an unclean election, report it recovered, so the ISR may grow (R8)."""
         known = self._image.partition(partition.topic, partition.partition)
         if known and known.leader_recovery_state and _leads(partition) and not partition.replica_set.proposed:
             self._propose(partition, partition.replica_set.isr)
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Recheck high watermarks: a fenced broker or a lower min.insync.replicas can advance them."""
+        """Count ISR changes and recheck high watermarks, which fencing or a lower min ISR can advance."""
         self._count(delta)
         if delta.brokers_changed or delta.configs_changed:
             for partition in filter(_leads, self._replicas.partitions):
@@ -99,7 +99,7 @@ class IsrChanges:
             self._propose(partition, (*replica_set.isr, follower.replica_id))
 
     def leader_failed(self, partition: Partition, reason: str) -> None:
-        """Take a failing leader replica offline if another can lead; the last one serves what it can read."""
+        """Take a failing leader replica offline, unless it is the only one in the ISR."""
 
         def resign() -> None:
             if _leads(partition) and len(partition.replica_set.isr) > 1:

@@ -1,4 +1,4 @@
-"""`.barnabas-last-run`: which registration used a log directory last, and which metadata it had seen.
+"""`.barnabas-last-run`: the last broker registration and metadata offset that a log directory has seen.
 
 Startup compares it with the controllers' metadata, to recognize a directory that was restored from a backup
 and controllers that were reset or restored (R22). Apache Kafka ignores the file.
@@ -22,7 +22,7 @@ FILE_NAME: Final = ".barnabas-last-run"
 
 
 class MetadataPosition(NamedTuple):
-    """The position of a committed metadata record. Its timestamp (-1 if unknown) distinguishes histories."""
+    """A committed metadata record. Its timestamp (-1 if unknown) reveals another record at that offset."""
 
     offset: int = -1
     timestamp: int = -1
@@ -30,10 +30,10 @@ class MetadataPosition(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastRun:
-    """The content of `.barnabas-last-run`: the broker registration and metadata that a directory last saw.
+    """The content of `.barnabas-last-run`.
 
     Attributes:
-        incarnations: the registrations for which the directory is current: two while one is being requested.
+        incarnations: the incarnation ids for which the directory is current; two during a registration.
         broker_epoch: of the newest registration that the broker has seen.
     """
 
@@ -59,7 +59,7 @@ class LastRunWriter:
     """Keeps `.barnabas-last-run` current in each log directory. A failed write takes the directory offline.
 
     Args:
-        run_blocking: runs work on a worker thread, in order.
+        run_blocking: must run its work in order.
     """
 
     def __init__(self, directories: Sequence[LogDirectory], run_blocking: RunBlocking) -> None:

@@ -1,7 +1,7 @@
 """Decides whether a follower may discard committed records (R21), and keeps that decision in the metadata.
 
-An unclean election shows only in the metadata log, which the next snapshot replaces. So its leader stores the
-consent as a config, until the partition's ISR is full again (ADR 16).
+An unclean election shows only in the metadata log, which the next snapshot replaces. So the new leader stores
+the operator's consent to the data loss as a config, until the partition's ISR is full again (ADR 16).
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _PAUSE_MS: Final = 500
 
 
 class LossConsent:
-    """The data loss that operators have accepted for one broker's partitions."""
+    """Tracks and stores the data loss that operators have accepted for one broker's partitions."""
 
     def __init__(self, controller: RemoteController, partitions: HostedPartitions, node_id: int) -> None:
         self._image = controller.image
@@ -100,14 +100,17 @@ class LossConsent:
     # What is stored
 
     def partition_changed(self, partition: Partition) -> None:
-        """Record the loss that --accept-data-loss allowed, for replicas that return after it is unset."""
+        """Record an accepted loss if this broker leads with no other in-sync replica and --accept-data-loss.
+
+        It covers replicas that return after the option is removed.
+        """
         replica_set = partition.replica_set
         is_alone = partition.is_leader and len(replica_set.isr) == 1 < len(replica_set.replicas)
         if is_alone and self._has_feature(self._node_id, ACCEPTS_DATA_LOSS):
             self._elections.accept((partition.topic_id, partition.partition), _all_replicas(partition))
 
     def store(self) -> None:
-        """Store newly accepted data losses in the metadata, and delete obsolete ones, where responsible."""
+        """Store new accepted losses in the metadata and delete obsolete decisions; see `_is_responsible`."""
         if self._is_storing:
             return
         configs = [
@@ -165,7 +168,7 @@ class LossConsent:
     def _is_responsible(self, state: PartitionImage | None) -> bool:
         """Return whether this broker is the one to store a partition's accepted data loss.
 
-        That is its leader if it has the feature, otherwise the unfenced broker with the lowest id that has.
+        Of the brokers with STORES_CONSENT, that is the leader, or else the unfenced one with the lowest id.
         """
         if state is not None and self._has_feature(state.leader, STORES_CONSENT):
             return state.leader == self._node_id

@@ -44,11 +44,11 @@ class Membership:
     """This broker's session with the controller.
 
     Args:
-        fail: called with the reason why this broker must stop.
+        fail: stops the broker, given the reason.
 
     Attributes:
         broker_epoch: -1 until registered.
-        obstacle: why it is not registered yet.
+        obstacle: why the broker is not registered yet.
     """
 
     def __init__(
@@ -83,11 +83,11 @@ class Membership:
         return not self.is_in_image or self._observer.image.brokers[self._node_id].fenced
 
     def may_be_fenced(self) -> bool:
-        """Return whether the controller may have given this broker's partitions to others, unknown to it."""
+        """Return whether this broker is fenced or its session may have expired without its knowledge."""
         return self._quorum.clock.monotonic_ms() >= self._unfenced_until_ms
 
     def previous_session_has_ended(self) -> bool:
-        """Return whether no process is active under this node id. If one is, set `obstacle`."""
+        """Return whether no unfenced broker has this node id. If one has, set `obstacle`."""
         before = self._observer.image.brokers.get(self._node_id)
         if before is not None and not before.fenced:
             self._note_obstacle(ErrorCode.DUPLICATE_BROKER_REGISTRATION)
@@ -163,7 +163,7 @@ class Membership:
         self._heartbeat_now()
 
     def leave(self, on_released: Callable[[], None]) -> None:
-        """Ask the controller to move all leaderships away; call back when it has, or does not respond."""
+        """Request a controlled shutdown; call back once it is confirmed, or after the session timeout."""
         if self._on_released is not None:
             return
 
@@ -186,7 +186,7 @@ class Membership:
         self._heartbeat_now()
 
     def directories_offline(self, log_dirs: Sequence[bytes]) -> None:
-        """Report failed log directories (KIP-858). If that times out, shut down to free their partitions."""
+        """Report failed log directories (KIP-858). If that times out, shut down so that leaders can move."""
         self._offline_dirs = list(log_dirs)
         self._unreported_failure = self._unreported_failure or self._call_later(
             self._settings.integer("log.dir.failure.timeout.ms"),

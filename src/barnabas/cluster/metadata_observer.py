@@ -40,13 +40,13 @@ class MetadataObserver:
 
     Args:
         publish: called after each change of the image.
-        fail: called with the reason why this broker cannot be in this cluster; fetching then stops.
+        fail: receives the reason if this broker cannot be in this cluster; fetching then stops.
 
     Attributes:
         end_offset: everything below it is in the image.
         position: the last record in the image.
-        expected: a record that an earlier run has applied; see `has_expected`.
-        unclean_elections: as far as the log shows them; a snapshot does not.
+        expected: the last record applied before the restart; see `has_expected`.
+        unclean_elections: those seen in the log; a snapshot shows none.
         is_caught_up: whether the image has reached the high watermark at least once.
         failures: why each controller did not serve metadata; empty while one does.
     """
@@ -90,13 +90,13 @@ class MetadataObserver:
         return self.end_offset > self.expected.offset and not self._has_diverged
 
     def start(self, cluster_id: str | None) -> None:
-        """Begin to follow the cluster with this id; None accepts the id that the controllers report."""
+        """Start fetching the metadata of the cluster with this id; None accepts the controllers' id."""
         self.cluster_id = cluster_id
         request = m.DescribeClusterRequest(endpoint_type=_CONTROLLER_ENDPOINTS)
         self._send(request, self._identified, partial(self.start, cluster_id))
 
     def when_current(self, then: Callable[[], None]) -> None:
-        """Call `then` once the image has all that is committed by now, or after a request timeout."""
+        """Call `then` once the image has everything committed by now, or if that fails or times out."""
 
         def release() -> None:
             if self._waiting.pop(release, None) is not None:

@@ -52,7 +52,6 @@ class Peers:
                 channel.reset("the broker was fenced")
 
     def close(self) -> None:
-        """Drop all connections."""
         while self._pools:
             for channel in self._pools.popitem()[1]:
                 channel.close()

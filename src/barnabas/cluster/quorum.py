@@ -1,4 +1,4 @@
-"""Which controller is active, and requests that follow it through a failover.
+"""Tracks the active controller, and retries requests through a failover.
 
 The metadata observer always has a fetch in flight, so it alone searches for the active controller.
 """
@@ -17,11 +17,10 @@ RETRY_MS: Final = 100
 
 
 class Quorum:
-    """The controllers of the cluster.
+    """The connections to a cluster's controllers.
 
     Args:
-        bootstrap: the configured addresses.
-        timeout_ms: for one attempt of a request.
+        timeout_ms: the default for `send`, including its retries.
 
     Attributes:
         address: of the controller that is believed to be active.
@@ -54,7 +53,7 @@ class Quorum:
         return self._channels[purpose]
 
     def switch_to(self, address: Address) -> None:
-        """Send all requests, including those in flight, to this controller."""
+        """Make this the active controller. If it is another, requests in flight fail and `send` retries."""
         if address != self.address:
             self.address = address
             for channel in self._channels.values():
@@ -88,10 +87,9 @@ class Quorum:
         attempt()
 
     def retry(self, attempt: Callable[[], None]) -> None:
-        """Call `attempt` after a short backoff."""
+        """Call `attempt` after RETRY_MS."""
         self.connector.call_later(RETRY_MS, attempt)
 
     def close(self) -> None:
-        """Drop all connections."""
         for channel in self._channels.values():
             channel.close()

@@ -1,6 +1,6 @@
-"""The controller quorum behind the interface of the local controller (`controller.source.MetadataSource`).
+"""A `MetadataSource` for a broker under a remote controller quorum.
 
-No call waits. One that needs the quorum starts a request and reports a retriable error until that is done.
+No call waits for the quorum. Topic creation and producer id allocation report a retriable error instead.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class RemoteController:
     """The cluster's metadata, and the changes that this broker requests on its own behalf.
 
     Args:
-        fail: called with the reason why this broker must stop.
+        fail: stops the broker, given the reason.
 
     Attributes:
         deleted_topic_ids: deletions seen before startup completed, whose logs may still be on disk.
@@ -162,7 +162,7 @@ class RemoteController:
         """Return the prefetched block of producer ids and request the next one.
 
         Raises:
-            ApiError: COORDINATOR_LOAD_IN_PROGRESS, it has not arrived yet.
+            ApiError: COORDINATOR_LOAD_IN_PROGRESS if the block has not arrived yet.
         """
         block, self._spare_ids = self._spare_ids, None
         if block is None:

@@ -52,7 +52,7 @@ class Following:
 
     Attributes:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
-        lag: records between the log end offset and the leader's high watermark.
+        lag: how far the log end offset is below the leader's high watermark.
         is_restoring: its state is being downloaded from tiered storage.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
@@ -75,10 +75,10 @@ class ReplicaFetcher:
 
     Args:
         accepts_loss: whether any committed records of a partition may be truncated (R21).
-        accepted_loss: otherwise, the consent that covers them.
+        accepted_loss: if not, the specific loss that an operator has accepted, or None.
 
     Attributes:
-        following: by topic id and partition.
+        following: the fetch states, by topic id and partition.
     """
 
     def __init__(
@@ -138,7 +138,6 @@ class ReplicaFetcher:
         self._changed[key] = None
 
     def close(self) -> None:
-        """Stop following everything."""
         self.following.clear()
         self._channel.close()
 
@@ -270,7 +269,11 @@ class ReplicaFetcher:
         self._fetch()
 
     def _prepare_write(self, one: Following) -> Steps[None]:
-        """Run the syncs that precede an append on worker threads, so that the append does not block."""
+        """Wait while worker threads sync the topic id and any truncation, so that an append does not block.
+
+        Raises:
+            ApiError: NOT_LEADER_OR_FOLLOWER if the partition has changed meanwhile.
+        """
         log, logs = one.partition.log, self._replicas.logs
 
         def is_wanted() -> bool:
@@ -304,7 +307,7 @@ class ReplicaFetcher:
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
         """Truncate the log; raise if that discards committed records whose loss nobody accepted (R21)."""
         partition, leader = one.partition, self._leader_id
-        # Compaction can remove a whole epoch from the leader, which moves the cut but loses nothing.
+        # Compaction can remove a whole epoch from the leader, which truncates more but loses nothing.
         lost_from = leader_end_offset if partition.log.config.compact else offset
         lost_from = max(lost_from, partition.log.log_start_offset)
         if lost_from < partition.high_watermark:
@@ -389,7 +392,7 @@ class ReplicaFetcher:
         return int((yield from self._ask_leader(one, request)).offset)
 
     def _ask_leader(self, one: Following, request: m.Message) -> Steps[Any]:
-        """Return the result of a request about one partition, or raise ApiError."""
+        """Send the leader a request about one partition; return that partition's result or raise ApiError."""
         response = yield from wait_for(partial(self._send, request))
         if response is None or self.following.get(one.key) is not one:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -421,7 +424,10 @@ class ReplicaFetcher:
 
 
 def _earlier_start(partition: Partition, records: Any) -> int | None:
-    """Return where an empty log must restart if the leader's log starts inside its first batch (R12)."""
+    """Return the first fetched batch's base offset if the local log is empty and starts after it (R12).
+
+    The log must then restart at that offset. Otherwise return None.
+    """
     log = partition.log
     if log.log_start_offset == log.log_end_offset and records and len(records) >= HEADER_BYTES:
         base_offset = parse_header(records).base_offset

@@ -16,11 +16,7 @@ from barnabas.replica.replica_manager import ReplicaManager
 
 
 class ReplicaFetchers:
-    """Up to `num.replica.fetchers` connections to each leader.
-
-    Attributes:
-        bytes_in: appended as a follower since startup.
-    """
+    """Up to `num.replica.fetchers` fetchers per leader. `bytes_in` counts their appends since startup."""
 
     def __init__(
         self,

@@ -17,7 +17,7 @@ from barnabas.replica.replica_manager import ReplicaManager
 
 
 class Replication:
-    """Both sides of replication on one registered broker."""
+    """The leader and follower sides of replication on one registered broker."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class Replication:
         self._consent.partition_changed(partition)
 
     def metadata_changed(self, delta: MetadataDelta) -> set[PartitionId]:
-        """Apply a metadata change; return the replicas that `cluster recover` took offline or released.
+        """Apply a metadata change; return the local replicas that `cluster recover` took offline or back.
 
         The caller must report them to the controller.
         """
@@ -87,7 +87,7 @@ class Replication:
         return problems + (["no active controller is reachable"] if self.controller.observer.failures else [])
 
     def statistics(self) -> dict[str, int]:
-        """Return counters and gauges; walks the partitions."""
+        """Return replication metrics. Takes time proportional to the partitions."""
         led = (
             self.controller.image.partition(p.topic, p.partition)
             for p in self._replicas.partitions

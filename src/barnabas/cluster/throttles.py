@@ -18,7 +18,7 @@ from barnabas.timing.token_bucket import RECHECK_MS, Bucket
 
 
 class ReplicationThrottle:
-    """This broker's limit on one `side`: leader or follower."""
+    """This broker's replication rate limit as a leader or as a follower, according to `side`."""
 
     def __init__(self, side: str, source: MetadataSource, settings: Settings, clock: Clock) -> None:
         self._prefix = f"{side}.replication.throttled"
@@ -43,7 +43,7 @@ class ReplicationThrottle:
 
     @property
     def is_set(self) -> bool:
-        """Whether there is a rate."""
+        """Whether a rate is configured."""
         return self._bucket is not None
 
     def _is_listed(self, topic: str, partition: int) -> bool:
@@ -52,7 +52,7 @@ class ReplicationThrottle:
         return "*" in listed or f"{partition}:{self._node_id}" in listed
 
     def wait_ms(self, partition: Partition, follower_id: int) -> int:
-        """Return how many ms a follower's replication of a partition must wait; 0 if it is not throttled."""
+        """Return how long a follower must wait to replicate a partition: from 0 up to RECHECK_MS."""
         replicas = partition.replica_set
         if self._bucket is None or follower_id in replicas.isr or follower_id in replicas.proposed:
             return 0
@@ -61,11 +61,11 @@ class ReplicationThrottle:
         return min(self._bucket.wait_ms(self._now_ms()), RECHECK_MS)
 
     def holds_back(self, partition: Partition, follower_id: int) -> bool:
-        """Return whether the throttle keeps a follower from replicating the partition now."""
+        """Return whether `wait_ms` is above 0."""
         return self.wait_ms(partition, follower_id) > 0
 
     def count(self, topic: str, partition: int, size_bytes: int) -> None:
-        """Charge replicated bytes to the throttle.
+        """Charge replicated bytes to the throttle, if the partition is among the throttled replicas.
 
         In-sync traffic cannot be slowed, so the debt is limited to one quota window.
         """

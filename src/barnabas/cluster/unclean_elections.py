@@ -1,7 +1,7 @@
 """Finds the unclean elections that an operator has requested or allowed, in the records of the metadata log.
 
 When no replica is known to be complete, the controller falls back to the last leader by itself. That election
-has the same record, but nobody has agreed to a loss.
+writes the same record, but does not count here because nobody has agreed to a loss.
 """
 
 from collections.abc import Iterator, Sequence
@@ -33,14 +33,17 @@ class UncleanElections:
             self.latest[partition] = loss
 
     def prepare(self, entries: Sequence[LogRecord]) -> None:
-        """Note the broker registrations in metadata batches before replay.
+        """Note the broker registrations and unregistrations in fetched records, before they are replayed.
 
-        A registration can follow the election that it caused.
+        Such a record can come after the election that it caused.
         """
         self._distrusted = set(_registrations(entries))
 
     def note(self, entry: LogRecord, image: MetadataImage) -> None:
-        """Inspect a metadata record before it is applied: note an unclean election, or drop a stored one."""
+        """Before a record is applied, add or drop its partition's entry in `latest`.
+
+        An approved unclean election adds one. A full ISR, or the config that stores the entry, drops it.
+        """
         assert entry.record is not None
         if entry.record.type_name == "PartitionChangeRecord":
             self._note_change(entry.record.message, entry.timestamp, image)
