@@ -82,7 +82,7 @@ class ConfigOperation(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfigAlteration:
-    """A change to one config key. `value` is None only for DELETE."""
+    """A change to one config key. A `value` of None is valid only for DELETE."""
 
     name: str
     operation: int = ConfigOperation.SET
@@ -100,8 +100,6 @@ class ResourceAlteration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResourceResult:
-    """The result for one resource."""
-
     resource_type: int
     resource_name: str
     error: ErrorCode = ErrorCode.NONE
@@ -110,7 +108,7 @@ class ResourceResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfigContext:
-    """What a config is checked against: the image, this node, and the broker's own configs.
+    """The state against which a config change is validated.
 
     Attributes:
         check_listeners: raises ApiError if the listeners would not work with the new broker configs.
@@ -160,7 +158,7 @@ def plan_resource(
     """Return the records that change a resource's configs.
 
     Args:
-        replace_all: as AlterConfigs does: names that are not given are deleted.
+        replace_all: delete the keys that are not given, as AlterConfigs does.
     Raises:
         ApiError: the change is invalid.
     """
@@ -325,7 +323,7 @@ def _check_enforceable(values: Mapping[str, str], context: ConfigContext) -> Non
 
 
 def _brokers_after(name: str, after: Mapping[str, str], context: ConfigContext) -> BrokerConfigs:
-    """Return the broker configs after this broker's overrides, or the cluster's, become `after`."""
+    """Return the broker configs with `after` as this broker's overrides; the cluster's if `name` is empty."""
     now = context.brokers
     return BrokerConfigs(
         broker=after if name else now.broker, cluster=now.cluster if name else after, static=now.static
@@ -353,7 +351,7 @@ def _check_elr(
 def validate_topic_configs(
     values: Mapping[str, str], brokers: BrokerConfigs, before: Mapping[str, str] | None = None
 ) -> None:
-    """Check all configs of a topic, alone and together.
+    """Validate a topic's config overrides, individually and in combination.
 
     Raises:
         ApiError: INVALID_CONFIG.
@@ -380,7 +378,7 @@ def validate_topic_configs(
 
 
 def validate_broker_configs(values: Mapping[str, str], *, per_broker: bool) -> None:
-    """Check dynamic broker configs. Unknown names are kept, as Apache Kafka keeps them for plugins.
+    """Check dynamic broker configs. Unknown names are kept, as Kafka keeps them for plugins.
 
     Raises:
         ApiError: INVALID_REQUEST.
@@ -413,7 +411,7 @@ def validate_broker_configs(values: Mapping[str, str], *, per_broker: bool) -> N
 
 
 def _is_per_broker(name: str) -> bool:
-    """Return whether a broker config cannot be a cluster-wide default, as most listener configs cannot."""
+    """Return whether a config can be set only per broker, like most listener configs."""
     if name.startswith(LISTENER_PREFIX):
         definition = broker_definition(name)
         return definition is None or definition.name not in _PER_LISTENER_OF_ALL_BROKERS

@@ -1,11 +1,11 @@
 """The embedded controller: the only writer of the metadata log and of the image.
 
-A request is planned (pure functions that return records), committed (appended and synced) and replayed into
-the image. Subscribers are then notified, and only then is the response sent. A plan that fails writes
-nothing. Startup uses the same replay, so a running broker and a restarted one have the same image.
+A request is planned as records, which are appended, synced and replayed into the image. Subscribers are then
+notified, and only then is the response sent. A plan that fails writes nothing. Startup uses the same replay,
+so a running broker and a restarted one have the same image.
 
-Batching several requests into one sync was rejected: administration is rare, and one request already is one
-append whatever it holds.
+Batching several requests into one sync was rejected: administration is rare, and most requests are a single
+append.
 """
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
@@ -85,7 +85,7 @@ Subscriber = Callable[[MetadataDelta, MetadataImage], None]
 
 
 class Controller:
-    """Plans, commits and replays every change of the metadata.
+    """Plans, commits and replays every metadata change.
 
     Attributes:
         image: the current metadata, readable at any time on the event loop.
@@ -123,11 +123,10 @@ class Controller:
 
     @property
     def log(self) -> MetadataLog:
-        """The metadata log, used to describe the quorum."""
         return self._log
 
     def broker_configs(self) -> BrokerConfigs:
-        """Return this broker's current static and dynamic configs."""
+        """Return this broker's static and dynamic configs."""
         kind = ConfigResourceType.BROKER
         return BrokerConfigs(
             broker=self.image.config(kind, str(self._node.node_id)),
@@ -136,7 +135,7 @@ class Controller:
         )
 
     def partition_rules(self) -> PartitionRules:
-        """Return the rules that compute partition changes (leader, ISR, ELR) for the current metadata."""
+        """Return the rules for leader, ISR and ELR changes under the current metadata."""
         from barnabas.controller.partition_changes import PartitionRules  # noqa: PLC0415
 
         return PartitionRules(self.image, self.broker_configs())
@@ -232,7 +231,7 @@ class Controller:
         """Append records durably, replay them and notify the subscribers. Return the delta.
 
         Raises:
-            ApiError: KAFKA_STORAGE_ERROR; nothing was replayed.
+            ApiError: KAFKA_STORAGE_ERROR. If the append failed, nothing was replayed.
         """
         delta = MetadataDelta()
         if records:
@@ -316,13 +315,12 @@ class Controller:
         return results
 
     def default_partitions(self) -> int:
-        """Return `num.partitions`."""
         value = self.broker_configs().value("num.partitions")[0]
         assert isinstance(value, int)
         return value
 
     def check_creations(self, partition_counts: Iterable[int]) -> None:
-        """Raise POLICY_VIOLATION if these partition counts (-1: default) exceed the limit per request."""
+        """Raise POLICY_VIOLATION if these partition counts (-1: default) add up to too many for a request."""
         default = self.default_partitions()
         if (
             sum(default if count == -1 else max(count, 1) for count in partition_counts)
@@ -361,7 +359,7 @@ class Controller:
     def delete_topics_in_steps(
         self, names: Sequence[str], ids: Sequence[bytes]
     ) -> Steps[list[TopicDeletionResult]]:
-        """Delete topics and return the results, in steps of one commit for every few thousand partitions."""
+        """Like `delete_topics`, but with one commit and a pause for every few thousand partitions."""
         doomed, results = plan_deletions(self.image, names, ids)
         topics: list[TopicImage] = []
         for topic in doomed.values():
@@ -409,7 +407,7 @@ class Controller:
         return results
 
     def assign_directories(self, placed: Mapping[tuple[bytes, int], bytes]) -> None:
-        """Record the log directory of each replica, when there are several directories (KIP-858).
+        """Record the log directory of this node's replicas (KIP-858).
 
         Args:
             placed: (topic id, partition) -> directory id. Unchanged assignments are skipped.
@@ -508,7 +506,7 @@ class Controller:
     def elect_leaders(
         self, election_type: int, partitions: Sequence[tuple[str, int]] | None
     ) -> list[ElectionResult]:
-        """Run preferred or unclean leader elections, commit them, and return a result for each partition."""
+        """Commit preferred or unclean leader elections; return each partition's result."""
         from barnabas.controller.elections import plan_elections  # noqa: PLC0415
 
         records, results = plan_elections(self.partition_rules(), election_type, partitions)
@@ -536,10 +534,9 @@ class Controller:
         return results
 
     def cordon(self, log_dirs: Sequence[bytes]) -> None:
-        """Record which log directories get no new replicas (KIP-1066). If all, topic creation fails.
+        """Record the ids of the log directories that get no new replicas (KIP-1066).
 
-        Args:
-            log_dirs: directory ids.
+        If all are cordoned, topic creation fails.
         """
         cordoned = tuple(one for one in self._node.log_dirs if one in log_dirs)
         self._placement = replace(self._placement, is_cordoned=len(cordoned) == len(self._node.log_dirs))
@@ -562,7 +559,7 @@ class Controller:
         self.commit(offline_records(self.image, self._node, self.broker_epoch, log_dirs))
 
     def unregister_broker(self, broker_id: int) -> None:
-        """Remove a broker's registration.
+        """Remove a broker's registration, and the broker from every ISR and ELR.
 
         Raises:
             ApiError: BROKER_ID_NOT_REGISTERED; INVALID_REQUEST for this node itself.

@@ -1,6 +1,7 @@
-"""Which log directory holds a replica, and the records that end its leadership when that directory fails.
+"""Finds a replica's log directory, and plans the records for a failed directory.
 
-As in Apache Kafka (KIP-858), each partition there loses its leader, which stays eligible (KIP-966).
+As in Apache Kafka (KIP-858), each partition in it loses its leader, which stays eligible for election
+(KIP-966).
 """
 
 from __future__ import annotations

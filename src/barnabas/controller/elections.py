@@ -15,8 +15,6 @@ from barnabas.metadata.records import VersionedRecord
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ElectionResult:
-    """The election result for one partition."""
-
     topic: str
     partition: int
     error: ErrorCode = ErrorCode.NONE
@@ -26,18 +24,16 @@ class ElectionResult:
 def election_results(
     image: MetadataImage, election_type: int, partitions: Sequence[tuple[str, int]] | None
 ) -> list[ElectionResult]:
-    """Return each partition's result of a leader election, without changing anything."""
+    """Return the result that a leader election would have for each partition, without running it."""
     return plan_elections(PartitionRules(image), election_type, partitions)[1]
 
 
 def plan_elections(
     rules: PartitionRules, election_type: int, partitions: Sequence[tuple[str, int]] | None
 ) -> tuple[list[VersionedRecord], list[ElectionResult]]:
-    """Return the records and the results of an election.
+    """Return the metadata records and the per-partition results of a leader election.
 
-    Args:
-        election_type: 0 preferred, 1 unclean.
-        partitions: None for all that need one.
+    `election_type` is 0 (preferred) or 1 (unclean). `partitions` None means all that need one.
     """
     if partitions is None:
         partitions = [

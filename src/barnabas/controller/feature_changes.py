@@ -1,4 +1,4 @@
-"""UpdateFeatures: finalised levels up and down, with Apache Kafka's checks (KIP-584, KIP-1022)."""
+"""UpdateFeatures: raises or lowers finalised feature levels, with Kafka's checks (KIP-584, KIP-1022)."""
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
@@ -16,8 +16,6 @@ from barnabas.protocol import messages
 
 
 class UpgradeType(IntEnum):
-    """The upgrade types of UpdateFeatures."""
-
     UNKNOWN = 0
     UPGRADE = 1
     SAFE_DOWNGRADE = 2

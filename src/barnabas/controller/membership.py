@@ -1,6 +1,7 @@
 """The brokers of a test cluster: registration, heartbeats, fencing and controlled shutdown (KIP-631).
 
-Sessions are kept in memory. After a restart, every unfenced broker gets a full session timeout to report.
+Sessions are kept in memory. After a restart, every unfenced broker gets a full session timeout to send a
+heartbeat.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ class _Session:
 def departure_records(
     rules: PartitionRules, broker_id: int, *, lost_data: bool = False, log_dirs: Collection[bytes] = ()
 ) -> list[VersionedRecord]:
-    """Return the records that take a broker out of its ISRs; with `log_dirs`, only for replicas there."""
+    """Return the records that take a broker out of its ISRs and move its leaderships.
+
+    With `lost_data` it also leaves the ELRs. `log_dirs` limits this to the replicas in those directories.
+    """
     rules = replace(rules, leaving=broker_id, lost_data=lost_data)
     return [
         record
@@ -83,7 +87,7 @@ class Membership:
         """Register a broker and return its epoch.
 
         Args:
-            broker: its epoch is that of its clean shutdown, or -1.
+            broker: its `broker_epoch` is the previous epoch if it shut down cleanly, else -1.
         Raises:
             ApiError: DUPLICATE_BROKER_REGISTRATION, INVALID_REGISTRATION, UNSUPPORTED_VERSION.
         """
@@ -184,7 +188,7 @@ class Membership:
         self._sessions.pop(broker_id, None)
 
     def expire_sessions(self) -> None:
-        """Fence the brokers whose heartbeats have stopped, the one that has been silent longest first."""
+        """Fence the brokers whose sessions have timed out, oldest heartbeat first."""
         now_ms = self._clock.monotonic_ms()
         for broker_id, session in sorted(self._sessions.items(), key=lambda item: item[1].contact_ms):
             if now_ms - session.contact_ms >= self._timeout_ms:
@@ -192,7 +196,7 @@ class Membership:
 
 
 def leaderless_elections(rules: PartitionRules) -> list[VersionedRecord]:
-    """Return the records that elect a leader wherever one is missing and can be found."""
+    """Return the records that elect leaders for leaderless partitions, where possible."""
     return [
         record
         for topic, partition in all_partitions(rules.image)

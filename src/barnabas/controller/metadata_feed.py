@@ -45,12 +45,10 @@ class MetadataFeed:
         self._parked[owner] = timer, wake
 
     def cancel(self, owner: Hashable) -> None:
-        """Cancel `owner`'s parked fetch, if any."""
         if owner in self._parked:
             self._parked.pop(owner)[0].cancel()
 
     def wake_all(self) -> None:
-        """Wake all parked fetches."""
         parked, self._parked = self._parked, {}
         for timer, wake in parked.values():
             timer.cancel()
@@ -113,6 +111,6 @@ class MetadataFeed:
             state.last_caught_up_timestamp = state.last_fetch_timestamp
 
     def observers(self) -> list[messages.DescribeQuorumResponseReplicaState]:
-        """Return the brokers that have fetched recently."""
+        """Return the replica states of the brokers that have fetched in the last five minutes."""
         since_ms = self._clock.wall_ms() - _OBSERVER_TIMEOUT_MS
         return [state for state in self._observers.values() if state.last_fetch_timestamp > since_ms]

@@ -39,12 +39,12 @@ from barnabas.protocol import messages
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeIdentity:
-    """What this node registers as.
+    """The id, endpoints, log directories and static configs with which this node registers.
 
     Attributes:
         endpoints: advertised listeners for clients.
         log_dirs: directory ids in the order of log.dirs.
-        static_configs: what was set in properties, environment and overrides, as texts.
+        static_configs: from properties, environment and overrides.
         is_broker: False for the controller of a test cluster, whose brokers register over the network.
     """
 
@@ -81,7 +81,7 @@ def first_records(features: Sequence[VersionedRecord], node: NodeIdentity) -> li
 def registration_records(
     node: NodeIdentity, *, metadata_version: int, next_offset: int, entropy: Entropy
 ) -> tuple[list[VersionedRecord], int]:
-    """Return the records that register and unfence this node, and its broker epoch.
+    """Return the records that register and unfence this node, and its broker epoch (-1 if not a broker).
 
     Args:
         next_offset: the offset of the first record. A broker's epoch is the offset of its registration.
@@ -156,7 +156,7 @@ def offline_records(
 def election_records(
     image: MetadataImage, node_id: int, *, was_clean: bool, log_dirs: Collection[bytes] = ()
 ) -> Iterator[VersionedRecord]:
-    """Yield the records that make a node lead all its partitions.
+    """Yield the records that elect a standalone node leader of its partitions at startup.
 
     After an unclean shutdown every leader epoch is bumped: unsynced records may be lost, and clients must be
     able to distinguish the new records that reuse their offsets.

@@ -1,7 +1,4 @@
-"""The rules that every change of a partition follows: reassignment, ELR (KIP-966), then leader election.
-
-Callers describe the state they want. The result is the record that leads there, with its consequences.
-"""
+"""Plans a partition change: completes a reassignment, updates the ELR (KIP-966), then elects a leader."""
 
 from __future__ import annotations
 
@@ -28,7 +25,7 @@ _LISTS: Final = (
 
 
 class Election(IntEnum):
-    """The kind of a leader election, which limits who may lead. The first two have ElectLeaders' codes."""
+    """Which replicas an election may choose. The first two have the codes of ElectLeaders."""
 
     PREFERRED = 0
     UNCLEAN = 1
@@ -37,12 +34,10 @@ class Election(IntEnum):
 
 
 def without(replicas: Iterable[int], removed: Collection[int]) -> tuple[int, ...]:
-    """Return the replicas that are not removed, in order."""
     return tuple(replica for replica in replicas if replica not in removed)
 
 
 def all_partitions(image: MetadataImage) -> Iterator[tuple[TopicImage, PartitionImage]]:
-    """Yield every partition with its topic."""
     return ((topic, one) for topic in image.topics.values() for one in topic.partitions.values())
 
 
@@ -53,7 +48,7 @@ class PartitionRules:
     Attributes:
         defaults: the broker configs that topics inherit.
         joining, leaving: a broker that the same commit makes active or inactive.
-        lost_data: `leaving` restarted after a crash, so it cannot stay in an ELR.
+        lost_data: `leaving` may have lost records, as after a crash, so it cannot stay in an ELR.
     """
 
     image: MetadataImage
@@ -65,7 +60,10 @@ class PartitionRules:
     def plan(
         self, topic: TopicImage, wanted: PartitionImage, election: Election = Election.AS_CONFIGURED
     ) -> list[VersionedRecord]:
-        """Return the record that moves a partition to `wanted`, updating ELR and leader; [] if unchanged."""
+        """Return a list of the one record that changes a partition to `wanted`; empty if nothing changes.
+
+        The record also updates the ELR and the leader, and completes a reassignment that is ready.
+        """
         before = topic.partitions[wanted.partition]
         after = _complete_reassignment(wanted)
         has_elr = bool(self.image.features.get(ELR_FEATURE))
@@ -81,7 +79,6 @@ class PartitionRules:
         return [] if after == before else [self._record(topic, before, after)]
 
     def allows_unclean(self, topic: TopicImage) -> bool:
-        """Return the topic's unclean.leader.election.enable."""
         return bool(self._config(topic, "unclean.leader.election.enable"))
 
     def _config(self, topic: TopicImage, name: str) -> int:

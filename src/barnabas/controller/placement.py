@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class Candidate(NamedTuple):
-    """A registered broker as placement sees it."""
+    """A broker's log directory, availability and rack, for replica placement."""
 
     directory: bytes
     is_cordoned: bool
@@ -30,7 +30,6 @@ def is_active(broker: BrokerRegistration | None) -> bool:
 
 
 def candidate(broker: BrokerRegistration) -> Candidate:
-    """Return a broker's rack, log directory and availability for replica placement."""
     return Candidate(
         directory=broker.log_dirs[0] if len(broker.log_dirs) == 1 else DIRECTORY_UNASSIGNED,
         is_cordoned=bool(broker.log_dirs) and set(broker.log_dirs) <= set(broker.cordoned_log_dirs or ()),
@@ -46,7 +45,7 @@ class Placement:
     Args:
         directory: the id of this node's log directory, or DIRECTORY_UNASSIGNED when there are several.
         is_cordoned: none of this node's log directories may get new replicas (KIP-1066).
-        rotation: advances with each partition. Kafka starts at random; tests want to be repeatable.
+        rotation: a counter that picks each partition's first replica. Unlike Kafka's, it is repeatable.
     """
 
     node_id: int
@@ -57,13 +56,12 @@ class Placement:
 
     @property
     def brokers(self) -> Mapping[int, Candidate]:
-        """The candidates by broker id."""
         if self.cluster is not None:
             return self.cluster
         return {self.node_id: Candidate(self.directory, self.is_cordoned)}
 
     def place(self, partitions: int, factor: int) -> list[tuple[int, ...]]:
-        """Return replica lists that span as many racks as possible and use fenced brokers last.
+        """Return each new partition's replicas, spanning as many racks as possible, with fenced brokers last.
 
         Raises:
             ApiError: INVALID_REPLICATION_FACTOR.

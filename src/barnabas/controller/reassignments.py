@@ -27,8 +27,6 @@ class Reassignment:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReassignmentResult:
-    """The reassignment result for one partition."""
-
     topic: str
     partition: int
     error: ErrorCode = ErrorCode.NONE
@@ -45,8 +43,7 @@ def plan_reassignments(
 ) -> tuple[list[VersionedRecord], list[ReassignmentResult]]:
     """Return the records that reassign partitions, and a result for each.
 
-    Args:
-        may_change_factor: whether the replication factor may change (KIP-860).
+    `may_change_factor` allows a new replication factor (KIP-860).
     """
     rules = PartitionRules(image, defaults)
     planned: dict[tuple[str, int], list[VersionedRecord]] = {}  # the last one for a partition wins

@@ -16,7 +16,7 @@ from barnabas.protocol import messages
 class ReplicaReports:
     """Validates one broker's ISR and directory reports, and collects their metadata records.
 
-    Each method raises ApiError for its partition alone.
+    An ApiError from a method fails only that partition.
     """
 
     def __init__(self, rules: PartitionRules, sender: BrokerRegistration) -> None:
@@ -63,7 +63,7 @@ class ReplicaReports:
         self.records += self._rules.plan(topic, replace(now, isr=isr, leader_recovery_state=state))
 
     def assign_directory(self, topic_id: bytes, number: int, directory: bytes) -> None:
-        """Add the record of a replica's log directory. A replica in an offline directory leaves the ISR."""
+        """Plan the record that sets a replica's log directory. If that is offline, it leaves the ISR."""
         topic, now = self._find(topic_id, number)
         rules, sender = self._rules, self._sender.broker_id
         if sender not in now.replicas:

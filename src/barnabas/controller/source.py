@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 class MetadataSource(Protocol):
     """The interface of a broker's controller, embedded or remote. `Controller` documents the members.
 
-    With a remote quorum, a change reaches the image only after its call.
+    With a remote quorum, a change reaches the image only after its call has returned.
     """
 
     image: MetadataImage

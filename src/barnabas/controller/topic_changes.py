@@ -40,7 +40,7 @@ class TopicCreation:
     Args:
         num_partitions, replication_factor: -1 takes the broker's default.
         assignments: partition -> brokers; empty leaves the placement to the controller.
-        configs: name -> value as text; a null value is refused.
+        configs: a null value is refused.
     """
 
     name: str
@@ -65,8 +65,6 @@ class TopicCreationResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicDeletionResult:
-    """The deletion result for one name or id."""
-
     name: str | None
     topic_id: bytes
     error: ErrorCode = ErrorCode.NONE
@@ -75,7 +73,7 @@ class TopicDeletionResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionsCreation:
-    """A topic to grow to `count` partitions; `assignments`, one for each new partition, may be None."""
+    """A topic to grow to `count` partitions, optionally with the new ones' replicas."""
 
     name: str
     count: int
@@ -84,7 +82,7 @@ class PartitionsCreation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamedResult:
-    """The result for one topic."""
+    """The CreatePartitions result for one topic."""
 
     name: str
     error: ErrorCode = ErrorCode.NONE
@@ -103,9 +101,6 @@ class NewTopicConfigs:
     """Caches the effective configs of one request's topics, per distinct set of overrides.
 
     A request may create thousands of topics, and the response lists about forty configs for each.
-
-    Args:
-        brokers: the current broker configs.
     """
 
     __slots__ = ("_described", "brokers")
@@ -137,7 +132,7 @@ def plan_topic(
     Args:
         collisions: existing topic names, keyed by the name with dots replaced by underscores.
     Raises:
-        ApiError: it cannot be created.
+        ApiError: the topic cannot be created.
     """
     if creation.name == METADATA_TOPIC:
         raise ApiError(
