@@ -32,7 +32,7 @@ _CONTROL_MESSAGES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class LogRecord:
-    """A record of the metadata log: data (`record`) or control (`control` and its message)."""
+    """A metadata log record: data (`record`) or control (`control` and `message`)."""
 
     offset: int
     epoch: int
@@ -72,7 +72,7 @@ def build_control_batch(
 def read_records(
     buffer: Buffer, *, where: str, from_offset: int = 0, is_fetched: bool = False
 ) -> Iterator[LogRecord]:
-    """Yield the records of whole batches, from an offset on.
+    """Yield the decoded metadata and control records in `buffer`, from `from_offset` on.
 
     Args:
         where: a file's name, for errors.

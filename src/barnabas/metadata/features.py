@@ -27,13 +27,13 @@ SUPPORTED_FEATURES: Final[dict[str, tuple[int, int]]] = {
 
 # A broker in a cluster also registers these. They are never finalized; other brokers look for their presence.
 DURABLE_BATCHES: Final = "barnabas.durable.producer.batches"
-"""It keeps each producer's last five batches across a restart and a truncation, and its last run."""
+"""The broker keeps producers' last five batches across restarts and truncations, and `.barnabas-last-run`."""
 OLD_DUPLICATES: Final = "barnabas.old.duplicates"
-"""It also recognizes the retry of a batch before a producer's last five."""
+"""The broker recognizes the retry of a batch that is older than a producer's last five."""
 STORES_CONSENT: Final = "barnabas.stores.consent"
-"""It keeps the consent to an unclean election in the metadata."""
+"""The broker stores an operator's consent to an unclean election in the metadata."""
 ACCEPTS_DATA_LOSS: Final = "barnabas.accepts.data.loss"
-"""It was started with --accept-data-loss, so its followers may truncate committed records."""
+"""The broker was started with --accept-data-loss, so its followers may truncate committed records."""
 
 DEFAULT_FEATURES: Final[dict[str, int]] = {
     METADATA_VERSION: METADATA_VERSION_MAX,

@@ -39,7 +39,7 @@ _IGNORED_FILES: Final = frozenset({".lock", "lost+found", META_PROPERTIES + ".tm
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogDirs:
-    """Formatted, checked log directories.
+    """The cluster id and directory ids of validated log directories.
 
     Attributes:
         directory_ids: path -> directory.id, in the order of log.dirs.
@@ -54,7 +54,7 @@ class LogDirs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MetaProperties:
-    """The content of a meta.properties file of version 1."""
+    """A meta.properties file of version 1."""
 
     cluster_id: str
     node_id: int
@@ -67,7 +67,6 @@ class LogDirsPlan:
 
     Attributes:
         log_dirs: their state after `prepare_log_dirs`.
-        node_id: the node that owns them.
         unnamed: paths whose meta.properties has no directory.id, as before Kafka 3.7.
     """
 
@@ -77,7 +76,7 @@ class LogDirsPlan:
 
     @property
     def is_new(self) -> bool:
-        """Whether there is no metadata yet."""
+        """Whether the metadata directory is yet to be formatted."""
         return self.log_dirs.metadata_dir in self.log_dirs.formatted
 
 
@@ -98,7 +97,7 @@ def open_log_dirs(
         controller_endpoint: this node's address as a voter.
         now_ms: milliseconds since 1970.
     Raises:
-        MetadataError, OSError: as those functions.
+        MetadataError, OSError: as `inspect_log_dirs` and `prepare_log_dirs`.
     """
     plan = inspect_log_dirs(
         disk=disk,
@@ -280,7 +279,7 @@ def write_meta_properties(disk: Disk, path: str, properties: MetaProperties) -> 
 
 
 def read_bootstrap_checkpoint(disk: Disk, metadata_dir: str) -> list[VersionedRecord]:
-    """Return the records of `bootstrap.checkpoint`, which formatting for static voters writes.
+    """Return the records of `bootstrap.checkpoint`, or [] without one. Kafka writes it for static voters.
 
     Raises:
         MetadataError: it is corrupt.

@@ -5,8 +5,6 @@ share that path, so a restart produces the same image. The values (TopicImage, P
 BrokerRegistration) are replaced instead of modified, so a reader may keep one. The maps that hold them are
 modified on the event loop. Apache Kafka uses persistent maps so that other threads can read them; here no
 other thread does, and 10,000 partitions replay many times faster into plain dicts.
-
-A MetadataDelta collects one batch's changes for the subscribers.
 """
 
 from __future__ import annotations
@@ -63,8 +61,7 @@ class MetadataImage:
     """The cluster metadata as of the last replayed record.
 
     Attributes:
-        topics: by name.
-        topics_by_id: the same objects by topic id.
+        topics, topics_by_id: the same objects, by name and by id.
         configs: resource -> name -> value; resources without values are absent.
         features: finalised levels, `metadata.version` among them; level 0 is absent.
         next_producer_id: first id of the next block; -1 before the first block.
@@ -102,16 +99,14 @@ class MetadataImage:
         self._pending: list[VersionedRecord] | None = None
 
     def config(self, kind: ConfigResourceType, name: str) -> Mapping[str, str]:
-        """Return a resource's config overrides, which may be empty."""
+        """Return a resource's config overrides, possibly empty."""
         return self.configs.get((kind, name), _NO_CONFIGS)
 
     def partition(self, topic: str, partition: int) -> PartitionImage | None:
-        """Return a partition by topic name; None when there is none."""
         found = self.topics.get(topic)
         return None if found is None else found.partitions.get(partition)
 
     def partition_by_id(self, topic_id: bytes, partition: int) -> PartitionImage | None:
-        """Return a partition by topic id; None when there is none."""
         found = self.topics_by_id.get(topic_id)
         return None if found is None else found.partitions.get(partition)
 
@@ -142,7 +137,7 @@ class MetadataImage:
         return made
 
     def replay(self, record: VersionedRecord, delta: MetadataDelta) -> None:
-        """Apply one record and note in `delta` what it changed.
+        """Apply one record and note its changes in `delta`.
 
         Records of a metadata transaction are held back until it ends and dropped when it aborts.
 

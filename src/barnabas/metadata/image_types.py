@@ -1,6 +1,6 @@
 """The value types of the metadata image: topics, partitions, registrations and deltas.
 
-Values are replaced instead of modified, so a reference to one never sees it change.
+Once published, a value is replaced instead of modified, so a reader may keep it.
 """
 
 from __future__ import annotations
@@ -44,8 +44,6 @@ ConfigResource = tuple[ConfigResourceType, str]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionImage:
-    """One partition's replicas and leadership."""
-
     partition: int
     replicas: tuple[int, ...]
     directories: tuple[bytes, ...]
@@ -102,7 +100,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerRegistration:
-    """A broker as it registered. Its epoch is the offset of its registration record."""
+    """A broker's registration and current state. Its epoch is the offset of its registration record."""
 
     broker_id: int
     broker_epoch: int
@@ -141,7 +139,7 @@ class MetadataDelta:
     topic_ids_deleted: set[bytes] = field(default_factory=set)
     """The ids of all deleted topics, including those created within this delta."""
     is_snapshot: bool = False
-    """A snapshot replaced the image. No record says why something is gone, so its data must be kept."""
+    """A snapshot replaced the image. No record proves that a missing topic was deleted, so keep its data."""
     partitions_changed: dict[tuple[bytes, int], PartitionImage | None] = field(default_factory=dict)
     """(topic id, partition) -> its previous state, or None if it is new. The image has the current state."""
     configs_changed: dict[ConfigResource, set[str]] = field(default_factory=dict)

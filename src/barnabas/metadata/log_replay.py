@@ -35,18 +35,16 @@ _PIECE_BYTES: Final = 4 * 1024 * 1024
 
 
 class MetadataReplay:
-    """One replay of the metadata log, and its results.
+    """One replay of the metadata log into `image`, and its results.
 
     Args:
         path: of the directory `__cluster_metadata-0`, which need not exist.
-        image: receives the replayed records.
 
     Attributes:
-        delta: all that was replayed.
         snapshots: oldest first, without the bootstrap snapshot.
         latest: the snapshot that was loaded, or else the bootstrap snapshot.
         bootstrap_records: the initial records from the bootstrap snapshot.
-        quorum: the voters as the log has them.
+        quorum: the voters recorded in the log.
         elected_voters: the voters in the last election and in quorum-state, for a static quorum.
         end_offset: the offset after the last valid batch, and at least the end of `latest`.
         last_timestamp: of the last record, in ms since 1970; -1 without one.
@@ -184,7 +182,7 @@ class MetadataReplay:
 
 
 def whole_batches(file: DiskFile) -> Iterator[tuple[memoryview, BatchHeader]]:
-    """Yield a segment's batches with their headers, up to the first truncated or corrupt one."""
+    """Yield a segment's batches with their headers, stopping before the first truncated or corrupt one."""
     size = file.size()
     start = at = 0
     piece = memoryview(b"")

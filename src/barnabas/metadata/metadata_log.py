@@ -1,9 +1,8 @@
 """The metadata log, `__cluster_metadata-0`, of a single-node quorum.
 
-`load` replays the newest snapshot and the log after it without writing (log_replay.py), and `open` prepares
-the log for appends. `become_leader` writes the next epoch to `quorum-state` and then a leader change to the
-log, as a Raft leader does. Every append is synced before it returns, so no acknowledged change is lost in a
-crash. A failed sync takes the directory offline, and the record is not applied.
+`become_leader` writes the next epoch to `quorum-state` and then a leader change to the log, as a Raft leader
+does. Every append is synced before it returns, so no acknowledged change is lost in a crash. A failed sync
+takes the directory offline, and the record is not applied.
 
 The files follow Apache Kafka's conventions exactly, so that it can take over the directory. Voting and
 followers are not implemented, because a single node does not need them.
@@ -60,8 +59,7 @@ class MetadataLogConfig:
     """Kafka's metadata.log.* and metadata.max.* configs.
 
     Attributes:
-        max_record_bytes_between_snapshots: metadata.log.max.record.bytes.between.snapshots.
-        max_snapshot_interval_ms: metadata.log.max.snapshot.interval.ms; 0 turns it off.
+        max_snapshot_interval_ms: 0 disables snapshots by time.
         clean_stop_snapshot_bytes: not a Kafka config. A clean shutdown writes a snapshot if there is more
             than this to replay, which keeps the next startup fast.
     """
@@ -76,7 +74,7 @@ class MetadataLogConfig:
 
 
 class MetadataLog:
-    """The metadata log of a single-node quorum.
+    """The metadata log of a single-node quorum, with its snapshots.
 
     Call load(), open() and become_leader(), write() the startup records and flush(). Then append() any number
     of times, and close().
@@ -125,17 +123,16 @@ class MetadataLog:
 
     @property
     def log_start_offset(self) -> int:
-        """The first offset that is still in the log."""
         return self._opened.log_start_offset
 
     @property
     def quorum(self) -> Quorum:
-        """The voters as the log has them."""
+        """The voters recorded in the log."""
         return self._quorum
 
     @property
     def last_timestamp(self) -> int:
-        """Milliseconds since 1970 of the last record; -1 when there is none."""
+        """The last record's timestamp, in ms since 1970; -1 without one."""
         return self._last_timestamp
 
     @property
@@ -321,7 +318,7 @@ class MetadataLog:
         return self._snapshots[-1] if self._newest_end() else None
 
     def read_snapshot(self, snapshot_id: SnapshotId, position: int, max_bytes: int) -> tuple[int, bytes]:
-        """Return a snapshot's size and a piece of it.
+        """Return a snapshot's total size and up to `max_bytes` of it from `position`.
 
         Raises:
             ApiError: SNAPSHOT_NOT_FOUND, POSITION_OUT_OF_RANGE.
@@ -359,7 +356,7 @@ class MetadataLog:
         return snapshot_id
 
     def write_large_snapshot(self, image: MetadataImage) -> Steps[None]:
-        """Write a snapshot, with a worker thread encoding a copy of the image while appends continue."""
+        """Like `write_snapshot`, but a worker thread encodes a copy of the image while appends continue."""
         frozen = copy(image)
         # A topic that changes is replaced; everything else may change in place.
         frozen.topics = dict(image.topics)
@@ -450,7 +447,6 @@ class MetadataLog:
             opened.abandon()
 
     def statistics(self) -> dict[str, int]:
-        """Return offsets, epoch and sizes for metrics."""
         return {
             "log_start_offset": self.log_start_offset,
             "end_offset": self.end_offset,

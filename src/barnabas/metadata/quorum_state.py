@@ -21,11 +21,7 @@ FILE_BYTES_MAX: Final = 1024 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QuorumState:
-    """The fields of the file that a single node needs.
-
-    Attributes:
-        voters: ids of the configured voters; version 0 only.
-    """
+    """The fields of `quorum-state` that a single node needs. Only version 0 has `voters`."""
 
     leader_id: int = -1
     leader_epoch: int = 0
@@ -68,11 +64,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
 
 
 def write_quorum_state(disk: Disk, directory: str, state: QuorumState, voters: list[int]) -> None:
-    """Replace the file atomically. The change is durable once the directory is synced.
-
-    Args:
-        voters: ids, written in version 0 only.
-    """
+    """Replace the file atomically; durable once the directory is synced. Only version 0 has `voters`."""
     head = f'"leaderId":{state.leader_id},"leaderEpoch":{state.leader_epoch},"votedId":-1'
     if state.data_version == 0:
         listed = ",".join(f'{{"voterId":{voter}}}' for voter in voters)
@@ -83,13 +75,7 @@ def write_quorum_state(disk: Disk, directory: str, state: QuorumState, voters: l
 
 
 def _fields(text: str) -> dict[str, Any]:
-    """Parse a JSON object.
-
-    The flat version 1 format is parsed by hand: importing json, with re and enum, adds 4 ms to startup.
-
-    Raises:
-        ValueError: invalid JSON.
-    """
+    """Parse a JSON object, or raise ValueError."""
     fields = _flat_fields(text)
     if fields is None:
         fields = json.loads(text)

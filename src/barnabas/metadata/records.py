@@ -65,12 +65,12 @@ class VersionedRecord:
 
     @property
     def type_name(self) -> str:
-        """The message's name, for example `TopicRecord`."""
+        """The message's class name, such as `TopicRecord`."""
         return type(self.message).__name__
 
 
 def encode_record(record: VersionedRecord) -> bytes:
-    """Return the value of a log record for a metadata message."""
+    """Encode a metadata message with its frame, as the value of a log record."""
     if record.encoded is not None:
         return record.encoded
     key = _KEY_BY_NAME[record.type_name]

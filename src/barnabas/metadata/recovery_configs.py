@@ -32,9 +32,9 @@ class AcceptedLoss:
     """An operator's permission for followers to discard committed records that one leader's log lacked.
 
     Attributes:
-        leader_epoch: that leader's. Records of this epoch and later ones are not covered.
-        end_offset: where its log ended, or 0 if unknown. A leader that has less is not covered.
-        replicas: those that may discard records.
+        leader_epoch: that leader's epoch. Only records of earlier epochs may be discarded.
+        end_offset: where its log ended, or 0 if unknown. The permission lapses if the leader has less.
+        replicas: the brokers that may discard records.
     """
 
     leader_epoch: int

@@ -43,8 +43,6 @@ def _count(counts: Counter[Any], key: object, step: int) -> None:
 
 
 class SecurityRecords:
-    """The security part of the metadata image."""
-
     __slots__ = (
         "acl_copies",
         "acl_network_sizes",

@@ -94,7 +94,7 @@ def _security_records(image: MetadataImage) -> Iterator[VersionedRecord]:
 
 
 def partition_record(topic: TopicImage, partition: PartitionImage, version: int) -> VersionedRecord:
-    """Return the record that creates a partition as it is."""
+    """Return the PartitionRecord with a partition's full current state."""
     elr = partition.eligible_leader_replicas
     last_known = partition.last_known_elr
     return VersionedRecord(
@@ -118,7 +118,6 @@ def partition_record(topic: TopicImage, partition: PartitionImage, version: int)
 
 
 def register_broker_record(broker: BrokerRegistration, metadata_version: int) -> VersionedRecord:
-    """Return the record that registers a broker."""
     version = register_broker_version(metadata_version)
     cordoned = broker.cordoned_log_dirs
     return VersionedRecord(
@@ -150,7 +149,6 @@ def register_broker_record(broker: BrokerRegistration, metadata_version: int) ->
 
 
 def register_controller_record(controller: ControllerRegistration) -> VersionedRecord:
-    """Return the record that registers a controller."""
     return VersionedRecord(
         messages.RegisterControllerRecord(
             controller_id=controller.controller_id,

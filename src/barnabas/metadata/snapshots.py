@@ -34,7 +34,6 @@ class SnapshotId(NamedTuple):
 
     @property
     def file_name(self) -> str:
-        """The file name, with the offset in 20 digits and the epoch in 10."""
         return f"{self.end_offset:020d}-{self.epoch:010d}{SUFFIX}"
 
 
@@ -73,7 +72,7 @@ def list_snapshots(disk: Disk, directory: str) -> list[SnapshotId]:
 
 
 def remove_leftovers(disk: Disk, directory: str) -> None:
-    """Unlink unfinished and deleted snapshots."""
+    """Delete the files of unfinished snapshots and of those marked as deleted."""
     for name in disk.list_dir(directory):
         if name.endswith((PART_SUFFIX, DELETED_SUFFIX)):
             disk.unlink(f"{directory}/{name}")
@@ -85,8 +84,8 @@ def encode_snapshot(
     """Return the batches of a snapshot.
 
     Args:
-        last_timestamp: of the last record of the log that is in it.
-        timestamp: milliseconds since 1970, now.
+        last_timestamp: of the last log record that the snapshot covers.
+        timestamp: the current time, in ms since 1970.
     """
     header = messages.SnapshotHeaderRecord(version=0, last_contained_log_timestamp=last_timestamp)
     controls = [(ControlType.SNAPSHOT_HEADER, header), *quorum.controls()]
@@ -124,17 +123,13 @@ def write_snapshot_file(
 
 
 def read_snapshot(disk: Disk, directory: str, snapshot_id: SnapshotId) -> list[LogRecord]:
-    """Return the records of a snapshot.
-
-    Raises:
-        MetadataError: it is corrupt or incomplete.
-    """
+    """Return a snapshot's records; raise MetadataError if it is corrupt or incomplete."""
     path = f"{directory}/{snapshot_id.file_name}"
     return read_snapshot_file(disk, path)
 
 
 def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:
-    """Return the records of the snapshot at a path; raise MetadataError if it is corrupt or incomplete."""
+    """Like `read_snapshot`, for the file at `path`."""
     file = disk.open_readonly(path)
     try:
         content = file.read_at(0, file.size())
@@ -149,5 +144,4 @@ def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:
 
 
 def remove_snapshot(disk: Disk, directory: str, snapshot_id: SnapshotId) -> None:
-    """Unlink a snapshot."""
     disk.unlink(f"{directory}/{snapshot_id.file_name}")

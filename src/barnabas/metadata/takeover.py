@@ -26,11 +26,7 @@ _ZK_MIGRATION_STATES: Final = {1: "before", 2: "in the middle of"}
 
 
 def check_features(features: Iterable[tuple[str, int]]) -> None:
-    """Refuse finalised levels that this broker does not know.
-
-    Raises:
-        MetadataError: names the feature, its level, and what is known.
-    """
+    """Raise MetadataError for a finalised feature or level that this broker does not support."""
     for name, level in sorted(features):
         supported = SUPPORTED_FEATURES.get(name)
         if supported is None:
@@ -103,7 +99,7 @@ def tiered_topics(image: MetadataImage) -> list[str]:
 
 
 def check_not_tiered(image: MetadataImage) -> None:
-    """Refuse tiered topics, for a broker without tiered storage."""
+    """Raise MetadataError if any topic is tiered. For a broker without tiered storage."""
     if tiered := tiered_topics(image):
         raise MetadataError(
             f"{_listed(tiered, 'topic')} {'keeps' if len(tiered) == 1 else 'keep'} records in tiered storage "
@@ -114,7 +110,7 @@ def check_not_tiered(image: MetadataImage) -> None:
 
 
 def check_quorum(quorum: Quorum, voters: Iterable[int], node_id: int) -> None:
-    """Refuse a quorum of which this node is not the only voter.
+    """Refuse an unsupported kraft.version, or a quorum in which this node is not the only voter.
 
     Args:
         voters: the ids from quorum-state or the last election, used if the log has no VotersRecord.

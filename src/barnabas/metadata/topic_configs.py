@@ -39,11 +39,7 @@ def topic_log_config(overrides: Mapping[str, str], brokers: BrokerConfigs) -> Lo
 
 
 class LogConfigs:
-    """Caches one LogConfig per distinct set of topic overrides.
-
-    Args:
-        brokers: returns the current broker configs.
-    """
+    """Caches one LogConfig per distinct set of topic overrides, until the broker configs change."""
 
     __slots__ = ("_brokers", "_cached_for", "_known")
 

@@ -13,11 +13,7 @@ _LEGAL: Final = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0
 
 
 def validate_topic_name(name: str) -> None:
-    """Check a topic name.
-
-    Raises:
-        ApiError: INVALID_TOPIC_EXCEPTION.
-    """
+    """Raise ApiError (INVALID_TOPIC_EXCEPTION) if a topic name is illegal."""
     if not name:
         why = "the empty string is not allowed"
     elif name in (".", ".."):
