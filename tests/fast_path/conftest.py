@@ -1,4 +1,4 @@
-"""Without the C extension there is no fast path to test."""
+"""Without the C extension these tests are skipped, or fail with BARNABAS_INTEROP=required."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Which path requests took, for tests that must show that they exercise the fast path."""
+"""Counts the requests that took the fast path, for tests that must show that they exercise it."""
 
 from collections import Counter
 from contextlib import contextmanager
@@ -33,7 +33,7 @@ def is_taken(counted, apis=APIS):
 
 @contextmanager
 def taking_the_fast_path():
-    """Assert that brokers made in this process meanwhile served the yielded APIs on the fast path."""
+    """Yield a set of APIs; assert on exit that brokers created meanwhile served each on the fast path."""
     apis = set(APIS)
     with mock.patch.object(FastPath, "__init__", autospec=True, side_effect=FastPath.__init__) as made:
         yield apis

@@ -82,11 +82,10 @@ class Client(SocketlessConnection):
 
 
 class Coordinator:
-    """Stands in for the transaction coordinator's `admit`, so that a test decides when and how it responds.
+    """Replaces the transaction coordinator's `admit`, so that a test decides when and how it responds.
 
     Attributes:
-        waiting: for each call, its arguments and its callback.
-        choose_code: returns the code for a partition.
+        waiting: the arguments and the callback of each call that has no response yet.
     """
 
     def __init__(self):
@@ -129,7 +128,7 @@ class StagedBroker(SimulatedBroker):
         return self.replicas.partitions.by_name.get((topic, number))
 
     def paths(self, api):
-        """Return the requests by the reason for declining them; "" is the fast path."""
+        """Return an API's request counts by the reason that the fast path declined them; "" if it did not."""
         return self.services.fast_path.statistics()[api]
 
     def make_topic(self, name, partitions=1):
@@ -153,7 +152,7 @@ class StagedBroker(SimulatedBroker):
         )
 
     def assign(self, partition, leader, replicas, isr, is_new_epoch=True):
-        """Change a partition as a cluster's metadata would."""
+        """Change a partition's leader, replicas and ISR as a cluster's metadata would."""
         partition.apply_leadership(
             leader_id=leader,
             leader_epoch=partition.leader_epoch + is_new_epoch,
@@ -165,7 +164,7 @@ class StagedBroker(SimulatedBroker):
         self.replicas.watermark_moved(partition)
 
     def files(self):
-        """Return the content of every file of the topics' partitions."""
+        """Return the content of every partition file by path, except for internal topics."""
         disk, found = self._disk, {}
         root = self._settings.log_dirs[0]
         for folder in disk.list_dir(root):
@@ -203,5 +202,5 @@ def sizes(broker):
 
 
 def surviving_a_failure(directory=None):
-    """The metadata log is kept apart, so that it can record the failure of the log directory."""
+    """Return `running` with a separate metadata directory, which can record the log directory's failure."""
     return running(directory, settings=[f"metadata.log.dir={directory or '/data'}-metadata"])

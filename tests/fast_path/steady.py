@@ -64,11 +64,11 @@ class Steady:
         )
 
     def fetch(self, offset=0, **fields):
-        """Return the first partition of the response."""
+        """Fetch from all partitions, and return the first one's response."""
         return self._ask(self.fetch_request(offset, **fields), FETCH).responses[0].partitions[0]
 
     def replicate(self, **batch):
-        """Offer a follower's next batch to the fast path, and return whether it was taken."""
+        """Append a batch as a follower, and return whether the fast path took it rather than Python."""
         partition = self.partition
         records = self.batch(
             base_offset=partition.log.log_end_offset, partition_leader_epoch=partition.leader_epoch, **batch

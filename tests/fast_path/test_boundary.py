@@ -1,4 +1,4 @@
-"""The extension names Python's slots and methods as text, which no type checker sees."""
+"""slots.toml and the type stub match the C code, which names slots and methods in unchecked strings."""
 
 import ast
 import re
@@ -19,7 +19,7 @@ MACROS = {
     "attributes": {"GET": 2, "PUT_FIELD": 3},
     "methods": {"CALL": 1},
 }
-"""With the index of the argument that is a name."""
+"""The C macros for each kind of name, with the index of the argument that holds the name."""
 
 
 def names_in_c(macros, index):
@@ -35,13 +35,13 @@ def names_in_c(macros, index):
 
 
 @pytest.mark.parametrize("kind", MACROS)
-def test_the_list_has_exactly_the_names_in_the_c_code(kind):
+def test_slots_toml_lists_exactly_the_names_that_the_c_code_uses(kind):
     in_c = {name for macros, index in MACROS[kind].items() for name in names_in_c(macros, index)}
     assert {name for used in CLASSES.values() for name in used.get(kind, ())} == in_c
 
 
 @pytest.mark.parametrize("path", CLASSES)
-def test_a_class_has_what_the_list_says(path):
+def test_each_class_has_the_members_that_slots_toml_lists(path):
     module, _, name = path.rpartition(".")
     owner, used = getattr(import_module(f"barnabas.{module}"), name), CLASSES[path]
     for slot in used.get("slots", ()):
@@ -56,7 +56,7 @@ def test_a_class_has_what_the_list_says(path):
         assert list(owner._fields) == used["fields"]
 
 
-def test_the_stub_has_exactly_the_functions_of_the_module():
+def test_the_type_stub_declares_exactly_the_functions_of_the_c_module():
     stub = ast.parse((FOLDER / "_speedups.pyi").read_text())
     declared = {node.name for node in ast.walk(stub) if isinstance(node, ast.FunctionDef)}
     assert declared == set(re.findall(r'\{"(\w+)",', (FOLDER / "module.c").read_text()))

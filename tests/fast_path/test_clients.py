@@ -1,4 +1,4 @@
-"""With default settings, real clients and followers stay on the fast path. Run with -s for the shares."""
+"""With default settings, real clients and followers stay on the fast path. Run with -s for the counts."""
 
 import subprocess
 import threading
@@ -79,7 +79,7 @@ def librdkafka(bootstrap, topic, is_secured):
 
 @contextmanager
 def standalone(directory, is_secured):
-    """Yield the ports for the administrator and for clients, the data directories and a maker of topics."""
+    """Yield an admin connection, the clients' port, the data directories and a topic-creating function."""
     admin, users = free_ports(2)
     settings = {"group.initial.rebalance.delay.ms": "0"}
     if is_secured:
@@ -129,7 +129,7 @@ def of(api, counted):
         ),
     ],
 )
-def test_steady_requests_take_the_fast_path(tmp_path, brokers, is_secured):
+def test_95_percent_of_real_clients_steady_requests_take_the_fast_path(tmp_path, brokers, is_secured):
     with brokers(tmp_path, is_secured) as (wire, port, directories, make_topic):
         if is_secured:
             add_acls(
@@ -158,7 +158,7 @@ def test_kafka_streams_with_exactly_once_takes_the_fast_path(tmp_path, brokers):
         )
 
         def requests_until(transactional_produces):
-            """Feed the application, one request at a time, so that those can be left out of the counts."""
+            """Feed the application until it has made that many produces; return the counts minus ours."""
             before, fed = counts_of_brokers(directories), 0
             while (
                 of("Produce", counted := counts_of_brokers(directories) - before) - fed

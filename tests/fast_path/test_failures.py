@@ -19,7 +19,7 @@ from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady
 
 
 def in_process_of_its_own(function, *arguments):
-    """Limits and counts apply to a whole process, and a test worker has other threads."""
+    """Run a function in a new process: limits and counts are per process, and pytest has other threads."""
     program = f"from {__name__} import *; {function.__name__}(*{arguments!r})"
     done = subprocess.run(
         [sys.executable, "-c", program],
@@ -87,7 +87,7 @@ def test_a_short_write_is_not_acknowledged_and_leaves_no_part_of_a_batch(tmp_pat
     in_process_of_its_own(short_write, str(tmp_path / "data"))
 
 
-def test_a_closed_or_suspended_file_is_opened_again(tmp_path):
+def test_a_fast_path_produce_reopens_a_closed_or_suspended_segment_file(tmp_path):
     with running(tmp_path) as broker:
         steady = Steady(broker, partitions=2)
         broker.partition("t", 0).log.segments.active.continue_in(steady.partition.log.path)
@@ -116,7 +116,7 @@ def test_a_replicated_batch_with_a_corrupt_successor_is_left_to_python(at, byte)
 
 
 def with_failing_allocation(number, function, *arguments):
-    """Return the result, or None after a MemoryError."""
+    """Call a function with its `number`th allocation failing; return its result, or None on MemoryError."""
     import _testcapi
 
     try:
@@ -200,13 +200,13 @@ def failing_fetch(number, steady):
 
 
 @pytest.mark.parametrize("run", [failing_allocations, failing_allocations_of_a_first_batch])
-def test_a_failed_allocation_corrupts_nothing(run):
+def test_a_failed_allocation_leaves_the_log_consistent_or_offline(run):
     pytest.importorskip("_testcapi")
     in_process_of_its_own(run)
 
 
 def leaks(directory, rounds):
-    """Nine requests a round: accepted, declined, admitted, parked and woken, with and without a session."""
+    """Assert that a second series of mixed requests, nine a round, adds almost no memory or references."""
     coordinator = Coordinator()
     with running(directory, segment_bytes=100_000) as broker, coordinator.installed():
         steady, waiting, reader = Steady(broker), Client(broker, "waiting"), Client(broker, "reader")
@@ -265,7 +265,7 @@ def test_requests_leak_no_memory_or_references(tmp_path, requests):
     in_process_of_its_own(leaks, str(tmp_path), requests // 18)
 
 
-def test_an_index_entry_that_leads_past_the_offset_skips_no_records(tmp_path):
+def test_a_fetch_skips_no_records_when_an_index_entry_points_past_its_offset(tmp_path):
     with running(tmp_path) as broker:
         steady = Steady(broker)
         for _ in range(6):

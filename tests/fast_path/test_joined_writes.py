@@ -20,7 +20,7 @@ from tests.fast_path.steady import FAILED, PRODUCE, Steady
 
 
 def produce_together(broker, requests):
-    """Return the error code and base offset of each request's first partition, or why it was closed.
+    """Send requests in one loop iteration; return each one's first (error, offset), or its close reason.
 
     None stands for a truncated request.
     """
@@ -63,7 +63,7 @@ def test_a_retry_that_arrives_with_its_original_is_not_appended(tmp_path):
         assert produce_together(broker, [batch, other, batch, other]) == [(0, 2), (0, 3), (0, 2), (0, 4)]
 
 
-def test_a_later_request_of_another_api_sees_the_records(tmp_path):
+def test_list_offsets_sees_a_produce_from_earlier_in_the_same_loop_iteration(tmp_path):
     latest = m.ListOffsetsRequestListOffsetsPartition(timestamp=-1)
     topic = m.ListOffsetsRequestListOffsetsTopic(name="t", partitions=[latest])
     request = m.ListOffsetsRequest(replica_id=-1, topics=[topic])
@@ -107,7 +107,7 @@ def write_calls(pid):
 
 
 @pytest.mark.skipif(not os.path.exists("/proc/self/io"), reason="needs Linux's I/O accounting")
-def test_the_event_loop_joins_the_writes_of_its_connections(tmp_path):
+def test_simultaneous_produces_on_real_connections_share_write_calls(tmp_path):
     builder = BatchBuilder()
     builder.append(timestamp=1, key=None, value=b"value")
     data = [m.ProduceRequestPartitionProduceData(index=0, records=builder.build())]

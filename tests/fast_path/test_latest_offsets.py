@@ -1,4 +1,4 @@
-"""A request for latest offsets only is encoded directly, with the same result as any other."""
+"""ListOffsets for latest offsets only is encoded directly, with the same result as on the general path."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def client():
 
 
 @pytest.mark.parametrize("version", range(1, 12))
-def test_the_response_is_that_of_the_general_path(client, version, monkeypatch):
+def test_the_directly_encoded_response_equals_that_of_the_general_path(client, version, monkeypatch):
     requests = [
         request_for(["t", "é" * 100, ""], range(-1, 200), replica_id=-1),
         request_for(["t"], range(5), replica_id=-2),
@@ -71,7 +71,7 @@ def test_ten_thousand_partitions_are_encoded_once(client, monkeypatch):
     assert len(encoded) == 1
 
 
-def test_only_unusual_partitions_take_the_general_lookup(client, monkeypatch):
+def test_only_follower_and_newly_elected_partitions_take_the_general_lookup(client, monkeypatch):
     looked_up = calls_of(monkeypatch, list_offsets, "latest_offset")
     client.ask(request_for(["t"], range(5), replica_id=-1), 7)
     assert [partition.partition for partition, *_ in looked_up] == [1, 3]

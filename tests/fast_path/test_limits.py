@@ -23,7 +23,7 @@ def test_slow_decompression_is_left_to_the_python_path(monkeypatch):
         assert broker.paths("Produce") == {"segment": 1, "": 1, "size": 1}
 
 
-def test_a_waiting_produce_counts_as_its_frame_and_its_partitions():
+def test_a_waiting_produce_is_charged_memory_for_its_frame_and_partitions():
     with running() as broker:
         steady, held = Steady(broker, partitions=10), []
         for number in steady.numbers:
@@ -34,7 +34,7 @@ def test_a_waiting_produce_counts_as_its_frame_and_its_partitions():
         assert 21_000 < sum(held) < 23_000
 
 
-def test_no_c_format_string_uses_a_length():
+def test_no_c_format_string_uses_the_hash_length_suffix():
     """Built with the headers of Python 3.13, a `#` format fails on Python 3.11 and 3.12."""
     for path in Path(native.__file__).parent.glob("*.[ch]"):
         assert not re.search(r'"[^"\n]*[syz]#[^"\n]*"', path.read_text()), path

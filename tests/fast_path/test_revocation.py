@@ -1,4 +1,7 @@
-"""Each kind of change ends what a grant allowed. `tests/rules/N1.toml` removes the revocations one by one."""
+"""Changes to a partition revoke its grant: the cached permission to use the fast path.
+
+`tests/rules/N1.toml` removes the revocations one by one.
+"""
 
 import errno
 
@@ -30,48 +33,48 @@ def follow(steady):
     assert [steady.replicate(), steady.replicate()] == [False, True]
 
 
-def test_a_new_leader(steady):
+def test_produce_and_fetch_are_refused_after_leadership_moves_away(steady):
     steady.broker.assign(steady.partition, 2, THREE, THREE)
     assert steady.produce() == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)]
     assert steady.fetch(epoch=0).error_code == ErrorCode.FENCED_LEADER_EPOCH
 
 
-def test_a_new_epoch(steady):
+def test_a_batch_produced_after_an_epoch_bump_has_the_new_leader_epoch(steady):
     steady.broker.assign(steady.partition, 1, (1,), (1,))
     steady.produce()
     assert [header.partition_leader_epoch for _, header in iter_batches(steady.fetch().records)] == [0, 0, 1]
 
 
-def test_a_larger_isr(steady):
+def test_acks_all_waits_for_the_new_followers_after_the_isr_grows(steady):
     steady.broker.assign(steady.partition, 1, THREE, THREE, is_new_epoch=False)
     assert steady.produce(acks=-1) == [(ErrorCode.REQUEST_TIMED_OUT, 2)]
     assert steady.broker.paths("Produce")[""] == 2
 
 
-def test_a_replica_that_goes_offline(steady):
+def test_produce_and_fetch_get_a_storage_error_after_the_replica_goes_offline(steady):
     steady.broker.replicas.take_offline(steady.partition, "a test")
     assert steady.produce() == [(ErrorCode.KAFKA_STORAGE_ERROR, -1)]
     assert steady.fetch().error_code == ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def test_a_directory_that_has_just_failed(steady):
+def test_produce_gets_a_storage_error_as_soon_as_the_log_directory_fails(steady):
     steady.partition.log.directory.failure = OSError(errno.EIO, "a test")
     assert steady.produce() == [(ErrorCode.KAFKA_STORAGE_ERROR, -1)]
 
 
-def test_a_config_change(steady):
+def test_a_keyless_record_is_refused_after_the_topic_becomes_compacted(steady):
     steady.broker.configure("t", "cleanup.policy", "compact")
     assert steady.produce() == [(ErrorCode.INVALID_RECORD, -1)]
 
 
-def test_a_roll(steady):
+def test_a_produce_after_a_roll_goes_to_the_new_segment(steady):
     log = steady.partition.log
     log.roll()
     steady.produce()
     assert [segment.next_offset() for segment in log.segments] == [2, 3]
 
 
-def test_an_append_on_the_python_path(steady):
+def test_a_fast_path_fetch_lists_a_transaction_aborted_on_the_python_path(steady):
     producer = {"producer_id": 5, "producer_epoch": 0}
     now_ms = steady.broker.services.clock.wall_ms()
     for batch in (
@@ -85,8 +88,8 @@ def test_an_append_on_the_python_path(steady):
     assert steady.broker.paths("Fetch") == {"": 1}
 
 
-def test_a_follower_appends_only_batches_of_its_latest_epoch(steady):
-    """That may be older than the leader's, while it catches up. Python records each new epoch."""
+def test_the_fast_path_replicates_only_batches_of_the_logs_latest_epoch(steady):
+    """While a follower catches up, that epoch may be older than the leader's. Python records each new one."""
     follow(steady)
     partition = steady.partition
     steady.broker.assign(partition, 3, THREE, THREE)
@@ -95,13 +98,13 @@ def test_a_follower_appends_only_batches_of_its_latest_epoch(steady):
     assert taken == [False, False, True]
 
 
-def test_a_truncation(steady):
+def test_the_fast_path_declines_a_followers_first_append_after_a_truncation(steady):
     follow(steady)
     assert steady.partition.truncate_step(3)
     assert not steady.replicate(), "the cut must be synced before the next append"
 
 
-def test_a_restart_at_another_offset(steady):
+def test_restarting_a_followers_log_at_another_offset_revokes_its_grant(steady):
     follow(steady)
     steady.partition.restart_at(10)
     assert steady.partition.log.watch.grant is None, "it refers to a deleted segment"
@@ -110,7 +113,7 @@ def test_a_restart_at_another_offset(steady):
     assert [(one.base_offset, one.next_offset()) for one in steady.partition.log.segments] == [(10, 11)]
 
 
-def test_a_recreated_topic(steady):
+def test_a_recreated_topic_starts_at_offset_0_and_its_old_id_is_refused(steady):
     steady.broker.delete_topic("t")
     stale, steady.topic_id = steady.topic_id, steady.broker.make_topic("t")
     assert steady.produce() == [(0, 0)]
@@ -118,7 +121,7 @@ def test_a_recreated_topic(steady):
     assert steady.produce() == [(ErrorCode.UNKNOWN_TOPIC_ID, -1)]
 
 
-def test_the_high_watermark_revokes_nothing(steady):
+def test_advancing_the_high_watermark_keeps_the_fast_path_grant(steady):
     steady.broker.assign(steady.partition, 1, (1, 2), (1, 2), is_new_epoch=False)
     steady.produce()
     grant = steady.partition.log.watch.grant

@@ -1,4 +1,4 @@
-"""The recorded scenarios, which tests/golden plays with the fast path, on the Python path alone."""
+"""Runs the recorded scenarios without the C extension; tests/golden runs them with it."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.scenarios.suites import CORE_APIS, FETCH, SUITES
     ],
 )
 @pytest.mark.timeout(900)
-def test_responses_match_the_recording(suite, tmp_path, monkeypatch):
+def test_responses_without_the_c_extension_match_the_recording(suite, tmp_path, monkeypatch):
     monkeypatch.setenv("BARNABAS_PURE", "1")
     for name, played in suite.run(tmp_path).items():
         suite.assert_same(name, suite.recording[name], played.result(), suite.allowed)

@@ -1,4 +1,4 @@
-"""A batch needs an open transaction or the coordinator's admission. Each test plays on both paths."""
+"""A transactional batch needs an open transaction or the coordinator's admission, on both paths."""
 
 import pytest
 
@@ -51,7 +51,7 @@ def deny_the_transactional_id(steady):
     steady.broker.admin.ask(m.CreateAclsRequest(creations=[denial]), 3)
 
 
-def test_an_open_transaction_continues_and_stays_hidden(steady):
+def test_appends_during_an_open_transaction_leave_the_last_stable_offset_unchanged(steady):
     assert produce(steady) == [0, 0]
     assert steady.produce() == [(0, 3)] * 2
     fetched = steady.fetch(isolation_level=1)
@@ -60,11 +60,11 @@ def test_an_open_transaction_continues_and_stays_hidden(steady):
         assert steady.broker.paths("Produce")[""] == 2
 
 
-def test_a_transactional_id_is_needed(steady):
+def test_a_transactional_batch_without_a_transactional_id_is_refused(steady):
     assert produce(steady, None) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2
 
 
-def test_the_transactional_id_must_be_allowed(steady):
+def test_a_batch_is_refused_when_an_acl_denies_its_transactional_id(steady):
     deny_the_transactional_id(steady)
     assert produce(steady) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2
 
@@ -78,13 +78,13 @@ def test_a_request_with_two_transactional_producers_is_refused(steady):
     assert produce(steady, second={"producer_id": 6}) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING] * 2
 
 
-def test_a_late_batch_does_not_open_another_transaction(steady):
+def test_a_batch_that_arrives_after_the_abort_marker_is_refused(steady):
     steady.end_transaction(0, **PRODUCER)
     assert produce(steady)[0] != 0
     assert steady.partition.log.log_end_offset == 3
 
 
-def test_a_batch_ends_a_pending_verification(steady):
+def test_an_append_invalidates_its_producers_pending_verification(steady):
     producers = steady.partition.log.producers
     pending = producers.start_verification(5, 1, 1)
     assert produce(steady) == [0, 0]
@@ -131,7 +131,7 @@ def test_a_first_batch_is_appended_once_the_coordinator_admits_it(steady, coordi
         assert steady.broker.paths("Produce") == {"segment": 1, "": 1}
 
 
-def test_a_refusal_is_final(steady, coordinator):
+def test_a_batch_that_the_coordinator_refuses_fails_without_a_second_check(steady, coordinator):
     results = start(steady)
     coordinator.choose_code = lambda: ErrorCode.PRODUCER_FENCED
     coordinator.respond()
@@ -140,7 +140,7 @@ def test_a_refusal_is_final(steady, coordinator):
 
 
 @pytest.mark.parametrize("ended", [0, 1], ids=["first batch", "open transaction"])
-def test_a_marker_during_the_wait_refuses_the_batch(steady, coordinator, ended):
+def test_a_batch_is_refused_if_a_marker_arrives_while_it_awaits_admission(steady, coordinator, ended):
     results = start(steady)
     steady.end_transaction(ended, **PRODUCER)
     coordinator.respond()
@@ -149,7 +149,7 @@ def test_a_marker_during_the_wait_refuses_the_batch(steady, coordinator, ended):
     assert not coordinator.waiting
 
 
-def test_a_retry_during_the_wait_is_appended_once(steady, coordinator):
+def test_a_batch_retried_while_it_awaits_admission_is_appended_once(steady, coordinator):
     first, retry = start(steady), start(steady)
     coordinator.respond()
     coordinator.respond()
@@ -180,14 +180,14 @@ def test_an_admitted_batch_needs_valid_records(steady, coordinator):
     assert results() == [(ErrorCode.INVALID_RECORD, -1)] * 2
 
 
-def test_a_new_leader_during_the_wait_refuses_the_batch(steady, coordinator):
+def test_a_batch_is_refused_if_the_leader_changes_while_it_awaits_admission(steady, coordinator):
     results = start(steady)
     steady.broker.assign(steady.partition, 2, (1, 2), (1, 2))
     coordinator.respond()
     assert results() == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1), (0, 2)]
 
 
-def test_a_topic_that_is_recreated_during_the_wait_gets_no_batch(steady, coordinator):
+def test_a_batch_is_refused_if_its_topic_is_recreated_while_it_awaits_admission(steady, coordinator):
     results = start(steady)
     steady.broker.delete_topic("t")
     steady.broker.make_topic("t", 2)
@@ -196,7 +196,7 @@ def test_a_topic_that_is_recreated_during_the_wait_gets_no_batch(steady, coordin
     assert end_offsets(steady) == [0, 0]
 
 
-def test_a_request_is_authorized_when_it_arrives(steady, coordinator):
+def test_a_deny_acl_added_while_a_batch_awaits_admission_does_not_refuse_it(steady, coordinator):
     results = start(steady)
     deny_the_transactional_id(steady)
     coordinator.respond()

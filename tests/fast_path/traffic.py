@@ -128,7 +128,7 @@ class Script:
         return bytes(batch)
 
     def produce(self):
-        """Several requests may arrive together; they may then repeat each other's sequence numbers."""
+        """Send up to four Produce requests together; they may repeat each other's sequence numbers."""
         chosen = self.rng.sample(self.producers, self.rng.choice((1, 1, 2, 4)))
         requests = {one: self._produce_request() for one in chosen if not one.requests_in_flight}
         with self.broker.receiving_together():
@@ -195,7 +195,10 @@ class Script:
             self.coordinator.respond(self.rng.randrange(len(self.coordinator.waiting)))
 
     def _admit_all(self):
-        """Precedes changes of ACLs, topics, configs and time: a path may read them before or after a wait."""
+        """Make the coordinator respond to all waiting requests.
+
+        This precedes changes of ACLs, topics, configs and time: a path may read them before or after a wait.
+        """
         self.broker.settle()
         while self.coordinator.waiting:
             self.coordinator.respond()
@@ -293,7 +296,7 @@ class Script:
         return one
 
     def _take_response(self, reader):
-        """Advance to the end of what the response could have held."""
+        """Update the reader's fetch session and offsets from its last response."""
         reader.is_awaiting = False
         try:
             response = decode_response(reader.client.responses[-1], 1, reader.version)
@@ -407,7 +410,7 @@ class Script:
         self.broker.machine.clock.advance_ms(self.rng.choice((1, 10, 120)))
 
     def step(self):
-        """Do one thing, and return its name, the responses since the last step and the broker's state."""
+        """Run a random action; return its name, each client's last response and the broker's state."""
         weights = {
             self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3.5,
             self.admit: 8, self.end_transaction: 5, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2,
@@ -468,7 +471,7 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
 
 @mock.patch.object(index_pages, "PAGE_ENTRIES", 2)
 def compare(seed, steps, directory=None, **options):
-    """Assert that both paths give the same results, and return which requests took the fast path."""
+    """Assert that both paths give the same results, and return the fast run's request counts by path."""
     expected, _ = play(seed, steps, directory and directory / "python", is_fast=False, **options)
     found, paths = play(seed, steps, directory and directory / "fast", is_fast=True, **options)
     for number, (one, other) in enumerate(zip(found, expected, strict=True)):
