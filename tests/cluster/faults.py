@@ -33,10 +33,10 @@ TOPIC_RESOURCE = 2
 
 
 class Faults:
-    """Faults are the methods that take a victim and a duration.
+    """Injects faults. Each is a method that takes a victim broker and a duration.
 
     Attributes:
-        refusals: the last line of each broker that exited after a mistake.
+        refusals: the last log line of each broker that exited after a mistake.
         recoveries: the partitions that needed `barnabas cluster recover`.
     """
 
@@ -80,7 +80,7 @@ class Faults:
         start_together(self._brokers)
 
     def frozen_leader(self, victim, duration_s):
-        """Batches are stored but not acknowledged, and their connections hang while other brokers lead."""
+        """Pause the victim with unacknowledged batches until other brokers lead, then kill and restart it."""
         self.cluster.wait_in_sync()
         slow = self._brokers[victim.node_id % len(self._brokers)]
         slow.pause()
@@ -170,7 +170,7 @@ class Faults:
         self._delete()
 
     def _recover(self):
-        """Return the partitions that `barnabas cluster recover` has recovered."""
+        """Run `barnabas cluster recover --execute`, and return the partitions that it recovered."""
         command = [sys.executable, "-m", "barnabas", "cluster", "recover", "-b", self.cluster.bootstrap]
         command += ["--execute", "--wait", str(TIMEOUT_S)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -240,7 +240,7 @@ class Faults:
         victim.kill()
 
     def _start_on(self, victim, directory):
-        """Start the victim on the wrong directory and then on its own, and any other stopped brokers."""
+        """Start the victim on `directory` (None: an empty one), then on its own. Start stopped brokers."""
         others = [node for node in self._brokers if node is not victim and node.process is None]
         with _mounted(victim, directory):
             has_joined = self._starts(victim)
@@ -260,7 +260,7 @@ class Faults:
     # Mistakes with the controllers
 
     def reset_controllers(self, _victim, _duration_s):
-        """The quorum loses its disks and is formatted with the same cluster id."""
+        """Run the controllers on empty disks with the same cluster id; every broker must refuse them."""
         self._run_controllers_on(None)
 
     def restored_controllers(self, _victim, duration_s):
@@ -304,7 +304,7 @@ class Faults:
         victim.start()
 
     def recreated_topic(self, victim, _duration_s):
-        """The victim holds an empty log that starts at offset 100, and misses the topic's recreation."""
+        """Recreate a topic while the victim is down with an empty log at offset 100; it must catch up."""
         cluster = self.cluster
         cluster.wait_in_sync()
         others = [node.node_id for node in self._brokers if node is not victim]
@@ -379,7 +379,7 @@ def _can_lose(nodes, name):
 
 
 def _cut_log(node, name, offset):
-    """Leave a torn write in the place of the batch that has this offset."""
+    """Truncate the last segment in the middle of the batch that holds `offset`, like a torn write."""
     segment = _last_segment(node, name)
     for position, header in iter_batches(segment.read_bytes(), allow_partial_tail=True):
         if header.next_offset > offset:
@@ -388,7 +388,7 @@ def _cut_log(node, name, offset):
 
 
 def _backup(node):
-    """Where the copy from an earlier run of a broker is kept."""
+    """Return the path of the copy from a broker's earlier run."""
     return node.directory / "backup"
 
 
@@ -415,7 +415,7 @@ def _swap(one, other):
 
 @contextmanager
 def _mounted(node, directory):
-    """Put a directory, or an empty one, in the place of a stopped node's data. It is deleted afterwards."""
+    """Temporarily replace a stopped node's data with `directory` (None: an empty one), then delete that."""
     right = node.data_dir.rename(node.directory / "unmounted")
     if directory is None:
         node.data_dir.mkdir()

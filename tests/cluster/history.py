@@ -25,7 +25,7 @@ class ViolationError(AssertionError):
 
 @dataclass
 class Transaction:
-    """`committed` is None while a commit was requested but not confirmed."""
+    """One transaction of a client. `committed` is None while a commit was requested but not confirmed."""
 
     values: list = field(default_factory=list)
     group: str | None = None
@@ -42,7 +42,7 @@ class Refusal(NamedTuple):
 
 
 class Deliveries:
-    """The records that producers reported as failed, although their partition was not down for that long.
+    """Collects the records reported as failed although no outage lasted their whole delivery timeout.
 
     Attributes:
         failures: (partition, value).
@@ -69,7 +69,7 @@ class Deliveries:
 
 @dataclass
 class History:
-    """Records are (partition, offset, value).
+    """What the clients observed. Records are (partition, offset, value).
 
     Attributes:
         read, read_committed: what consumers received in each isolation level.
@@ -94,7 +94,7 @@ class History:
     stopped_writers: set = field(default_factory=set)
 
     def check(self, replicas, has_offset):
-        """Raise ViolationError, or return the committed records.
+        """Return the committed records, or raise ViolationError if the logs contradict this history.
 
         Args:
             replicas: (topic, partition) -> the log of each replica, for internal topics too.
@@ -134,7 +134,7 @@ class History:
         return committed
 
     def _check_forgotten(self, batch_of):
-        """Kafka's snapshot keeps a producer's last batch, so only an earlier stored one can be forgotten."""
+        """Check that each forgotten retry is a stored batch, but not the last: Kafka remembers that one."""
         stored = defaultdict(set)
         for record, batch in batch_of.items():
             stored[record[0], batch.producer_id, batch.producer_epoch].add(batch.base_sequence)
@@ -144,7 +144,7 @@ class History:
         )
 
     def _check_duplicates(self, batch_of):
-        """Return the later copies of records that librdkafka had to send again in a new epoch.
+        """Return the duplicates that librdkafka resent in a new epoch; raise ViolationError for any other.
 
         After a refused sequence it bumps its epoch and resends all unconfirmed batches of all partitions,
         which no broker can deduplicate. Kafka refuses a batch that leaves a gap, but recognises the retry

@@ -12,7 +12,7 @@ DELIVERY_TIMEOUT_S = 120
 
 
 class JavaClients:
-    """A context manager. Records are those of `History`.
+    """Runs the clients, as a context manager, and collects their records as `History` expects them.
 
     Args:
         group: the consumer's; None for a producer alone.

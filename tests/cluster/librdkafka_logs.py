@@ -9,7 +9,7 @@ from tests.cluster.history import CHECKED, Refusal
 
 
 class FileLog(logging.Logger):
-    """Appends to a file, so that a client that stalls can be explained afterwards."""
+    """Appends librdkafka's log to a file, to diagnose a client that stalls."""
 
     def __init__(self, file):
         super().__init__("librdkafka")

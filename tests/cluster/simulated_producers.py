@@ -23,7 +23,7 @@ RETRIABLE = {
 
 
 class RefusedError(Exception):
-    """A request failed for good; the argument is its error code."""
+    """A request failed with a non-retriable error; the argument is its code."""
 
 
 class Producer:
@@ -87,7 +87,7 @@ class Producer:
 
 
 class JavaProducer(Producer):
-    """Its limit is per connection, so a connection that hangs does not keep it from using the new leader."""
+    """Limits in-flight requests per connection, so it uses a new leader while the old connection hangs."""
 
     def may_send(self, sequence):
         is_retry = sequence < self.first_unsent
@@ -96,7 +96,7 @@ class JavaProducer(Producer):
 
 
 class LibrdkafkaProducer(Producer):
-    """Its limit is per partition, and it waits for its requests to the old leader before it uses the new."""
+    """Limits in-flight requests per partition, and drains those to the old leader before using the new."""
 
     def may_send(self, sequence):
         is_drained = set(self.in_flight.values()) <= {self.leader}

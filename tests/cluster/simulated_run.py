@@ -65,7 +65,7 @@ class Run:
         return takewhile(lambda _: not self.is_over, count())
 
     def once(self, partition, request):
-        """Return the result, or None if the request has to be repeated."""
+        """Send a request to the presumed leader; return the result, or None if it must be retried."""
         found = yield self.leaders.get(partition, 1), request
         if found is None or found.error_code in RETRIABLE:
             known = self.world.image.partition(*partition)
@@ -254,7 +254,7 @@ class Run:
 
 
 def simulate(seed, *, mistakes=False):
-    """Return the history of a run that kept every guarantee."""
+    """Run one seed, check every guarantee, and return the clients' history."""
     with ClusterSimulator(
         seed, metadata_log_max_record_bytes_between_snapshots=2000, metadata_max_retention_bytes=1
     ) as world:

@@ -95,7 +95,7 @@ class Loop:
             link.send(None)
 
     def _ignore(self, *_):
-        """Limits and fairness between connections are not simulated."""
+        """Do nothing: connection limits and fairness are not simulated."""
 
     limit_connections = limit_listener = hold_back = let_go = _ignore
 
@@ -117,11 +117,11 @@ class Threads:
         self.run_reads = self.run_syncs = self.run_housekeeping = self.run_computation = self.run
 
     def close(self):
-        """No thread to end."""
+        """Do nothing: there are no threads."""
 
 
 class Pipe:
-    """One direction of a connection. None is its end."""
+    """One direction of a connection. Sending None closes it."""
 
     def __init__(self, source, target, receive):
         self.source, self.target, self.receive = source, target, receive
@@ -183,7 +183,7 @@ class Link:
 
 
 class Served(MemoryConnection):
-    """The accepting side: one request at a time, unless the handler asks for the next."""
+    """The broker's side of a connection: one request at a time, unless the handler asks for the next."""
 
     traffic = None
 
@@ -215,7 +215,7 @@ class Served(MemoryConnection):
             self.deliver(self.loop.handler, self.frames.popleft())
 
     def copied(self, *_):
-        """Never: slices are read in `respond`."""
+        """Never called: `respond` reads the slices."""
 
     def respond(self, parts, _when_sent=None):
         assert self.requests_in_flight, "a second response"
@@ -249,7 +249,7 @@ class SimulatedCluster(Cluster):
         )
 
     def begin_shutdown(self):
-        """No request is in flight, and retries take no real time."""
+        """Do nothing: no request is in flight, and retries take no real time."""
 
     def _connect(self, _host, port):
         def request(_api_key, message, _extra_wait_s=0):
@@ -391,7 +391,7 @@ class ClusterSimulator(ExitStack):
         return all(set(one.isr) == set(one.replicas) for one in partitions)
 
     def recovery(self, **options):
-        """Return the steps of `barnabas cluster recover`, and a function that runs one with its retries."""
+        """Return the `Recovery` of `barnabas cluster recover`, and a function that runs its next step."""
         cluster = SimulatedCluster(self)
         recovery = Recovery(cluster, **options)
 
@@ -415,7 +415,7 @@ class ClusterSimulator(ExitStack):
         )
 
     def send(self, node_id, request):
-        """Return a list that the response will be added to."""
+        """Send a request without waiting; return a list that the response will be added to."""
         responses = []
         self.channel().send(("localhost", node_id), request, responses.append, 50_000)
         return responses

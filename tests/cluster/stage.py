@@ -46,7 +46,7 @@ class Stage(ClusterSimulator):
         )
 
     def produce(self, *values, to=1, **fields):
-        """Return the error code."""
+        """Produce one batch, and return the error code."""
         return self.result(to, self.request(*values, **fields)).error_code
 
     def fetch(self, node_id, offset=0, **fields):
@@ -58,7 +58,7 @@ class Stage(ClusterSimulator):
 
     @contextmanager
     def isolated(self, node_id):
-        """Only clients reach it."""
+        """Hold back all messages between this node and the others; clients still reach it."""
         with ExitStack() as holds:
             for other in {1, 2, 3, CONTROLLER} - {node_id}:
                 holds.enter_context(self.holding(node_id, other))

@@ -1,4 +1,4 @@
-"""`barnabas cluster up`, and how it gets Apache Kafka's controller."""
+"""`barnabas cluster up`, and how it downloads Apache Kafka's controller."""
 
 import os
 import re
@@ -67,7 +67,7 @@ def test_a_missing_or_altered_jar_is_refused(tmp_path, monkeypatch):
     assert not jar.path.exists()
 
 
-def test_missing_or_old_java_is_named(tmp_path, monkeypatch):
+def test_a_missing_or_old_java_gets_an_error_that_says_so(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.delenv("JAVA_HOME", raising=False)
     with pytest.raises(LaunchError, match=r"needs Java 17 .* none was found.*--controller embedded"):
@@ -80,7 +80,7 @@ def test_missing_or_old_java_is_named(tmp_path, monkeypatch):
 
 @pytest.fixture
 def home():
-    """Not below pytest's private directory, where access(2) would tell an unprivileged user "unreadable"."""
+    """A home outside pytest's private directory, where access(2) fails for an unprivileged user."""
     with tempfile.TemporaryDirectory() as parent:
         os.chmod(parent, 0o711)
         (path := Path(parent, "home")).mkdir()
@@ -89,7 +89,7 @@ def home():
 
 @contextmanager
 def cluster_up(environment, *arguments):
-    """The command and all its nodes may write only in the home directory."""
+    """Run `cluster up`, confined to writing in the home directory, and yield its bootstrap servers."""
     confinement = Confinement()
     command = confinement.prepare({"log.dirs": environment["HOME"]})
     command += [sys.executable, "-m", "barnabas", "cluster", "up", "--port", "0", *map(str, arguments)]
@@ -108,7 +108,7 @@ def cluster_up(environment, *arguments):
 
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("controller", ["embedded", pytest.param("kafka", marks=pytest.mark.interop)])
-def test_a_local_cluster_replicates_and_keeps_its_data(home, controller):
+def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(home, controller):
     for jar in pinned_jars() if controller == "kafka" else ():
         served = home / "mirror" / jar.name
         served.parent.mkdir(parents=True)

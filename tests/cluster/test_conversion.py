@@ -1,4 +1,4 @@
-"""From a standalone directory to a cluster."""
+"""`barnabas cluster convert`: from a standalone directory to a cluster."""
 
 import random
 from contextlib import closing, suppress
@@ -49,7 +49,7 @@ def run(stage, target="/controller", node_id=CONTROLLER):
     )
 
 
-def test_a_power_loss_at_any_step_leaves_one_owner_and_a_rerun_completes():
+def test_a_power_loss_at_any_step_never_leaves_two_controllers_and_a_rerun_completes():
     for step in count():
         with Stage(step) as stage:
             disk, steps, is_done = standalone(stage), count(-step), False

@@ -46,7 +46,7 @@ def test_a_former_coordinator_acknowledges_nothing_as_a_follower_kafka_20634(sta
     assert stage.result(3, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 10
 
 
-def test_a_commit_that_timed_out_is_not_read_before_it_is_replicated(stage):
+def test_an_offset_commit_that_timed_out_is_not_readable_before_it_is_replicated(stage):
     with stage.holding(1, 2):
         assert (
             stage.result(2, requests.commit(stage.topic_id, "g", 20)).error_code

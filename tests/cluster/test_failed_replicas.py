@@ -1,4 +1,4 @@
-"""A replica that cannot work is reported and gives up its leadership (R23). Truncation stalls nobody."""
+"""A failed replica is reported and gives up its leadership (R23). Followers sync off the event loop."""
 
 import sys
 from contextlib import contextmanager
@@ -33,7 +33,7 @@ def stage():
 
 
 def state_for_tools(stage, node_id):
-    """The replica's state as `cluster describe` receives it."""
+    """Return the error code from which `cluster describe` learns the replica's state."""
     partition = m.ListOffsetsRequestListOffsetsPartition(timestamp=-1)
     topic = m.ListOffsetsRequestListOffsetsTopic(name=TOPIC, partitions=[partition])
     return stage.result(node_id, m.ListOffsetsRequest(replica_id=-2, topics=[topic])).error_code
@@ -158,7 +158,7 @@ def test_truncation_syncs_only_on_worker_threads(stage, diverged):
 
 
 @pytest.mark.parametrize("start", [2, 3], ids=["between batches", "inside one"])
-def test_restarting_at_the_leaders_start_syncs_only_on_worker_threads(stage, start):
+def test_restarting_a_log_at_the_leaders_log_start_syncs_only_on_worker_threads(stage, start):
     with stage.isolated(1):
         stage.replica(1).log.flush()
         stage.services(1).logs.registry.checkpoints.write_recovery_points()
@@ -188,7 +188,7 @@ def test_a_new_follower_syncs_its_topic_id_on_worker_threads(start):
 
 
 @pytest.mark.parametrize("syncs_before", [0, 1])
-def test_a_slow_sync_gives_no_log_the_id_of_a_deleted_topic(syncs_before):
+def test_a_late_sync_does_not_write_the_old_topic_id_into_a_recreated_topics_log(syncs_before):
     with Stage() as stage:
         stage.create([(2, 1, 3)])
         registry, waiting = stage.services(1).logs.registry, []
@@ -232,7 +232,7 @@ def test_r23_describe_and_the_metrics_show_an_offline_replica(tmp_path, controll
             assert b"\nkafka_server_replicamanager_offlinereplicacount 1" in page.read()
 
 
-def test_a_coordinator_below_min_isr_gives_an_unknown_producer_no_fatal_error(stage):
+def test_a_coordinator_below_min_isr_gives_an_unknown_producer_a_retriable_error(stage):
     stage.ask(1, requests.find_coordinator("txn", 1))
     stage.run_for(300)
     leader, *others = stage.image.partition("__transaction_state", 0).replicas

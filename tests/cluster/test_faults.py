@@ -38,7 +38,7 @@ about records that the elected leader has lost."""
 
 
 def wait_for_the_fast_path(cluster):
-    """The counters reset when a broker restarts, and our brokers may not lead at first."""
+    """Elect preferred leaders until our brokers count fast-path requests; a restart resets the counts."""
     ours = [node.data_dir for node in cluster.live if node.kind == BARNABAS]
 
     def is_counted():
@@ -71,7 +71,9 @@ def settings(directory, brokers):
     ids=["ours", "mixed"],
 )
 @pytest.mark.timeout(900)
-def test_a_few_faults(tmp_path, brokers, controller, mistakes):
+def test_client_guarantees_hold_through_a_short_fixed_series_of_faults(
+    tmp_path, brokers, controller, mistakes
+):
     with (
         Cluster(tmp_path, brokers, [controller], overrides=settings(tmp_path, brokers)) as cluster,
         Workload(cluster) as workload,
@@ -120,7 +122,7 @@ def run_faults(directory, brokers, kinds):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_each_fault_once(tmp_path):
+def test_client_guarantees_hold_through_each_fault_once(tmp_path):
     run_faults(tmp_path, OURS, [*FAILURES, *MISTAKES])
 
 
@@ -139,7 +141,7 @@ def test_all_acknowledged_records_are_recovered_after_power_failures(tmp_path, c
 @pytest.mark.slow
 @pytest.mark.timeout(5400)
 @pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
-def test_200_faults(tmp_path, brokers):
+def test_client_guarantees_hold_through_200_shuffled_faults(tmp_path, brokers):
     kinds = list(Counter(FAILURES | MISTAKES).elements())
     if KAFKA in brokers:
         kinds = ["kill" if kind in NOT_WITH_KAFKA else kind for kind in kinds]
@@ -161,7 +163,7 @@ def test_a_rolling_restart_shows_the_application_no_error(tmp_path, controller):
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_brokers_change_to_barnabas_and_back_one_at_a_time(tmp_path):
+def test_client_guarantees_hold_in_a_rolling_migration_from_kafka_and_back(tmp_path):
     with Cluster(tmp_path, [KAFKA] * 3, [KAFKA], overrides=DURABLE) as cluster, Workload(cluster) as workload:
         for kind in (BARNABAS, KAFKA):
             for node in cluster.brokers.values():

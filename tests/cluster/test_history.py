@@ -1,4 +1,4 @@
-"""The checker excuses only those duplicates that Apache Kafka would have stored too."""
+"""The history checker excuses only what Apache Kafka would have done too."""
 
 import logging
 from contextlib import nullcontext
@@ -85,7 +85,7 @@ def test_a_sequence_gap_excuses_no_other_violation(last, violation):
 
 
 @pytest.mark.parametrize("sequence", [1, 2, 4], ids=["inside a batch", "the last batch", "not stored"])
-def test_kafka_may_forget_only_a_stored_batch_that_has_a_successor(sequence):
+def test_a_refused_retry_is_excused_only_for_a_stored_batch_that_is_not_the_last(sequence):
     check(RESENT[:2], [], forgotten=[Refusal(0, PRODUCER, 0, 0)])
     with pytest.raises(ViolationError, match="refused without cause"):
         check(RESENT[:2], [], forgotten=[Refusal(0, PRODUCER, 0, sequence)])
@@ -116,7 +116,7 @@ def test_a_fatal_error_is_excused_only_after_a_timeout_and_a_restart_of_kafka(
     assert log.forgotten == forgotten
 
 
-def test_a_gap_is_read_from_the_log_of_librdkafka():
+def test_refused_sequences_are_parsed_from_librdkafkas_debug_log():
     refusals = set()
     config = {
         "enable.idempotence": True,
@@ -140,7 +140,7 @@ def test_a_gap_is_read_from_the_log_of_librdkafka():
 
 
 def keyed(text):
-    """Return a log of words: key and value, with `@id` or `@id.epoch` in a transaction. `-` is a gap."""
+    """Build a log from words: key and value, with `@id` or `@id.epoch` in a transaction. `-` is a gap."""
     log = b""
     for offset, word in enumerate(text.split()):
         content, _, producer = word.partition("@")

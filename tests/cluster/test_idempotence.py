@@ -71,7 +71,9 @@ def test_five_batches_are_deduplicated_by_a_replica_that_has_truncated():
     ids=["idempotent", "a replica on another kind of broker", "not idempotent"],
 )
 @pytest.mark.parametrize("lacks", ["DURABLE_BATCHES", "OLD_DUPLICATES"])
-def test_no_more_batches_overlap_than_every_replica_remembers(producer_id, replicas, overlapping, lacks):
+def test_pipelined_appends_are_limited_to_what_every_replica_can_deduplicate(
+    producer_id, replicas, overlapping, lacks
+):
     with Stage() as stage:
         stage.stop(3)
         with mock.patch(f"barnabas.cluster.membership.{lacks}", "another.feature"):
@@ -110,7 +112,7 @@ def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
 
 
 @pytest.mark.parametrize("how", ["kill", "stop"])
-def test_older_batches_are_reported_as_duplicates_by_every_replica_also_after_a_restart(how):
+def test_retries_older_than_five_batches_are_reported_as_duplicates_across_leader_restarts(how):
     with Stage() as stage:
         stage.create()
         batches = numbered(stage, 20)
@@ -125,7 +127,7 @@ def test_older_batches_are_reported_as_duplicates_by_every_replica_also_after_a_
         assert stage.values(1) == VALUES
 
 
-def test_an_older_batch_is_not_confirmed_before_it_is_replicated():
+def test_a_retry_older_than_five_batches_is_not_confirmed_before_it_is_replicated():
     with Stage() as stage:
         stage.create()
         batches = numbered(stage, 8)
@@ -149,7 +151,7 @@ def test_a_follower_does_not_mistake_a_sequence_gap_for_stored_batches():
         assert codes == [E.OUT_OF_ORDER_SEQUENCE_NUMBER] * 10 + [E.DUPLICATE_SEQUENCE_NUMBER] * 5
 
 
-def test_strict_mode_refuses_an_older_batch_as_apache_kafka_does():
+def test_strict_mode_refuses_a_retry_older_than_five_batches_as_apache_kafka_does():
     with Stage(compatibility_strict="true") as stage:
         stage.create()
         batches = numbered(stage, 6)

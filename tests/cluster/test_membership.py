@@ -47,7 +47,7 @@ def test_settings_that_cannot_work_are_refused(setting, said):
         load_settings(overrides=["process.roles=broker", "controller.quorum.voters=9@[::1]:1", setting])
 
 
-def test_every_key_that_only_applies_in_a_cluster_is_read(monkeypatch):
+def test_a_cluster_reads_every_cluster_only_setting_except_security_and_quota_ones(monkeypatch):
     read, value = set(), Settings.value
     monkeypatch.setattr(Settings, "value", lambda self, name: read.add(name) or value(self, name))
     with Stage(security_inter_broker_protocol="PLAINTEXT") as stage:
@@ -63,7 +63,7 @@ def test_every_key_that_only_applies_in_a_cluster_is_read(monkeypatch):
     assert not {name for name in unread if not re.search(r"^ssl|^sasl|throttled|quota", name)}  # off here
 
 
-def test_an_unsupported_feature_level_is_named_and_nothing_is_written(stage):
+def test_an_unsupported_feature_level_fails_startup_before_anything_is_written(stage):
     stage.controller.controller.commit(
         [VersionedRecord(m.FeatureLevelRecord(name="group.version", feature_level=9))]
     )

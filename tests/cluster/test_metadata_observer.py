@@ -1,4 +1,4 @@
-"""What only a quorum of several voters does: uncommitted records, and leaders that change."""
+"""The metadata observer with a quorum of several voters: uncommitted records and leader changes."""
 
 from unittest import mock
 
@@ -27,7 +27,7 @@ class Script:
         self.respond(m.DescribeClusterResponse(cluster_id="c"))
 
     def respond(self, response):
-        """Return the next request's host, leader epoch, fetch offset and last fetched epoch."""
+        """Deliver a response; return the next request's host, leader epoch, offset and last fetched epoch."""
         self.send.call_args.args[2](response)
         address, request, *_ = self.send.call_args.args
         asked = request.topics[0].partitions[0]

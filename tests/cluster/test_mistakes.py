@@ -40,7 +40,7 @@ def stage():
 
 
 def crash_all(stage):
-    """Broker 1 is the last leader, and the only one that stays down."""
+    """Kill all brokers, with broker 1 as the last leader, and restart the other two."""
     for node_id in (2, 3):
         stage.kill(node_id)
     stage.wait_for_isr(1)
@@ -136,7 +136,7 @@ def test_r22_an_unclean_election_rescues_the_records_of_a_lost_disk(stage):
     assert_nothing_is_lost(stage)
 
 
-def test_r22_the_flag_accepts_the_loss_on_every_replica(stage, caplog):
+def test_r22_accept_data_loss_makes_followers_discard_what_the_leader_lost(stage, caplog):
     crash_all(stage)
     unmount(stage)
     stage.start(1, **ACCEPT)
@@ -146,7 +146,7 @@ def test_r22_the_flag_accepts_the_loss_on_every_replica(stage, caplog):
     assert "discarding the committed offsets 0 to 1" in caplog.text
 
 
-def test_r22_a_disk_that_was_replaced_meanwhile_is_outdated(stage):
+def test_r22_the_last_leader_refuses_to_start_on_a_disk_that_was_since_replaced(stage):
     stage.kill(1)
     replaced = stage.disks.pop(1)
     stage.start(1)
@@ -157,7 +157,7 @@ def test_r22_a_disk_that_was_replaced_meanwhile_is_outdated(stage):
         stage.start(1)
 
 
-def test_r22_a_directory_that_is_left_out_is_not_recreated_elsewhere(stage):
+def test_r22_a_broker_refuses_to_start_without_the_directory_of_an_only_replica(stage):
     stage.start(4, log_dirs="/one,/two")
     stage.ask(4, topic_request("single", [(4,)] * 2))
     stage.run_for(500)
@@ -167,7 +167,7 @@ def test_r22_a_directory_that_is_left_out_is_not_recreated_elsewhere(stage):
     stage.start(4, log_dirs="/two,/one")
 
 
-def test_r22_a_clean_shutdown_marker_does_not_excuse_a_missing_log(stage):
+def test_r22_a_cleanly_stopped_broker_with_a_missing_log_is_no_longer_an_eligible_leader(stage):
     stage.stop(3)
     stage.stop(2)
     assert stage.state.eligible_leader_replicas == (2,)
@@ -237,7 +237,7 @@ def test_r22_a_directory_that_was_full_during_one_run_is_not_outdated(stage, mon
     assert [one.leader for one in stage.image.topics["single"].partitions.values()] == [4, 4]
 
 
-def test_r22_partitions_that_never_had_records_here_are_not_missing(stage):
+def test_r22_a_topic_recreated_while_its_only_broker_was_down_is_not_taken_for_data_loss(stage):
     single = stage.ask(1, topic_request("single", [(1,)])).topics[0].topic_id
     stage.run_for(500)
     stage.ask(1, requests.produce(single, 0, build_batch([b"x"])))
@@ -271,7 +271,7 @@ def test_r21_an_unclean_election_of_a_shorter_log_does_not_truncate_a_live_repli
     assert stage.values(2) == [b"a", b"b", b"c"]
 
 
-def test_r21_an_unclean_election_excuses_no_later_loss(stage):
+def test_r21_followers_keep_records_that_an_uncleanly_elected_leader_loses_later(stage):
     crash_all(stage)
     stage.stop(3)
     stage.run_until(lambda: stage.state.leader == -1)
@@ -354,7 +354,7 @@ def test_r22_restored_controllers_that_lack_a_registration_or_a_record_are_refus
         stage.start(1)
 
 
-def test_r22_with_the_flag_the_logs_that_a_reset_controller_does_not_know_are_kept(stage):
+def test_r22_accept_data_loss_keeps_logs_unknown_to_a_reset_controller_as_strays(stage):
     for node_id in (1, 2, 3, CONTROLLER):
         stage.kill(node_id)
     del stage.disks[CONTROLLER]
@@ -381,7 +381,7 @@ def test_r22_a_running_broker_does_not_load_the_snapshot_of_a_reset_controller(s
     assert f"{TOPIC}-0" in names(stage.disks[1])
 
 
-def test_a_topic_that_is_only_missing_from_a_snapshot_is_kept(stage):
+def test_a_topic_that_is_only_missing_from_a_snapshot_is_kept_as_a_stray(stage):
     with stage.holding(CONTROLLER, 3, ApiKey.FETCH):
         stage.ask(1, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
         for name in ("one", "two", "three"):

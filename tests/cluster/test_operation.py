@@ -98,7 +98,7 @@ def test_a_topic_is_created_on_first_use(cluster):
         (8, "2", "barnabas", "INFO"),
     ],
 )
-def test_a_config_change_is_checked_and_then_visible(cluster, kind, name, key, value):
+def test_an_invalid_config_value_is_refused_and_a_valid_one_is_described(cluster, kind, name, key, value):
     node = cluster.brokers[2]
     assert requests.result(node.ask(requests.set_config(kind, name, key, "nonsense"))).error_code
     assert not requests.result(node.ask(requests.set_config(kind, name, key, value))).error_code

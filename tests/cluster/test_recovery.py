@@ -1,4 +1,4 @@
-"""An operator's decision to lose records is final, covers only that loss and is one command (R21, R24)."""
+"""Consent, an operator's decision to lose committed records (R21), and `barnabas cluster recover` (R24)."""
 
 import json
 from types import SimpleNamespace
@@ -55,7 +55,7 @@ def start(stage, *node_ids):
 
 
 def snapshot(stage):
-    """A broker that starts now does not see the records so far."""
+    """Write a metadata snapshot, so that a broker that starts later replays no earlier records."""
     stage.run_for(200)
     stage.controller.controller.log.write_snapshot(stage.image)
 
@@ -74,7 +74,7 @@ def assert_continues_with(stage, *values):
 
 
 def leave_behind(stage, node_id=3):
-    """Only that broker runs, and it lacks the committed record b."""
+    """Leave only `node_id` running, without the committed record b."""
     stage.stop(node_id)
     write(stage, b"b")
     crash(stage, *sorted({1, 2, 3} - {node_id}, reverse=True))
@@ -93,7 +93,9 @@ def elect_uncleanly(stage):
 
 @pytest.mark.parametrize("restarts", [0, 1, 3])
 @pytest.mark.parametrize("has_snapshot", [False, True])
-def test_r21_an_unclean_election_outlasts_crashes_of_its_leader_and_snapshots(stage, restarts, has_snapshot):
+def test_r21_loss_consent_from_an_unclean_election_outlasts_crashes_and_snapshots(
+    stage, restarts, has_snapshot
+):
     elect_uncleanly(stage)
     for _ in range(restarts):
         crash(stage, 3)
@@ -142,7 +144,7 @@ def test_r21_an_unclean_election_of_the_last_leader_is_consent_too(stage):
     assert_continues_with(stage, b"a")
 
 
-def test_r21_the_fallback_to_the_last_leader_is_no_consent_when_a_registration_causes_it(stage):
+def test_r21_automatically_reelecting_the_last_leader_is_no_consent_to_lose_records(stage):
     older = stage.backup(1)
     write(stage, b"b")
     crash(stage, 3, 2, 1)
@@ -152,7 +154,7 @@ def test_r21_the_fallback_to_the_last_leader_is_no_consent_when_a_registration_c
 
 
 @pytest.mark.parametrize("is_still_allowed", [True, False])
-def test_r21_the_controllers_setting_is_consent_after_a_snapshot(stage, is_still_allowed):
+def test_r21_the_controllers_unclean_election_setting_is_consent_after_a_snapshot(stage, is_still_allowed):
     restart_controller(stage, **ALLOW_UNCLEAN)
     leave_behind(stage)
     assert stage.state.leader == 3
@@ -163,13 +165,13 @@ def test_r21_the_controllers_setting_is_consent_after_a_snapshot(stage, is_still
     assert_continues_with(stage, b"a")
 
 
-def test_r21_the_controllers_setting_covers_the_fallback_to_the_last_leader(stage):
+def test_r21_the_controllers_unclean_election_setting_accepts_the_last_leaders_loss(stage):
     lose_power(stage)
     restart_controller(stage, **ALLOW_UNCLEAN)
     assert_continues_with(stage, b"a")
 
 
-def test_r21_a_topic_can_override_the_controllers_setting(stage):
+def test_r21_a_topic_can_override_the_controllers_unclean_election_setting(stage):
     stage.ask(1, requests.set_config(2, TOPIC, "unclean.leader.election.enable", "false"))
     lose_power(stage)
     restart_controller(stage, **ALLOW_UNCLEAN)
@@ -177,7 +179,7 @@ def test_r21_a_topic_can_override_the_controllers_setting(stage):
     assert stage.state.isr == (1,)
 
 
-def test_r21_the_flag_outlasts_a_restart_without_it(stage):
+def test_r21_consent_from_accept_data_loss_outlasts_a_restart_without_the_flag(stage):
     crash(stage, 3, 2)
     stage.start(2)
     stage.wait_for_isr(1, 2)
@@ -291,7 +293,7 @@ def test_another_broker_stores_the_consent_for_a_leader_that_cannot(stage):
 
 
 def lose_power(stage, second=(b"b",)):
-    """Broker 1 leads again with a. Broker 3 has a, b and c, and broker 2 has a and `second`."""
+    """Crash all brokers so that 1 leads again with only a; 2 keeps a and `second`, and 3 a, b and c."""
     disks = {1: stage.backup(1)}
     write(stage, *second)
     disks[2] = stage.backup(2)
@@ -325,7 +327,7 @@ def test_r24_the_most_complete_log_is_kept_without_a_restart(stage):
 
 
 @pytest.mark.parametrize(("keep", "values"), [(1, [b"a"]), (2, [b"a", b"b"])])
-def test_r24_another_log_can_be_kept(stage, keep, values):
+def test_r24_recovery_keeps_the_log_of_the_broker_that_the_operator_chooses(stage, keep, values):
     lose_power(stage)
     stage.recover(keep=keep)
     assert_continues_with(stage, *values)
@@ -334,7 +336,7 @@ def test_r24_another_log_can_be_kept(stage, keep, values):
 @pytest.mark.parametrize(
     ("since", "values"), [([b"x"], [b"a", b"b", b"c"]), ([b"x", b"y", b"z"], [b"a", b"x", b"y", b"z"])]
 )
-def test_r24_records_that_were_committed_since_count_too(stage, since, values):
+def test_r24_the_choice_of_log_also_counts_records_committed_after_the_loss(stage, since, values):
     lose_power(stage, second=())
     stage.wait_for_isr(1, 2)
     write(stage, *since)
@@ -342,7 +344,7 @@ def test_r24_records_that_were_committed_since_count_too(stage, since, values):
     assert_continues_with(stage, *values)
 
 
-def test_r24_the_choice_is_checked_again_when_the_writes_have_stopped(stage):
+def test_r24_recovery_chooses_again_if_the_old_leader_commits_more_records_meanwhile(stage):
     lose_power(stage, second=())
     stage.wait_for_isr(1, 2)
     recovery, step = stage.recovery()
@@ -392,7 +394,7 @@ def test_r24_a_partition_without_a_leader_continues_without_a_lost_broker(stage)
     assert_continues_with(stage, b"a", b"b")
 
 
-def test_r24_a_broker_that_cannot_resign_is_named(stage):
+def test_r24_recovery_asks_the_operator_to_restart_a_leader_that_does_not_resign(stage):
     lose_power(stage)
     recovery, step = stage.recovery()
 
@@ -418,7 +420,7 @@ def test_r24_a_follower_that_is_stuck_for_another_reason_is_left_alone(stage):
         assert (step(), len(recovery.incomplete), stage.state.leader) == ([], 1, 1)
 
 
-def test_records_on_several_replicas_count_once_and_committed_ones_first():
+def test_choices_rank_by_committed_records_discarded_and_count_shared_records_once():
     def log(high_watermark, end_offset):
         return ReplicaLog(start_offset=0, high_watermark=high_watermark, end_offset=end_offset)
 
@@ -434,7 +436,7 @@ def run_command(stage, *arguments):
         return CliRunner().invoke(cluster_command.recover, arguments, catch_exceptions=False)
 
 
-def test_the_command_lists_the_choices_and_needs_execute(stage):
+def test_the_command_lists_the_choices_and_recovers_only_with_execute(stage):
     lose_power(stage)
     assert [line.split() for line in run_command(stage).stdout.splitlines()] == [
         ["1", "partition", "stuck"],

@@ -90,7 +90,7 @@ def test_r2_a_follower_that_is_always_one_batch_behind_stays_in_sync(stage):
 
 
 @pytest.mark.parametrize("obstacle", [None, "below the HW", "before the epoch", "shutting down"])
-def test_r3_each_obstacle_keeps_a_follower_out(outsider, obstacle):
+def test_r3_a_follower_below_the_hw_or_epoch_start_or_shutting_down_is_not_proposed(outsider, obstacle):
     leader, brokers = outsider.replica(1), outsider.services(1).image.brokers
     with outsider.holding(2, 1), outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION):
         outsider.produce(b"c", acks=1)
@@ -124,7 +124,7 @@ def test_r6_the_high_watermark_waits_for_a_follower_that_is_about_to_join(outsid
     assert outsider.produce(b"d", timeout_ms=3 * LAG_MS) == E.NONE
 
 
-def test_r6_r9_a_new_epoch_of_the_same_leader_fails_waiting_requests_and_is_followed(stage):
+def test_r6_r9_a_new_epoch_of_the_same_leader_fails_waiting_requests_and_replication_goes_on(stage):
     with stage.holding(3, 1):
         pending = stage.send(1, stage.request(b"b", timeout_ms=20_000))
         stage.run_for(50)
@@ -135,7 +135,7 @@ def test_r6_r9_a_new_epoch_of_the_same_leader_fails_waiting_requests_and_is_foll
     assert stage.produce(b"c") == E.NONE
 
 
-def test_r8_a_leader_without_followers_reports_its_recovery(stage):
+def test_r8_an_uncleanly_elected_leader_without_followers_reports_itself_recovered(stage):
     for node_id in 3, 2:
         stage.stop(node_id)
     stage.stop(1)
@@ -147,7 +147,7 @@ def test_r8_a_leader_without_followers_reports_its_recovery(stage):
     assert stage.state.leader_recovery_state == 0
 
 
-def test_r9_a_response_for_another_log_end_is_discarded(stage):
+def test_r9_a_follower_discards_records_fetched_before_it_truncated(stage):
     with stage.holding(1, 2):
         stage.produce(b"b", acks=1)
         stage.replica(2).truncate_to(0)
@@ -155,7 +155,7 @@ def test_r9_a_response_for_another_log_end_is_discarded(stage):
     assert stage.values(2) == [b"a", b"b"]
 
 
-def test_r9_a_high_watermark_for_another_log_end_is_discarded(stage, monkeypatch):
+def test_r9_a_follower_discards_a_high_watermark_fetched_before_it_truncated(stage, monkeypatch):
     follower, follow, log_ends = stage.replica(2), Partition.follow_watermarks, []
 
     def note_log_end(partition, *watermarks):
@@ -258,7 +258,7 @@ def produce_sequence(stage, node_id, sequence):
     return stage.result(node_id, requests.produce(stage.topic_id, 0, batch)).error_code
 
 
-def test_r25_a_replaced_leader_does_not_call_the_new_leaders_batches_a_gap(stage):
+def test_r25_a_replaced_leader_returns_not_leader_instead_of_a_sequence_error(stage):
     assert [produce_sequence(stage, 1, one) for one in (0, 2)] == [E.NONE, E.OUT_OF_ORDER_SEQUENCE_NUMBER]
     with stage.isolated(1):
         stage.wait_for_isr(2, 3)
@@ -268,7 +268,7 @@ def test_r25_a_replaced_leader_does_not_call_the_new_leaders_batches_a_gap(stage
         assert produce_sequence(stage, leader, 2) == E.NONE
 
 
-def test_r25_a_real_gap_is_reported_once_the_controller_is_reachable_again(stage):
+def test_r25_a_sequence_gap_is_reported_once_the_controller_is_reachable_again(stage):
     assert produce_sequence(stage, 1, 0) == E.NONE
     stage.kill(CONTROLLER)
     stage.run_for(2 * SESSION_MS)
@@ -278,7 +278,7 @@ def test_r25_a_real_gap_is_reported_once_the_controller_is_reachable_again(stage
     assert produce_sequence(stage, stage.state.leader, 3) == E.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
-def test_r25_the_only_replica_reports_a_gap_without_the_controller():
+def test_r25_the_only_replica_reports_a_sequence_gap_without_the_controller():
     with Stage() as stage:
         stage.create(replicas=((1,),))
         assert produce_sequence(stage, 1, 0) == E.NONE
@@ -335,7 +335,7 @@ def test_r20_a_marker_follows_its_partition_to_a_new_leader(coordinated):
         assert stage.fetch(stage.state.leader, isolation_level=1).last_stable_offset == 2
 
 
-def test_r20_a_fenced_coordinator_completes_nothing(coordinated, monkeypatch):
+def test_r20_a_transaction_stays_prepared_when_its_coordinators_markers_are_fenced(coordinated, monkeypatch):
     monkeypatch.setattr(
         markers, "marker_codes", lambda led, _: dict.fromkeys(led, E.TRANSACTION_COORDINATOR_FENCED)
     )

@@ -34,7 +34,7 @@ def fetch_as(stage, replica_id, offset, broker_epoch=None):
 
 
 def drop_from_isr(stage):
-    """With the fetches of broker 3 held."""
+    """Produce until broker 3 leaves the ISR. The caller must hold back its fetches."""
     assert stage.produce(b"b", timeout_ms=20_000) == E.NONE
     assert stage.state.isr == (1, 2)
 
@@ -76,7 +76,7 @@ def test_r4_r5_a_proposal_outlives_repeated_metadata_and_a_lost_response_kafka_1
             assert (stage.replica(1).replica_set.isr, stage.replica(1).high_watermark) == ((1, 2), 2)
 
 
-def test_r5_an_ineligible_replica_is_rolled_back(stage):
+def test_r5_an_isr_expansion_with_an_ineligible_replica_is_rolled_back(stage):
     with stage.holding(3, 1):
         drop_from_isr(stage)
         with stage.holding(CONTROLLER, 1, ApiKey.FETCH), stage.holding(3, CONTROLLER):
@@ -86,7 +86,7 @@ def test_r5_an_ineligible_replica_is_rolled_back(stage):
             assert stage.services(1).replication.isr_changes.failures == 1
 
 
-def test_r3_a_fenced_replica_stays_out_kafka_13916(stage):
+def test_r3_a_fenced_replica_stays_out_of_the_isr_kafka_13916(stage):
     with stage.holding(3, CONTROLLER, ApiKey.BROKER_HEARTBEAT):
         stage.wait_for_isr(1, 2)
         assert stage.produce(b"b") == E.NONE
@@ -208,7 +208,7 @@ def test_a_follower_within_the_leaders_log_keeps_its_records_despite_out_of_rang
     assert (stage.replica(1).log.log_end_offset, stage.replica(2).log.log_end_offset) == (2, 1)
 
 
-def test_a_followers_log_start_stays_below_its_high_watermark(stage):
+def test_a_followers_log_start_does_not_pass_its_high_watermark(stage):
     follower = stage.replica(2)
     follower.append_as_follower(build_batch([b"x"], base_offset=1, partition_leader_epoch=0))
     follower.follow_watermarks(1, 2)
@@ -298,7 +298,7 @@ def test_the_gaps_of_a_compacted_leader_survive_a_follower_crash(stage):
         assert (stage.replica(2).log.log_end_offset, len(stage.replica(2).log.segments)) == (10, 3)
 
 
-def test_r14_only_the_leader_redirects_kafka_13778(stage):
+def test_r14_only_the_leader_names_a_preferred_read_replica_kafka_13778(stage):
     preferred = [
         stage.fetch(1, rack_id=rack).preferred_read_replica for rack in ("rack-1", "rack-3", "elsewhere", "")
     ]
@@ -323,7 +323,7 @@ def test_r15_a_reassignment_moves_the_leader_and_deletes_its_log():
         assert not stage.disks[1].exists(f"/data/{TOPIC}-0")
 
 
-def test_a_follower_acknowledges_only_what_flush_messages_has_synced():
+def test_with_flush_messages_1_every_replica_has_synced_an_acknowledged_record():
     with Stage() as stage:
         stage.create(flush_messages="1")
         stage.produce(b"a")

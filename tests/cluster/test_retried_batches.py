@@ -40,7 +40,7 @@ def send(wire, batches):
 
 
 def assert_retries_succeed(cluster, leader, first=0):
-    """Send the batches from `first` on again, once the leader accepts requests."""
+    """Send the batches from `first` on; assert that each gets its own offset and is stored once."""
     cluster.wait_in_sync()
     eventually(lambda: cluster.leader(TOPIC) is leader, "the leader")
     with Wire(leader.port) as wire:

@@ -19,7 +19,7 @@ WITH_KAFKA = [pytest.mark.slow, pytest.mark.java]
 
 
 @pytest.mark.parametrize("other", [BARNABAS, pytest.param(KAFKA, marks=WITH_KAFKA)])
-def test_a_secured_cluster(tmp_path, other):
+def test_a_sasl_ssl_cluster_replicates_and_applies_acls_and_quotas_to_forwarded_requests(tmp_path, other):
     certificates = Certificates(tmp_path)
     settings = AUTHORIZER | certificates.broker_overrides() | sasl_listener("INTERNAL", "alice")
     settings |= {

@@ -40,7 +40,7 @@ def insist(node, request):
 
 @contextmanager
 def relay(node, delivers):
-    """Put a network before a broker that passes one request at a time.
+    """Put a proxy in front of a broker; it forwards one request at a time.
 
     Args:
         delivers: called with a request and the client's socket; returns whether the response arrives.
@@ -167,7 +167,9 @@ def test_one_replica_of_an_internal_topic_compacts_what_the_other_keeps(tmp_path
 
 
 @pytest.mark.parametrize("is_checkpointed", [False, True], ids=["after the checkpoint", "before it"])
-def test_all_brokers_crash_and_the_last_leader_lacks_an_acknowledged_record(tmp_path, kind, is_checkpointed):
+def test_only_a_barnabas_follower_with_a_checkpoint_keeps_a_record_that_the_last_leader_lost(
+    tmp_path, kind, is_checkpointed
+):
     """Kafka's followers always discard the record. Ours keep it if their checkpoint shows it as committed."""
     interval_ms = "200" if is_checkpointed else "3600000"
     overrides = {"replica.high.watermark.checkpoint.interval.ms": interval_ms}

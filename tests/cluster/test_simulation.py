@@ -32,7 +32,7 @@ def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong
     assert simulate(seed, mistakes=True).acknowledged
 
 
-def test_produce_requests_overlap():
+def test_the_simulation_exercises_pipelined_produce_requests():
     with mock.patch.object(Served, "deliver_ahead", autospec=True, side_effect=Served.deliver_ahead) as ahead:
         simulate(0)
     assert ahead.call_count > 10

@@ -72,7 +72,7 @@ def submit(function, *arguments):
 
 
 class Workload:
-    """A context manager; leaving it without an error runs the checker.
+    """Runs the clients, as a context manager; leaving it without an error runs the checker.
 
     Attributes:
         errors: what the clients did not handle by themselves.
@@ -257,7 +257,7 @@ class Workload:
         return (self.cluster.directory / f"librdkafka-{name}.log").open("a", buffering=1)
 
     def _produce(self, name, config):
-        """Replace the producer only after the one fatal error that an all-Kafka cluster causes too."""
+        """Produce until stopped. Replace the producer only after the fatal error that Kafka causes too."""
         has_kafka = any(node.kind == KAFKA for node in self.cluster.brokers.values())
         config = config | {"debug": "eos,msg" if has_kafka else "eos"}
         with self._debug_file(f"producer-{name}") as file:
@@ -324,7 +324,7 @@ class Workload:
         return None if found.error_code else found
 
     def _commit(self):
-        """Each commit goes to a new group, so that no later one can hide its loss."""
+        """Commit offsets until stopped, each to a new group so that no later commit can hide its loss."""
         for number in self._rounds(0.3):
             group = f"group-{number}"
             with suppress(ClientError):

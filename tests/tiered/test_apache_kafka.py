@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(600)]
 CONSUME_ALL = ("--topic=t", "--partition=0", "--offset=earliest", "--max-messages=4")
 
 
-def test_kafka_reads_chunks_and_serves_the_local_tail(tmp_path):
+def test_kafka_dump_log_reads_a_remote_chunk_and_kafka_serves_only_the_local_records(tmp_path):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port, 60) as wire:
         wire.make_topic("t", **TIERED, retention_ms="-1")
         for _ in range(4):

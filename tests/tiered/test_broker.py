@@ -108,7 +108,7 @@ def test_fetches_and_lookups_equal_those_of_a_local_topic(wire):
     assert wire.fetch("both", 2).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-def test_one_fetch_serves_several_remote_partitions_and_exceeds_its_limit_once(wire):
+def test_one_fetch_serves_several_remote_partitions_and_only_its_first_batch_may_exceed_max_bytes(wire):
     fill(wire, "wide", 3)
 
     def sizes(max_bytes):
@@ -120,7 +120,7 @@ def test_one_fetch_serves_several_remote_partitions_and_exceeds_its_limit_once(w
     assert sizes(1) == [len(BATCHES[0]), 0, 0]
 
 
-def test_read_committed_across_both_tiers(broker, wire):
+def test_read_committed_skips_aborted_transactions_in_both_tiers(broker, wire):
     wire.make_topic("txn", **TIERED)
     servers = {"bootstrap.servers": broker.bootstrap}
     producer = confluent_kafka.Producer(servers | {"transactional.id": "t", "batch.num.messages": 1})
@@ -152,7 +152,9 @@ def test_read_committed_across_both_tiers(broker, wire):
         ("records", None, 7, [6, 12]),
     ],
 )
-def test_deletion_reaches_the_store(broker, wire, topic, change, start, left):
+def test_retention_disabling_and_record_or_topic_deletion_remove_remote_segments(
+    broker, wire, topic, change, start, left
+):
     topic_id = fill(wire, topic)
     assert remote_segments(broker, topic_id) == [0, 6, 12]
     if change is None:
@@ -180,7 +182,7 @@ def test_deletion_reaches_the_store(broker, wire, topic, change, start, left):
         ({"remote_log_copy_disable": "true"}, "must equal retention."),
     ],
 )
-def test_invalid_topic_configs(wire, change, message):
+def test_topic_config_changes_that_conflict_with_tiering_are_refused(wire, change, message):
     topic = "invalid-" + next(iter(change))
     wire.make_topic(topic, **TIERED)
     response = wire.alter(topic, **change)
@@ -268,7 +270,7 @@ def test_corrupt_and_missing_objects_are_errors_until_they_are_restored(tmp_path
     assert cli(*doctor).exit_code == 0
 
 
-def test_a_wrong_configuration_or_a_repair_loses_nothing(tmp_path):
+def test_remote_records_survive_a_startup_without_tiering_an_empty_store_and_a_repair(tmp_path):
     with tiered_broker(tmp_path) as broker, connect(broker) as wire:
         fill(wire, "t")
     with (
@@ -296,7 +298,7 @@ def test_a_wrong_configuration_or_a_repair_loses_nothing(tmp_path):
         ({"bucket": "absent"}, "does not exist (NoSuchBucket)"),
     ],
 )
-def test_an_unusable_store_is_reported_by_name(tmp_path, s3, wrong, message):
+def test_wrong_credentials_or_a_missing_bucket_are_reported_without_the_secret(tmp_path, s3, wrong, message):
     with tiered_broker(tmp_path, replace(s3, **wrong)) as broker:
         wait_until(lambda: message in broker.log_tail(), message)
         assert message in statistics(broker)["error"]

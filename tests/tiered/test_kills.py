@@ -31,7 +31,9 @@ DELETION_STEPS = (r"put .*manifests", r"put .*manifests(.*\n)*delete .*segments"
     ("value_bytes", "per_segment", "cycles"),
     [(2000, 3, 1), pytest.param(500_000, 50, 9, marks=pytest.mark.slow)],
 )
-def test_kills_and_outages(tmp_path, s3, proxy, value_bytes, per_segment, cycles):
+def test_tiered_records_survive_outages_and_kills_during_uploads_and_deletions(
+    tmp_path, s3, proxy, value_bytes, per_segment, cycles
+):
     trigger = tmp_path / "trigger"
     segment_bytes = (value_bytes + 100) * per_segment
     budget, cache_bytes = 8 * value_bytes * per_segment, 2 * segment_bytes

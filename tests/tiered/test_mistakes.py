@@ -13,7 +13,7 @@ from tests.support.globbing import files
 
 
 def batches(first):
-    """Three to a segment."""
+    """Return nine batches, three to a segment."""
     return [build_batch([bytes([n]) * 3000], timestamp=TIMESTAMP_MS + n) for n in range(first, first + 9)]
 
 
@@ -78,7 +78,7 @@ def test_a_deletion_during_an_outage_is_finished_after_a_metadata_snapshot(tmp_p
         wait_until(lambda: not files(tmp_path, "store/**/*.log"), "the deletion")
 
 
-def test_a_missing_topic_config_does_not_turn_tiering_off(tmp_path):
+def test_remote_objects_are_kept_when_restored_metadata_lacks_the_topics_tiering_config(tmp_path):
     metadata = tmp_path / "data/__cluster_metadata-0"
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.make_topic("t", 1, internal_segment_bytes="10000")
@@ -95,7 +95,7 @@ def test_a_missing_topic_config_does_not_turn_tiering_off(tmp_path):
     assert objects <= files(tmp_path, "store/**/*.log")
 
 
-def test_an_outdated_copy_of_the_bucket_stops_uploads_and_local_retention(tmp_path):
+def test_an_outdated_copy_of_the_bucket_is_reported_and_loses_no_record(tmp_path):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.make_topic("t", 1, **TIERED)
         append(wire, "t", 0, 6)
@@ -111,7 +111,7 @@ def test_an_outdated_copy_of_the_bucket_stops_uploads_and_local_retention(tmp_pa
         assert list(wire.scan("t")) == stored(0, 10, 20)
 
 
-def test_a_log_start_from_after_the_backup_does_not_delete_new_records(tmp_path):
+def test_a_remote_log_start_newer_than_a_restored_backup_does_not_delete_new_records(tmp_path):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.make_topic("t", 1, **TIERED)
         append(wire, "t", 0, 6)

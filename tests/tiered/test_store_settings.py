@@ -1,4 +1,4 @@
-"""Which server a store contacts, and what it repeats of that server's errors."""
+"""Which endpoint an object store client uses, and that its errors reveal no secret."""
 
 import threading
 from contextlib import contextmanager

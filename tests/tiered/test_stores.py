@@ -1,4 +1,4 @@
-"""What the protocol assumes of a store, checked against each kind."""
+"""The object store operations that tiered storage relies on, on a directory and on S3."""
 
 import socket
 import sys
@@ -20,7 +20,7 @@ def store(request, tmp_path):
     return open_store((tmp_path / "ä b").as_uri())
 
 
-def test_operations(store):
+def test_a_store_puts_gets_lists_and_deletes_keys_and_prefixes(store):
     check_store(store)
     for key in ("a/1/x", "a/1/y", "a/10/x", "a/z"):
         store.put(key, key.encode())
@@ -84,7 +84,7 @@ def test_a_failed_connection_names_its_cause(s3):
                 CloudStore("s3://tiered", s3.options | {"endpoint": endpoint}).get("a")
 
 
-def test_the_missing_extra_is_named(s3, monkeypatch):
+def test_without_obstore_the_error_names_the_tiered_extra(s3, monkeypatch):
     monkeypatch.setitem(sys.modules, "obstore", None)
     with pytest.raises(StoreError, match=r"the tiered extra: .*obstore"):
         s3.store("p")
