@@ -35,7 +35,6 @@ Saw = dict[str, object]
 
 
 def administer_by_librdkafka(bootstrap: str, topic: str) -> Saw:
-    """confluent-kafka."""
     admin = confluent.AdminClient({"bootstrap.servers": bootstrap})
     resource = confluent.ConfigResource(confluent.ResourceType.TOPIC, topic)
 
@@ -72,7 +71,6 @@ def administer_by_librdkafka(bootstrap: str, topic: str) -> Saw:
 
 
 def administer_by_kafka_python(bootstrap: str, topic: str) -> Saw:
-    """kafka-python."""
     admin = kafka.admin.KafkaAdminClient(bootstrap_servers=bootstrap)
     resource = kafka.admin.ConfigResource
 
@@ -109,7 +107,6 @@ def administer_by_kafka_python(bootstrap: str, topic: str) -> Saw:
 
 
 def administer_by_aiokafka(bootstrap: str, topic: str) -> Saw:
-    """aiokafka: its calls return Kafka's raw responses."""
     return asyncio.run(asyncio.wait_for(_administer_by_aiokafka(bootstrap, topic), DEADLINE_S))
 
 

@@ -12,7 +12,7 @@ DEADLINE_S = 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProduceSettings:
-    """How to produce.
+    """Producer options.
 
     Args:
         codec: none, gzip, snappy, lz4 or zstd.
@@ -39,14 +39,10 @@ class Client(Protocol):
     def produce(
         self, bootstrap: str, topic: str, records: Sequence[Record], settings: ProduceSettings
     ) -> list[int]:
-        """Send all records to their partitions and return the offsets that were acknowledged.
-
-        Returns:
-            One offset per record, in the order of `records`; -1 with acks=0, which returns none.
-        """
+        """Send the records and return their acknowledged offsets, in order; -1 for each with acks=0."""
 
     def consume(self, bootstrap: str, topic: str, count: int, start: Mapping[int, int]) -> list[Consumed]:
-        """Assign the partitions of `start`, read from these offsets until `count` records are there."""
+        """Read `count` records, from the offset that `start` gives for each partition."""
 
     def offsets_for_time(self, bootstrap: str, topic: str, timestamp_ms: int) -> dict[int, int | None]:
         """Return, for each partition, the first offset whose record is not older; None without one."""

@@ -1,4 +1,4 @@
-"""aiokafka."""
+"""The `Client` for aiokafka."""
 
 import asyncio
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""confluent-kafka, that is librdkafka."""
+"""The `Client` for confluent-kafka (librdkafka)."""
 
 import time
 from collections.abc import Mapping, Sequence
@@ -85,7 +85,7 @@ class ConfluentClient:
             for answer in answers:
                 if answer.error is not None:
                     raise KafkaException(answer.error)
-            # librdkafka's word for "no such record" is OFFSET_END.
+            # librdkafka returns OFFSET_END if there is no such record.
             return {answer.partition: answer.offset if answer.offset >= 0 else None for answer in answers}
         finally:
             consumer.close()

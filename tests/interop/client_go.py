@@ -11,7 +11,7 @@ from tests.interop.records import Record
 
 
 class GoClient(ProcessClient):
-    """franz-go or sarama, or the base of another.
+    """One of the Go clients, chosen by name.
 
     Raises:
         ToolchainMissingError: no Go, or the modules could not be fetched.
@@ -23,7 +23,7 @@ class GoClient(ProcessClient):
 
 
 class KafkaGoClient(GoClient):
-    """segmentio's kafka-go: it has no idempotent producer, and its consumer shows what is empty as null."""
+    """segmentio's kafka-go: it has no idempotent producer, and its consumer shows empty fields as null."""
 
     def __init__(self) -> None:
         super().__init__("kafka-go")

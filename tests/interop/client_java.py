@@ -10,8 +10,10 @@ from tests.interop.client_process import ProcessClient
 
 
 class JavaClient(ProcessClient):
-    """Raises:
-    ToolchainMissingError: no Java, no Maven, or the download failed.
+    """Apache Kafka's Java client.
+
+    Raises:
+        ToolchainMissingError: no Java, no Maven, or the download failed.
     """
 
     def __init__(self) -> None:

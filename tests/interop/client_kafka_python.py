@@ -1,4 +1,4 @@
-"""kafka-python."""
+"""The `Client` for kafka-python."""
 
 import time
 from collections.abc import Mapping, Sequence

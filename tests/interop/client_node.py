@@ -11,8 +11,7 @@ FOLDER = Path(__file__).parent / "node"
 
 
 class NodeClient(ProcessClient):
-    """Args:
-        program: of the folder, without its ending.
+    """Runs node/`program`.js.
 
     Raises:
         ToolchainMissingError: no Node.js, or the packages could not be fetched or built.
@@ -30,11 +29,11 @@ class ConfluentJsClient(NodeClient):
         super().__init__("confluent-js", "confluent")
 
     def sendable(self, record: Record) -> Record:
-        """Its producer refuses null header values."""
+        """Make null header values empty: its producer refuses them."""
         return self.seen(record)
 
     def seen(self, record: Record) -> Record:
-        """Its consumer shows null header values as empty."""
+        """Make null header values empty, as its consumer does."""
         return record._replace(headers=tuple((key, value or b"") for key, value in record.headers))
 
 
@@ -45,13 +44,13 @@ class KafkajsClient(NodeClient):
         super().__init__("kafkajs", "kafkajs")
 
     def sendable(self, record: Record) -> Record:
-        """kafkajs keeps headers in an object: those of one key come together, and none is null."""
+        """Group the headers by key and make null values empty: kafkajs keeps headers in an object."""
         keys = dict.fromkeys(key for key, _ in record.headers)
         together = [(key, value or b"") for wanted in keys for key, value in record.headers if key == wanted]
         return record._replace(headers=tuple(together))
 
     def seen(self, record: Record) -> Record:
-        """Headers of one key come together, and null ones are as they were."""
+        """Group the headers by key, as its consumer does."""
         keys = dict.fromkeys(key for key, _ in record.headers)
         together = [(key, value) for wanted in keys for key, value in record.headers if key == wanted]
         return record._replace(headers=tuple(together))

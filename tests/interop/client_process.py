@@ -1,4 +1,4 @@
-"""A client in a process of its own that serves all steps: one program for each other language.
+"""Drives a client that is not written in Python, as a child process.
 
 The program reads a command per line and prints a reply ("ok ..." or "error ..."); records travel in files, in
 the layout of `_encode` and `_decode_consumed`. The commands are listed at the top of java/InteropClient.java.
@@ -18,12 +18,7 @@ _LOG_TAIL_CHARS = 3000
 
 
 class ProcessClient:
-    """The process starts with the first step.
-
-    Args:
-        name: as the matrix prints it.
-        command: what to run.
-    """
+    """A `Client` in a child process, which starts on first use."""
 
     def __init__(self, name: str, command: Sequence[str]) -> None:
         self.name = name
@@ -39,7 +34,7 @@ class ProcessClient:
         return record
 
     def produce_options(self, settings: ProduceSettings) -> Mapping[str, object]:
-        """Return the settings as the program knows them."""
+        """Return the settings under the child program's option names."""
         return {
             "codec": settings.codec,
             "acks": settings.acks,

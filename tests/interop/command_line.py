@@ -1,4 +1,4 @@
-"""Commands of Barnabas in processes of their own, as a user runs them."""
+"""Runs `barnabas` commands as subprocesses."""
 
 import subprocess
 import sys

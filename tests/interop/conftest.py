@@ -40,7 +40,7 @@ _CLIENTS: dict[str, Callable[[], Client]] = {
 
 @pytest.fixture(scope="session")
 def bootstrap(request: pytest.FixtureRequest) -> str:
-    """Where the broker under test listens."""
+    """The bootstrap address of the broker under test."""
     return str(request.getfixturevalue(under_test.chosen()).bootstrap)
 
 
@@ -52,7 +52,7 @@ def tools() -> KafkaTools:
 
 @pytest.fixture(scope="session")
 def client_named() -> Iterator[Callable[[str], Client]]:
-    """Clients by name, each made once."""
+    """A function that returns a client by name, creating each once."""
     made: dict[str, Client] = {}
 
     def get(name: str) -> Client:

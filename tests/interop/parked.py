@@ -1,7 +1,7 @@
-"""Consumers that wait at the end of two topics: when a record of the second reaches them, and how they close.
+"""Measures how soon a consumer with a waiting fetch receives a new record, and how long it takes to close.
 
-Each function gives (milliseconds from sending a record to having it, milliseconds of close()) of one client,
-with partition 0 of both topics assigned, both empty, and a fetch that may wait `max_wait_ms`.
+Each client's function returns both times in milliseconds. The consumer reads partition 0 of two empty topics,
+and the record goes to the second.
 """
 
 import asyncio
@@ -118,7 +118,7 @@ async def _aiokafka(bootstrap: str, topics: Sequence[str], max_wait_ms: int) -> 
 
 @contextmanager
 def clients() -> Iterator[dict[str, Parked]]:
-    """Give each client by name. The JVM is kept, since its first consumer is slow for reasons of its own.
+    """Yield each client's function by name. The JVM is reused, since its first consumer is slow.
 
     Raises:
         ToolchainMissingError: the Java client is requested but unavailable.

@@ -1,8 +1,7 @@
 """The records that clients carry, and their comparison.
 
-Made from a seed, so that producer and consumer may live in different processes; every shape a record
-can have is there many times: null and empty keys and values, no headers, repeated header keys, null
-and empty header values, text beyond ASCII, timestamps out of order.
+They are seeded, so that producer and consumer may run in different processes. They include null and empty
+keys, values and header values, repeated and non-ASCII header keys, and timestamps out of order.
 """
 
 import functools

@@ -13,7 +13,7 @@ Broker = BarnabasBroker | ApacheKafka
 
 
 def ask(broker: Broker, version: int, request: m.Message) -> m.Message:
-    """Retry until the response has no retriable error."""
+    """Send a request, retrying while its top-level error is retriable, and return the response."""
     with Wire(broker.port) as wire:
         return poll(
             lambda: wire.ask(request, version),

@@ -26,7 +26,7 @@ class Writer:
         self._sequences = [0] * PARTITIONS
 
     def write(self, port: int) -> None:
-        """Write BATCHES batches to each partition, of every codec; then the last one once more."""
+        """Write BATCHES batches to each partition, cycling through the codecs. Each is sent twice."""
         with Wire(port) as wire:
             if self.producer_id < 0:
                 self.producer_id = new_producer_id(wire)
@@ -46,7 +46,7 @@ class Writer:
             at = len(self.stored[partition]) + number
             headers = (("header", b"%d" % at), ("none", None))
             key = b"key-%d" % at if at % 3 else None
-            # One codec's output is small, so the others make the log roll.
+            # It compresses well, so only the uncompressed batches make the log roll.
             value = (b"%08d" % at) * (BYTES_OF_VALUE // 8) if at % 5 else None
             timestamp = int(time.time() * 1000)
             builder.append(timestamp=timestamp, key=key, value=value, headers=headers)

@@ -52,7 +52,7 @@ def broker(tmp_path: Path) -> Iterator[BarnabasBroker]:
 
 @pytest.fixture
 def abandoned(broker: BarnabasBroker) -> float:
-    """Leave a transaction open in a topic; return when its client was killed."""
+    """Leave a transaction open, and return the monotonic time at which its client was killed."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     admin.create_topics([NewTopic(TOPIC, 1, 1)])[TOPIC].result(DEADLINE_S)
     line = [sys.executable, "-c", ABANDONS, broker.bootstrap]

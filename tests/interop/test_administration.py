@@ -18,13 +18,14 @@ WITHOUT_CONFIGS = {"confluent-js"}
 
 
 def expected(name: str) -> dict[str, object]:
-    """Return what a client must have seen."""
     missing = {"configured", "altered"} if name in WITHOUT_CONFIGS else set()
     return {key: value for key, value in administration.EXPECTED.items() if key not in missing}
 
 
 @pytest.mark.parametrize("name", CLIENTS)
-def test_topic_lifecycle(name: str, bootstrap: str, client_named: Callable[[str], Client]) -> None:
+def test_each_admin_client_creates_describes_alters_grows_and_deletes_a_topic(
+    name: str, bootstrap: str, client_named: Callable[[str], Client]
+) -> None:
     topic = f"administered-by-{name}"
     administer = administration.BY_NAME.get(name)
     if administer is not None:
@@ -36,7 +37,7 @@ def test_topic_lifecycle(name: str, bootstrap: str, client_named: Callable[[str]
     assert saw == expected(name)
 
 
-def test_topic_lifecycle_in_kafkajs(bootstrap: str) -> None:
+def test_kafkajs_creates_describes_alters_grows_and_deletes_a_topic(bootstrap: str) -> None:
     client = KafkajsClient()
     try:
         saw = json.loads(client.ask("administer", bootstrap, "administered-by-kafkajs"))

@@ -1,4 +1,4 @@
-"""The catalogue against the definitions inside Apache Kafka's jars."""
+"""Our message catalogue matches the JSON definitions in Apache Kafka's jars."""
 
 import os
 from pathlib import Path
@@ -24,7 +24,7 @@ def test_the_catalogue_matches_kafkas_definitions(jars: Path) -> None:
     assert catalogue.differences(jars) == []
 
 
-def test_the_comparison_sees_a_difference(jars: Path) -> None:
+def test_the_comparison_detects_a_changed_field_default(jars: Path) -> None:
     definition = catalogue.definitions(jars)["FetchRequest"]
     definition["fields"][1]["default"] = "-2"
     facts = catalogue.message_facts(definition)

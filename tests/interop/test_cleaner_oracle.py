@@ -1,4 +1,4 @@
-"""Our log cleaner beside Apache Kafka's own, on logs made by seeds.
+"""Compares our log cleaner with Apache Kafka's on seeded random logs.
 
 `python -m tests.interop.test_cleaner_oracle` regenerates tests/golden/compaction.json.xz.
 """
@@ -30,7 +30,7 @@ _SEEDS = range(1000, 1150)
 
 
 def clean_there(cases: Iterable[Case], folder: Path) -> list[Case]:
-    """Return cases as Apache Kafka's cleaner ends them."""
+    """Run Apache Kafka's cleaner on the cases, and return them with its results."""
     cases = list(cases)
     lines = []
     for case in cases:

@@ -24,7 +24,7 @@ def topic(run: Run) -> str:
     return name
 
 
-def test_topics_from_creation_to_deletion(run: Run, topic: str) -> None:
+def test_topics_creates_lists_describes_and_deletes_a_topic(run: Run, topic: str) -> None:
     assert topic in run("topics", "list").stdout.decode().split()
     again = run("topics", "create", topic, code=1)
     assert again.stderr.decode().startswith(f"barnabas: topic {topic}: TOPIC_ALREADY_EXISTS")
@@ -54,7 +54,7 @@ def _configs(run: Run, *arguments: str) -> dict[str, dict[str, object]]:
     return {config["name"]: config for config in told["configs"]}
 
 
-def test_configs_of_a_topic(run: Run, topic: str) -> None:
+def test_topic_configs_are_set_appended_subtracted_deleted_and_described(run: Run, topic: str) -> None:
     assert _configs(run, "topics", topic) == {}
     run(
         "configs",
@@ -96,7 +96,7 @@ def test_invalid_or_validate_only_config_changes_have_no_effect(run: Run, topic:
     assert b"there is no broker 77" in run("configs", "describe", "brokers", "77", code=1).stderr
 
 
-def test_configs_of_brokers_and_where_they_come_from(run: Run) -> None:
+def test_broker_configs_are_altered_and_described_with_their_sources(run: Run) -> None:
     run("configs", "alter", "brokers", "--default", "--set", "log.cleaner.backoff.ms=15001")
     run("configs", "alter", "brokers", "1", "--set", "log.cleaner.backoff.ms=15002")
     every = _configs(run, "brokers", "1", "--all")
@@ -112,7 +112,9 @@ def test_configs_of_brokers_and_where_they_come_from(run: Run) -> None:
     assert "log.cleaner.backoff.ms" not in _configs(run, "brokers", "--default")
 
 
-def test_group_configs_and_the_list_of_config_resources(run: Run, topic: str) -> None:
+def test_a_group_config_is_set_and_configs_list_shows_the_topic_broker_and_group(
+    run: Run, topic: str
+) -> None:
     group = f"group-{topic}"
     run("configs", "alter", "groups", group, "--set", "consumer.session.timeout.ms=50000")
     assert _configs(run, "groups", group)["consumer.session.timeout.ms"]["source"] == "group"
@@ -162,7 +164,7 @@ def test_json_lines_copy_every_record_field_between_topics(run: Run, topic: str)
         assert [{name: record[name] for name in records[0]} for record in found] == records
 
 
-def test_consume_start_and_stop_options(run: Run, topic: str) -> None:
+def test_consume_starts_at_an_offset_or_time_and_stops_at_a_count_or_the_end(run: Run, topic: str) -> None:
     stdin = b"".join(
         b'{"value": "%d", "timestamp_ms": %d}\n' % (number, 1000 + number) for number in range(20)
     )
@@ -182,7 +184,7 @@ def test_consume_start_and_stop_options(run: Run, topic: str) -> None:
 
 
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
-def test_acks(run: Run, topic: str, acks: str) -> None:
+def test_produce_stores_its_lines_with_each_acks_setting(run: Run, topic: str, acks: str) -> None:
     run("produce", topic, "--acks", acks, "-p", "0", stdin=b"a\nb\n")
     out = run("consume", topic, "-p", "0", "--from-beginning", "-n", "2", "--idle-exit", "20").stdout
     assert out == b"a\nb\n"
@@ -194,7 +196,7 @@ def test_a_bad_line_is_reported_and_earlier_lines_are_kept(run: Run, topic: str)
     assert run("consume", topic, "--from-beginning", "--exit-at-end").stdout == b"1\n2\n"
 
 
-def test_commands_outlive_a_restart_of_the_broker(tmp_path: Path) -> None:
+def test_produce_and_consume_continue_across_a_broker_restart(tmp_path: Path) -> None:
     with BarnabasBroker(tmp_path) as broker:
         at = ("--bootstrap-server", broker.bootstrap)
         command = [sys.executable, "-m", "barnabas"]
@@ -232,7 +234,9 @@ def test_commands_outlive_a_restart_of_the_broker(tmp_path: Path) -> None:
         ("--input json --repartition", b'{"value":"a","partition":2}', b"=a;", 0, ""),
     ],
 )
-def test_input_with_any_encoding_and_line_ending(barnabas, options, stdin, stored, code, message):
+def test_produce_stores_or_refuses_boms_crlf_utf_16_and_odd_json_input(
+    barnabas, options, stdin, stored, code, message
+):
     where = [uuid.uuid4().hex, "-q", "-b", f"PLAINTEXT://{barnabas.bootstrap}"]
     produced = CliRunner().invoke(root, ["produce", *where, *options.split()], input=stdin)
     assert (produced.exit_code, produced.stderr.count("\n")) == (code, bool(message))
@@ -263,7 +267,7 @@ def test_an_argument_that_the_protocol_cannot_carry_prints_one_line(run: Run, li
     assert message.startswith(b"barnabas: invalid argument: ")
 
 
-def test_a_refused_record_reports_what_was_stored(run: Run, topic: str) -> None:
+def test_produce_reports_how_many_records_were_acknowledged_when_one_is_refused(run: Run, topic: str) -> None:
     done = run("produce", topic, "-p", "0", stdin=b"a\n" + b"x" * 2_000_000, code=1)
     assert b"MESSAGE_TOO_LARGE" in done.stderr
     assert b"acknowledged despite the error: 1" in done.stderr

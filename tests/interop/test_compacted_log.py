@@ -64,7 +64,7 @@ def test_the_console_consumer_reads_across_the_gaps_to_the_end(
     assert len(lines) < RECORDS / 2
 
 
-def test_apache_kafka_finds_nothing_wrong_with_segments_and_indexes(compacted: BarnabasBroker) -> None:
+def test_kafka_dump_log_accepts_the_compacted_segments_and_indexes(compacted: BarnabasBroker) -> None:
     directory: Path = compacted.data_dir / "table-0"
     names = sorted(name for name in os.listdir(directory) if name.endswith((".log", ".index", ".timeindex")))
     sealed = sorted(name for name in names if name.endswith(".log"))[:-1]

@@ -26,7 +26,7 @@ Owned = dict[bytes, list[int]]
 
 
 class Member:
-    """A member as its client knows it."""
+    """The client-side state of a consumer group member."""
 
     def __init__(self, member_id: str, *topics: str, regex: str | None = None) -> None:
         self.member_id = member_id

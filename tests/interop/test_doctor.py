@@ -25,7 +25,7 @@ DAMAGED, LOSSY = 0, 1
 
 
 def doctor(data: Path, *arguments: str) -> tuple[int, list[dict[str, Any]]]:
-    """Return the exit code and the lines of JSON."""
+    """Run `barnabas doctor`, and return its exit code and JSON lines."""
     line = [sys.executable, "-m", "barnabas", "doctor", str(data), "-o", "json", *arguments]
     done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
     assert "Traceback" not in done.stderr, done.stderr
@@ -33,15 +33,15 @@ def doctor(data: Path, *arguments: str) -> tuple[int, list[dict[str, Any]]]:
 
 
 def findings(rows: list[dict[str, Any]]) -> set[str]:
-    """Return what was found that is more than a note."""
+    """Return the kinds of findings that are more severe than a note."""
     return {row["what"] for row in rows if row["kind"] == "finding" and row["severity"] != "note"}
 
 
 def judge(data: Path) -> None:
-    """Let kafka-dump-log read every file of the topic."""
+    """Check the topic's files with kafka-dump-log."""
     files = [path for path in sorted(data.glob(f"{TOPIC}-*/*")) if path.suffix in JUDGED]
     assert len(files) >= 3 * PARTITIONS
-    # Record by record it complains of every gap, also of those that compaction leaves.
+    # With deep iteration it reports every offset gap, even those that compaction leaves.
     gaps = [path for path in files if path.suffix == ".log" and path.parent.name == f"{TOPIC}-{LOSSY}"]
     dump_log(*(path for path in files if path not in gaps))
     dump_log(*gaps, deep=False)
@@ -59,7 +59,7 @@ def change(path: Path, position: int, content: bytes) -> None:
 
 
 def present(port: int, partition: int) -> dict[int, bytes | None]:
-    """Return the keys of all records by offset, whatever is missing between them."""
+    """Fetch a partition, which may have gaps, and return the keys by offset."""
     found: dict[int, bytes | None] = {}
     with Wire(port) as wire:
         end, offset = wire.end_offset(TOPIC, partition), 0

@@ -1,4 +1,4 @@
-"""Apache Kafka's kafka-dump-log judges the segments, indexes and snapshots our log writes."""
+"""Apache Kafka's kafka-dump-log accepts the segments, indexes and snapshots that our log writes."""
 
 import random
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Configs take effect while the broker runs: a request that changes one, then what a client sees of it."""
+"""Config changes take effect while the broker runs."""
 
 import socket
 import time
@@ -76,7 +76,7 @@ def admin(broker: BarnabasBroker) -> Iterator[Admin]:
     made.wire.close()
 
 
-def test_max_message_bytes_of_a_topic(admin: Admin) -> None:
+def test_setting_and_deleting_a_topics_max_message_bytes_takes_effect(admin: Admin) -> None:
     admin.create("largest")
     assert admin.produce("largest", bytes(2000)).error_code == 0
     admin.set(TOPIC, "largest", max_message_bytes="1000")
@@ -98,7 +98,7 @@ def test_a_brokers_default_reaches_topics_without_their_own(admin: Admin, broker
     assert admin.produce(inheriting, bytes(2000)).error_code == 0
 
 
-def test_message_timestamp_type(admin: Admin) -> None:
+def test_setting_and_deleting_message_timestamp_type_takes_effect(admin: Admin) -> None:
     admin.create("stamped")
     assert admin.produce("stamped", b"v").log_append_time_ms == -1
     admin.set(TOPIC, "stamped", message_timestamp_type="LogAppendTime")
@@ -107,7 +107,7 @@ def test_message_timestamp_type(admin: Admin) -> None:
     assert admin.produce("stamped", b"v").log_append_time_ms == -1
 
 
-def test_compression_type(admin: Admin) -> None:
+def test_a_batch_is_stored_with_the_topics_new_compression_type(admin: Admin) -> None:
     admin.create("packed")
     admin.set(TOPIC, "packed", compression_type="gzip")
     admin.produce("packed", bytes(1000))
@@ -115,7 +115,7 @@ def test_compression_type(admin: Admin) -> None:
     assert parse_header(content, 0).codec is Codec.GZIP
 
 
-def test_segment_bytes_and_retention_bytes(admin: Admin) -> None:
+def test_new_segment_bytes_and_retention_bytes_roll_and_delete_segments(admin: Admin) -> None:
     admin.create("kept")
     admin.set(TOPIC, "kept", segment_bytes=str(1 << 20), max_message_bytes=str(1 << 20))
     for _ in range(4):
@@ -135,7 +135,7 @@ def _is_served(broker: BarnabasBroker) -> bool:
 
 
 @pytest.mark.parametrize("key", ["max_connections_per_ip", "max_connections_per_ip_overrides"])
-def test_max_connections_per_ip(admin: Admin, key: str) -> None:
+def test_a_new_max_connections_per_ip_refuses_connections_until_it_is_deleted(admin: Admin, key: str) -> None:
     assert _is_served(admin.broker)
     admin.set(BROKER, "1", **{key: "127.0.0.1:1" if key.endswith("overrides") else "1"})
     assert not _is_served(admin.broker), "the administrator's own connection is the one allowed"

@@ -43,7 +43,7 @@ def kafka_broker(path, node_id, controller):
     return broker
 
 
-def test_failover_election_reassignment_and_shutdown(tmp_path, monkeypatch):
+def test_kafka_brokers_fail_over_elect_reassign_and_shut_down_under_our_controller(tmp_path, monkeypatch):
     monkeypatch.setenv("CLUSTER_ID", CLUSTER_ID)
     with ExitStack() as stack:
         controller = stack.enter_context(EmbeddedController(tmp_path / "controller", overrides=SETTINGS))

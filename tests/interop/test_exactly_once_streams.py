@@ -1,4 +1,4 @@
-"""Kafka Streams counts words with exactly_once_v2 while its broker and it are killed: no word twice."""
+"""Kafka Streams with exactly_once_v2 counts each word once, although it and its broker are killed."""
 
 import shutil
 from collections import Counter

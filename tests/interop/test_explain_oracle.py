@@ -1,4 +1,4 @@
-"""Explanations from the files of a running Apache Kafka match its responses."""
+"""`explain fetch` on the files of a running Apache Kafka matches that broker's responses."""
 
 import random
 

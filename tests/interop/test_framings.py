@@ -1,4 +1,4 @@
-"""Whatever framing a producer uses, every client can read the batch."""
+"""Real clients can read a batch in every compression framing that the broker accepts."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def topic(barnabas):
     return "framings"
 
 
-def test_only_unportable_framings_are_rewritten(barnabas, topic):
+def test_only_compression_framings_that_some_client_cannot_read_are_rewritten(barnabas, topic):
     with Wire(barnabas.port) as wire:
         records = wire.fetch(topic, 0).records
     for framing, (position, header) in zip(READABLE, iter_batches(records), strict=True):
@@ -29,7 +29,7 @@ def test_only_unportable_framings_are_rewritten(barnabas, topic):
 @pytest.mark.parametrize(
     "name", ["librdkafka", "java", "kafka-python", "aiokafka", "franz-go", "sarama", "kafka-go"]
 )
-def test_every_client_reads_what_was_accepted(barnabas, topic, client_named, name):
+def test_each_client_reads_every_accepted_compression_framing(barnabas, topic, client_named, name):
     expected = VALUES * len(READABLE)
     consumed = client_named(name).consume(barnabas.bootstrap, topic, len(expected), {0: 0})
     assert [one.record.value for one in consumed] == expected

@@ -83,7 +83,7 @@ def test_a_suspended_members_commit_in_flight_is_not_a_violation() -> None:
         ),
     ],
 )
-def test_a_violation_is_found(lines: list[str], fault: str) -> None:
+def test_ownership_delivery_and_commit_violations_are_reported(lines: list[str], fault: str) -> None:
     assert faults(*lines) == [fault]
 
 

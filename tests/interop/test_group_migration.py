@@ -1,7 +1,6 @@
 """A group moves from the classic to the consumer protocol and back, member by member, while records flow.
 
-In between it has members of both. groups/judge.py judges as for any other group: no partition has two owners,
-no record is lost.
+In between it has members of both. No partition may have two owners, and no record may be lost.
 """
 
 from collections.abc import Iterator
@@ -46,7 +45,6 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker 
 
 
 def group_type(broker: BarnabasBroker | ApacheKafka, name: str) -> ConsumerGroupType:
-    """Ask the broker which protocol a group has."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
     listed = admin.list_consumer_groups().result(30).valid
     return next(group.type for group in listed if group.group_id == name)

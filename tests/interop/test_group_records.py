@@ -58,7 +58,7 @@ def sync(wire: Wire, group: str, member: Any, assignments: dict[str, bytes]) -> 
 
 
 def first_join(wire: Wire, group: str) -> Any:
-    """Join with an id; the coordinator may have to be made and loaded first."""
+    """Get a member id and join, retrying while the coordinator is created and loaded."""
 
     def first_attempt():
         wire.ask(m.FindCoordinatorRequest(key_type=0, coordinator_keys=[group]), 4)

@@ -33,7 +33,7 @@ def make_topics(broker: Broker) -> None:
 
 
 def make_groups(broker: Broker, prefix: str) -> None:
-    """Groups of every kind: simple, classic, static, of the consumer protocol, deleted, moved."""
+    """Create simple, classic, static and consumer-protocol groups, a deleted one and one of many commits."""
     commit(broker, f"{prefix}-simple", {"first": [1, 2, 3], "second": [4, 5, 6]})
     consume(broker, f"{prefix}-classic", 2 * RECORDS * PARTITIONS)
     consume(broker, f"{prefix}-static", 30, group_instance_id="seat")
@@ -75,7 +75,7 @@ def names(said: list[str]) -> set[str]:
 
 
 def judge(data: Path) -> None:
-    """Let kafka-dump-log read every record of __consumer_offsets with its own decoder."""
+    """Check that kafka-dump-log decodes every record of __consumer_offsets."""
     segments = sorted(data.glob("__consumer_offsets-*/*.log"))
     assert segments
     dump_log(*segments, extra=("--offsets-decoder",))

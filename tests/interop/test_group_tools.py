@@ -1,7 +1,4 @@
-"""kafka-consumer-groups, kafka-groups and the consuming tools; BARNABAS_TEST_BROKER=kafka proves the tests.
-
-All run in one JVM. What they print as tables is read by its headings.
-"""
+"""Apache Kafka's group and consumer tools. With BARNABAS_TEST_BROKER=kafka the tests run on Kafka."""
 
 import json
 import re
@@ -56,7 +53,7 @@ def tool(broker: Broker, tools: KafkaTools) -> Tool:
 
 @pytest.fixture(scope="module")
 def times(broker: Broker) -> list[int]:
-    """The topic with its records; their timestamps, the same in each partition."""
+    """Create and fill the topic, and return the records' timestamps, the same in each partition."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(30)
     last_ms = int(time.time() * 1000) - HOUR_MS // 2
@@ -92,8 +89,6 @@ class Members:
         return member
 
     def poll_until(self, condition: Callable[[], bool], *members: Consumer) -> None:
-        """Poll these members until the condition holds."""
-
         def holds() -> bool:
             for member in members:
                 member.poll(0.05)
@@ -133,7 +128,7 @@ def commit(broker: Broker, group: str, offsets: list[int]) -> None:
 
 
 def rows(said: ToolResult) -> list[Row]:
-    """Read a table by where its headings stand, since what is in a column may be blank."""
+    """Parse a table by the positions of its headings, since a cell may be blank."""
     lines = [line for line in said.out.splitlines() if line.strip()]
     head = next(number for number, line in enumerate(lines) if line.startswith("GROUP"))
     headings = list(re.finditer(r"\S+(?: \(ID\))?", lines[head]))
@@ -208,7 +203,7 @@ def test_a_group_that_waits_for_a_member_is_shown_as_preparing_rebalance(
     assert state() == "Stable"
 
 
-def test_a_group_of_the_consumer_protocol(tool: Tool, members: Members) -> None:
+def test_a_consumer_protocol_group_is_described_and_listed_by_type(tool: Tool, members: Members) -> None:
     one = members.add("modern", "one", group_protocol="consumer")
     members.share(one)
     one.commit(offsets=[TopicPartition(TOPIC, 0, 3)], asynchronous=False)
@@ -221,7 +216,9 @@ def test_a_group_of_the_consumer_protocol(tool: Tool, members: Members) -> None:
     assert "modern" not in tool(GROUPS, "--list", "--type", "classic").out
 
 
-def test_an_unknown_group(tool: Tool, times: list[int]) -> None:
+def test_describing_or_deleting_an_unknown_group_reports_group_id_not_found(
+    tool: Tool, times: list[int]
+) -> None:
     for what in ("--offsets", "--members", "--state"):
         # The tool ends with 0 all the same.
         said = tool(GROUPS, "--describe", "--group", "nobody's", what)
@@ -231,7 +228,7 @@ def test_an_unknown_group(tool: Tool, times: list[int]) -> None:
 
 
 def in_utc(stamp_ms: int) -> str:
-    """As --to-datetime takes it."""
+    """Format a timestamp for --to-datetime."""
     moment = datetime.fromtimestamp(stamp_ms / 1000, UTC)
     return moment.isoformat(timespec="milliseconds").removesuffix("+00:00") + "Z"
 
@@ -252,7 +249,7 @@ def in_utc(stamp_ms: int) -> str:
     ],
     ids=lambda value: " ".join(value)[2:] if isinstance(value, tuple) else "",
 )
-def test_offsets_are_reset(
+def test_reset_offsets_moves_offsets_with_execute_and_not_in_a_dry_run(
     how: tuple[str, ...], expected: list[int], broker: Broker, tool: Tool, times: list[int]
 ) -> None:
     if how[0] == "--to-datetime":
@@ -305,7 +302,9 @@ def test_offsets_of_a_subscribed_topic_cannot_be_deleted(tool: Tool, members: Me
     assert offsets_of(tool(GROUPS, "--describe", "--group", "busy"), "CURRENT-OFFSET")[0] == "3"
 
 
-def test_all_kinds_of_groups_are_listed(broker: Broker, tool: Tool, members: Members) -> None:
+def test_kafka_groups_lists_classic_consumer_and_simple_groups(
+    broker: Broker, tool: Tool, members: Members
+) -> None:
     commit(broker, "simple", [1, 1, 1])
     members.share(members.add("old", "one"))
     members.share(members.add("new", "one", group_protocol="consumer"))
@@ -330,7 +329,7 @@ def test_the_console_consumer_resumes_at_its_groups_offsets(tool: Tool, times: l
     assert set(offsets_of(described, "LAG").values()) == {"0"}
 
 
-def test_the_consumer_performance_test(tool: Tool, times: list[int]) -> None:
+def test_the_consumer_performance_tool_consumes_all_records(tool: Tool, times: list[int]) -> None:
     said = tool(
         ".ConsumerPerformance", "--topic", TOPIC, "--num-records", "30", "--group", "performance",
         "--timeout", "20000",
@@ -340,7 +339,9 @@ def test_the_consumer_performance_test(tool: Tool, times: list[int]) -> None:
     assert named["data.consumed.in.nMsg"] == "30"
 
 
-def test_the_verifiable_consumer(broker: Broker, times: list[int]) -> None:
+def test_the_verifiable_consumer_gets_all_partitions_and_records_and_commits(
+    broker: Broker, times: list[int]
+) -> None:
     # It runs until it has all its records, and reports its partitions as events.
     done = subprocess.run(
         java(

@@ -64,14 +64,12 @@ def patient(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 
 
 def topic_on(broker: Broker, name: str) -> str:
-    """Make a topic of 12 partitions."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
     admin.create_topics([NewTopic(name, PARTITIONS, 1)])[name].result(30)
     return name
 
 
 def group_on(broker: Broker, kind: str, topic: str, folder: Path, **options: int) -> Group:
-    """Make a group of a client's members that subscribe to the topic."""
     KINDS[kind].command()
     return Group(f"group-{topic}", KINDS[kind], broker.bootstrap, topic, folder, **options)
 
@@ -83,7 +81,7 @@ def slow_unless(chosen: tuple[str, ...], kinds: Iterable[str] = KINDS) -> list[o
 def committed_offsets(broker: Broker, group: str, topic: str) -> dict[int, int]:
     """Ask the broker what a group has committed.
 
-    Not by librdkafka's admin client, which dies of a segmentation fault where the coordinator still loads.
+    librdkafka's admin client is avoided: it segfaults while the coordinator is loading.
     """
     asker = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": group, "log_level": 0})
     asked = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
@@ -104,7 +102,7 @@ def ends(stream: Stream) -> dict[int, int]:
 
 
 @pytest.mark.parametrize("kind", slow_unless(FULL))
-def test_members_join_die_and_are_suspended_and_the_broker_is_killed(
+def test_a_group_loses_no_record_or_commit_when_members_and_the_broker_fail(
     kind: str, broker: Broker, tmp_path: Path, slow: bool
 ) -> None:
     topic = topic_on(broker, f"long-life-{kind}")
@@ -217,7 +215,7 @@ def test_a_static_member_restarts_without_a_rebalance(kind: str, patient: Broker
 
 
 @pytest.mark.parametrize("kind", slow_unless(PROMPT, [name for name in KINDS if not name.startswith("java")]))
-def test_a_new_groups_first_record_arrives_within_a_second(
+def test_a_new_groups_first_record_arrives_within_a_second_in_one_of_three_tries(
     kind: str, bootstrap: str, make_topic: Callable[..., str], tmp_path: Path
 ) -> None:
     topic = make_topic("first-record", PARTITIONS)
@@ -239,7 +237,7 @@ def test_a_new_groups_first_record_arrives_within_a_second(
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_a_new_groups_first_record_reaches_a_warm_jvm_within_a_second(
+def test_a_new_java_groups_first_record_arrives_within_a_second_in_one_of_four_tries(
     protocol: str, bootstrap: str, make_topic: Callable[..., str], client_named: Callable[[str], Client]
 ) -> None:
     topic = make_topic("first-record-java", PARTITIONS)

@@ -136,7 +136,9 @@ def test_reset_offsets_is_a_dry_run_without_execute(run: Run, committed: str, to
         (("--by-duration", "PT1H"), 0),
     ],
 )
-def test_offsets_are_reset(run: Run, committed: str, topic: str, how: tuple[str, ...], first: int) -> None:
+def test_each_reset_offsets_option_commits_the_expected_offset(
+    run: Run, committed: str, topic: str, how: tuple[str, ...], first: int
+) -> None:
     run("groups", "reset-offsets", committed, "--topic", f"{topic}:0", *how, "--execute")
     assert partitions(run, committed)[0]["committed_offset"] == first
 
@@ -150,7 +152,9 @@ def test_all_topics_resets_every_committed_offset(run: Run, committed: str) -> N
     assert [(one["partition"], one["new_offset"]) for one in told["partitions"]] == [(0, 0)]
 
 
-def test_a_new_group_gets_offsets(run: Run, group: str, topic: str) -> None:
+def test_reset_offsets_commits_offsets_for_a_group_that_does_not_exist_yet(
+    run: Run, group: str, topic: str
+) -> None:
     run("groups", "reset-offsets", group, "--topic", topic, "--to-latest", "--execute")
     assert [one["committed_offset"] for one in partitions(run, group).values()] == [RECORDS, 0]
 

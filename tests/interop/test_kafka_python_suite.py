@@ -1,8 +1,7 @@
 """kafka-python's own integration tests, run against Barnabas: its consumer's, producer's and admin client's.
 
-The tests come with the library's source distribution; its harness takes a broker that runs already
-(KAFKA_URI), but asks for one module that is not part of the distribution, which is put beside it. Left out is
-what needs what is not there yet, by name and reason.
+The tests come with the library's source distribution. Its harness accepts a running broker (KAFKA_URI), but
+imports a module that the distribution lacks, so a stub is added.
 """
 
 import os
@@ -21,7 +20,7 @@ from harness.security import AUTHORIZER
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(600)]
 
 FILES = {"consumer": 11, "producer": 17, "admin": 19}
-"""Which tests, and how many of them must pass."""
+"""The minimum number of passing tests in each file."""
 
 SERVICE = '''"""Stands in for a module that the source distribution leaves out."""
 

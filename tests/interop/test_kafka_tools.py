@@ -1,4 +1,4 @@
-"""Apache Kafka's own command line tools against a broker; BARNABAS_TEST_BROKER=kafka proves the tests.
+"""Apache Kafka's command line tools against a broker. With BARNABAS_TEST_BROKER=kafka that is Kafka.
 
 All tools but one run in one JVM. The tests share a topic and follow each other, as an administrator would.
 """
@@ -58,7 +58,7 @@ def topic(tool: Tool) -> str:
     return TOPIC
 
 
-def test_topics_are_created_once(tool: Tool, topic: str) -> None:
+def test_creating_an_existing_topic_fails_unless_if_not_exists_is_given(tool: Tool, topic: str) -> None:
     again = tool(".TopicCommand", "--create", "--topic", topic, status=1)
     assert f"Topic '{topic}' already exists." in again.out
     kept = tool(".TopicCommand", "--create", "--topic", topic, "--if-not-exists")
@@ -105,7 +105,7 @@ def test_produced_records_are_consumed_from_a_partition(tool: Tool, topic: str) 
     assert sorted(seen) == RECORDS
 
 
-def test_topic_configs(tool: Tool, topic: str) -> None:
+def test_kafka_configs_alters_describes_and_validates_topic_configs(tool: Tool, topic: str) -> None:
     entity = ("--entity-type", "topics", "--entity-name", topic)
     changes = ("--add-config", "max.message.bytes=2000000", "--delete-config", "retention.ms")
     assert "Completed updating" in tool(".ConfigCommand", "--alter", *entity, *changes).out
@@ -118,7 +118,7 @@ def test_topic_configs(tool: Tool, topic: str) -> None:
     assert "Not a number of type LONG" in wrong.err
 
 
-def test_broker_configs(tool: Tool) -> None:
+def test_kafka_configs_alters_dynamic_broker_configs_and_is_refused_static_ones(tool: Tool) -> None:
     default = ("--entity-type", "brokers", "--entity-default")
     one = ("--entity-type", "brokers", "--entity-name", "1")
     tool(".ConfigCommand", "--alter", *default, "--add-config", "log.retention.ms=7200000")
@@ -134,7 +134,7 @@ def test_broker_configs(tool: Tool) -> None:
     assert "log.retention.ms" not in tool(".ConfigCommand", "--describe", *default).out
 
 
-def test_group_and_client_metrics_configs(tool: Tool) -> None:
+def test_group_and_client_metrics_configs_are_altered_and_described(tool: Tool) -> None:
     group = ("--entity-type", "groups", "--entity-name", "g")
     tool(".ConfigCommand", "--alter", *group, "--add-config", "consumer.session.timeout.ms=50000")
     assert "consumer.session.timeout.ms=50000" in tool(".ConfigCommand", "--describe", *group).out
@@ -143,7 +143,7 @@ def test_group_and_client_metrics_configs(tool: Tool) -> None:
     assert tool(".ClientMetricsCommand", "--list").out.split() == ["m"]
 
 
-def test_log_directories(tool: Tool, topic: str) -> None:
+def test_kafka_log_dirs_describes_a_topics_replicas_and_their_sizes(tool: Tool, topic: str) -> None:
     said = tool(".LogDirsCommand", "--describe", "--topic-list", topic).out
     (broker,) = json.loads(said.splitlines()[-1])["brokers"]
     (directory,) = broker["logDirs"]
@@ -154,7 +154,7 @@ def test_log_directories(tool: Tool, topic: str) -> None:
     assert {(replica["offsetLag"], replica["isFuture"]) for replica in replicas.values()} == {(0, False)}
 
 
-def test_features(tool: Tool) -> None:
+def test_kafka_features_describes_levels_and_validates_changes(tool: Tool) -> None:
     said = tool(".FeatureCommand", "describe").out
     levels = {line.split()[1]: line.split()[7] for line in said.splitlines()}
     assert levels["metadata.version"] == "4.4-IV2"
@@ -165,7 +165,7 @@ def test_features(tool: Tool) -> None:
     assert "only supports versions 0-1" in wrong.out + wrong.err
 
 
-def test_the_metadata_quorum(tool: Tool) -> None:
+def test_kafka_metadata_quorum_shows_the_node_as_voter_and_leader(tool: Tool) -> None:
     status = tool(".MetadataQuorumCommand", "describe", "--status").out
     assert re.search(r"LeaderId: +1\n", status)
     assert re.search(r'CurrentVoters: +\[\{"id": 1, "directoryId": "\S{22}"', status)
@@ -174,14 +174,16 @@ def test_the_metadata_quorum(tool: Tool) -> None:
     assert replication[1].split()[-1] == "Leader"
 
 
-def test_the_cluster(broker: BarnabasBroker | ApacheKafka, tools: KafkaTools) -> None:
+def test_kafka_cluster_prints_the_cluster_id_and_an_unfenced_endpoint(
+    broker: BarnabasBroker | ApacheKafka, tools: KafkaTools
+) -> None:
     # This tool wants its command before the server.
     server = ("--bootstrap-server", broker.bootstrap)
     assert re.match(r"Cluster ID: \S{22}\n", tools.run(".ClusterTool", "cluster-id", *server).out)
     assert " unfenced " in tools.run(".ClusterTool", "list-endpoints", *server).out
 
 
-def test_leaders_and_reassignments(tool: Tool, topic: str) -> None:
+def test_a_preferred_election_changes_nothing_and_no_reassignment_is_listed(tool: Tool, topic: str) -> None:
     elected = tool(
         ".LeaderElectionCommand", "--election-type", "preferred", "--topic", topic, "--partition", "0"
     )
@@ -200,7 +202,9 @@ def test_records_are_deleted(tool: Tool, topic: str, tmp_path: Path) -> None:
     assert tool(".GetOffsetShell", "--topic", topic, "--time", "earliest").out.split() == ends
 
 
-def test_the_verifiable_producer(broker: BarnabasBroker | ApacheKafka, topic: str) -> None:
+def test_the_verifiable_producer_gets_all_its_records_acknowledged(
+    broker: BarnabasBroker | ApacheKafka, topic: str
+) -> None:
     # Its records are acknowledged after its main method has returned, so it needs a JVM of its own.
     done = run_tool(
         "org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", broker.bootstrap,
@@ -210,7 +214,7 @@ def test_the_verifiable_producer(broker: BarnabasBroker | ApacheKafka, topic: st
     assert lines[-1] == {**lines[-1], "name": "tool_data", "sent": 200, "acked": 200}
 
 
-def test_the_producer_performance_test(tool: Tool, topic: str) -> None:
+def test_the_producer_performance_tool_sends_all_its_records(tool: Tool, topic: str) -> None:
     said = tool(
         ".ProducerPerformance", "--topic", topic, "--num-records", "20000", "--record-size", "100",
         "--throughput", "-1",

@@ -91,7 +91,7 @@ def test_kafkajs_reads_from_the_middle(
 
 
 @pytest.mark.parametrize("acks", [0, 1, -1])
-def test_acks(
+def test_records_from_kafkajs_are_stored_with_each_acks_setting(
     kafkajs: KafkajsClient,
     acks: int,
     bootstrap: str,
@@ -105,7 +105,9 @@ def test_acks(
     compare(records, client_named("librdkafka").consume(bootstrap, topic, len(records), start))
 
 
-def test_offsets_by_time(kafkajs: KafkajsClient, bootstrap: str, make_topic: Callable[..., str]) -> None:
+def test_kafkajs_gets_the_offset_range_and_offsets_by_timestamp(
+    kafkajs: KafkajsClient, bootstrap: str, make_topic: Callable[..., str]
+) -> None:
     topic = make_topic("kafkajs-time")
     records = [
         kafkajs.sendable(record)._replace(timestamp_ms=FIRST_TIMESTAMP_MS + i * 10)
@@ -118,6 +120,6 @@ def test_offsets_by_time(kafkajs: KafkajsClient, bootstrap: str, make_topic: Cal
     assert kafkajs.offsets_for_time(bootstrap, topic, middle_ms * 2) == {0: None, 1: None}
 
 
-def test_the_cluster(kafkajs: KafkajsClient, bootstrap: str) -> None:
+def test_kafkajs_gets_the_cluster_id_and_one_broker(kafkajs: KafkajsClient, bootstrap: str) -> None:
     cluster_id, brokers = kafkajs.ask("cluster", bootstrap).split()
     assert (len(cluster_id), brokers) == (22, "1")

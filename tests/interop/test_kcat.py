@@ -1,7 +1,6 @@
 """kcat produces and consumes: what a shell script relies on.
 
-kcat carries text: a record a line, so the records here have printable keys and values; every field that
-kcat shows is compared.
+kcat uses one line of text per record, so the keys and values here are printable.
 """
 
 import json
@@ -23,7 +22,6 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 def kcat(bootstrap: str, *arguments: str, given: bytes | None = None) -> bytes:
-    """Run kcat and return its output."""
     program = shutil.which("kcat")
     if program is None:
         toolchain.unavailable("there is no kcat (Debian, as root: apt-get install kcat)")
@@ -114,7 +112,7 @@ def test_librdkafka_reads_what_kcat_writes(
         assert {one.record.headers for one in seen} == {(("from", b"kcat"),)}
 
 
-def test_metadata_and_offsets(
+def test_kcat_lists_metadata_looks_up_a_timestamp_and_consumes_from_an_offset(
     bootstrap: str, client_named: Callable[[str], Client], make_topic: Callable[..., str]
 ) -> None:
     topic = make_topic("kcat-asks")

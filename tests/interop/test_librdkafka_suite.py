@@ -1,8 +1,8 @@
-"""librdkafka's own test programs, run against Barnabas: of producing, fetching, offsets, metadata and groups.
+"""librdkafka's own test programs, run against Barnabas.
 
 The sources come with Confluent's npm package and are built once. Each program makes its topics, produces,
-consumes and verifies by itself. Left out is what needs what is not there yet, by number and reason; tests of
-librdkafka's mock cluster and of its internals never reach a broker.
+consumes and verifies by itself. `MISSING` lists the tests that are left out, and why. Those of
+librdkafka's mock cluster and internals never reach a broker.
 """
 
 import os
@@ -120,7 +120,7 @@ ON_THREE_BROKERS = {
 """Tests that need a cluster, Apache Kafka's shell scripts or an authorizer."""
 
 WHOLE = ("0018", "0019", "0026", "0050", "0089", "0098", "0116", "0122", "0130", "0132")
-"""Tests of which the quick mode leaves out nearly all."""
+"""Tests that run without -Q, because quick mode skips nearly all of their parts."""
 
 PARTS_SKIPPED = ("0022", "0045", "0102")
 """Tests with parts that this build, or librdkafka's mock cluster, cannot do; the others run."""
@@ -133,7 +133,7 @@ MISSING = {
     "the runner's noautocreate scenario": ("0107",),
     "message formats that Apache Kafka 4 dropped": ("0092",),
 }  # fmt: skip
-"""What is missing -> the tests that need it."""
+"""The tests that are left out, by reason."""
 
 TEST_TIMEOUT_S = 400
 
@@ -146,7 +146,7 @@ def program() -> Path:
 @pytest.fixture(scope="module")
 def four_partitions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker]:
     """A broker that creates topics as librdkafka's test clusters do."""
-    # 0118 starts two members and takes it that they come into one generation.
+    # 0118 starts two members and assumes that they join the same generation.
     overrides = {"num.partitions": "4", "group.initial.rebalance.delay.ms": "1000"}
     overrides["group.share.min.record.lock.duration.ms"] = "1000"
     with BarnabasBroker(tmp_path_factory.mktemp("librdkafka-suite"), overrides=overrides) as broker:

@@ -1,6 +1,6 @@
-"""Partitions over two log directories, with clients and tools of others: moved, and one directory lost.
+"""Real clients and tools on two log directories: a partition is moved, and a directory fills up.
 
-BARNABAS_TEST_BROKER=kafka proves the first test.
+With BARNABAS_TEST_BROKER=kafka the first test runs on Apache Kafka.
 """
 
 import json
@@ -65,7 +65,7 @@ def test_kafkas_tools_move_a_partition_within_a_quota(
     assert producer.flush(DEADLINE_S) == 0
 
     def described() -> dict[str, list[tuple[bool, int]]]:
-        """By directory, whether each replica of the topic there is a copy, and its size."""
+        """Return (is future, size) of the topic's replicas, by directory."""
         said = tools.run(".LogDirsCommand", "--bootstrap-server", broker.bootstrap, "--describe")
         (told,) = json.loads(said.out.strip().splitlines()[-1])["brokers"]
         return {
@@ -107,7 +107,7 @@ def test_kafkas_tools_move_a_partition_within_a_quota(
     assert [value[:6] for value in found] == [b"%06d" % number for number in range(RECORDS + 1)]
 
 
-def test_f43_clients_continue_with_the_other_directory(tmp_path: Path) -> None:
+def test_f43_clients_keep_using_one_log_directory_when_the_other_is_full(tmp_path: Path) -> None:
     mount = tmp_path / "other"
     mount.mkdir()
     command = ["mount", "-t", "tmpfs", "-o", "size=4m", "barnabas-test", str(mount)]

@@ -28,7 +28,7 @@ MakeTopic = Callable[..., str]
 
 
 def consumers_of(producer: str, codec: str) -> tuple[str, ...]:
-    """Itself and one other, so that every client reads from others."""
+    """Return the producer's own library and one other, rotating so that every client reads from others."""
     others = [name for name in CLIENTS if name != producer]
     return producer, others[(CODECS.index(codec) + 2 * CLIENTS.index(producer)) % len(others)]
 
@@ -41,7 +41,7 @@ def require_codec(client: Client, codec: str) -> None:
 
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("producer", CLIENTS)
-def test_every_field_survives(
+def test_every_record_field_survives_from_each_producer_and_codec_to_two_consumers(
     producer: str,
     codec: str,
     bootstrap: str,
@@ -72,7 +72,7 @@ def test_every_field_survives(
 
 @pytest.mark.parametrize("acks", ACKS)
 @pytest.mark.parametrize("producer", CLIENTS)
-def test_acks(
+def test_each_client_reads_back_its_records_with_each_acks_setting(
     producer: str, acks: str, bootstrap: str, client_named: ClientNamed, make_topic: MakeTopic
 ) -> None:
     client = client_named(producer)
@@ -88,7 +88,7 @@ def test_acks(
 
 
 @pytest.mark.parametrize("name", CLIENTS)
-def test_offsets_and_reading_from_the_middle(
+def test_each_client_lists_offsets_looks_up_timestamps_and_reads_from_an_offset(
     name: str, bootstrap: str, client_named: ClientNamed, make_topic: MakeTopic
 ) -> None:
     client = client_named(name)

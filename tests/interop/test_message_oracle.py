@@ -102,7 +102,7 @@ def _json_value(item: Any, field: FieldSpec, version: int) -> Any:
 
 
 def _cases(rounds: int) -> list[tuple[str, int, Message | None]]:
-    """Return messages of every version; None stands for one of nothing but defaults."""
+    """Return (name, version, message) for every version; None stands for a message with only defaults."""
     rng = random.Random(SEED)
     cases: list[tuple[str, int, Message | None]] = []
     for name, version in message_values.every_version():

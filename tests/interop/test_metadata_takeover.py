@@ -1,4 +1,4 @@
-"""Metadata goes back and forth: Apache Kafka 4.4 starts on ours, we on what it leaves, nothing converted."""
+"""Apache Kafka 4.4 starts on our metadata log, and we start on what it leaves, without conversion."""
 
 import json
 from pathlib import Path

@@ -1,7 +1,4 @@
-"""A consumer with a fetch parked at the broker gets the next record at once and closes at once (F25, F33).
-
-The fetch may wait 20 s, so whatever waits for it is far above the limit here.
-"""
+"""A consumer with a parked fetch gets the next record at once and closes at once (F25, F33)."""
 
 import pytest
 
@@ -13,7 +10,7 @@ pytestmark = pytest.mark.interop
 
 MAX_WAIT_MS = 20_000
 AT_ONCE_MS = 5_000
-"""Far below the wait, and far above what a busy machine needs."""
+"""Far below MAX_WAIT_MS, and far above what a busy machine needs."""
 
 
 @pytest.mark.parametrize("client", parked.NAMES)

@@ -112,7 +112,7 @@ class Trip:
                 assert now == before
 
     def add(self, broker: Broker) -> None:
-        """Add to everything there is."""
+        """Write more records, transactions, topics, configs and groups, and remember the resulting state."""
         self.step += 1
         self.sequenced.write(broker, 20)
         write_bulk(broker, "bulk", len(CODECS), self._step_bytes, self.expected, seed=self.step)
@@ -136,7 +136,7 @@ class Trip:
             transaction.begin(broker)
             transaction.write(broker, 5)
             transaction.end(broker, commit=commits)
-        # One is always open when the brokers change, and every other one ends it.
+        # One transaction is always open when the brokers change. Every second broker commits it.
         if self.step % 2:
             goes_on.begin(broker)
             goes_on.write(broker, 3)
@@ -193,7 +193,7 @@ class Trip:
 
 
 def dump_portions(files: list[Path], *, index_sanity: bool = False) -> None:
-    """Let kafka-dump-log read many files: one argument of a program has its limit."""
+    """Run kafka-dump-log on the files in portions, since the length of an argument is limited."""
     for first in range(0, len(files), DUMPED_AT_ONCE):
         dump_log(*files[first : first + DUMPED_AT_ONCE], index_sanity=index_sanity)
 
@@ -208,7 +208,7 @@ def made(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Trip]:
 
 
 def travel(trip: Trip, endings: str) -> None:
-    """Go from broker to broker, ours first; `endings` says of each: stopped (s) or killed (k)."""
+    """Alternate between the brokers, ours first; `endings` has a letter for each: stopped or killed."""
     for number, ending in enumerate(endings):
         broker: Broker = trip.theirs if number % 2 else trip.ours
         broker.start()
@@ -226,7 +226,7 @@ def travel(trip: Trip, endings: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("made", [{"step_bytes": SMALL_BYTES}], indirect=True)
-def test_a_directory_moves_to_apache_kafka_and_back_twice(made: Trip) -> None:
+def test_a_directory_keeps_its_data_through_three_handovers_with_apache_kafka(made: Trip) -> None:
     travel(made, "skks")
 
 
@@ -241,5 +241,7 @@ def test_a_directory_moves_to_apache_kafka_and_back_twice(made: Trip) -> None:
     ids=["1-gib", "the-other-way-round", "three-directories"],
     indirect=["made"],
 )
-def test_round_trips_with_more_data_and_other_shutdown_orders(made: Trip, endings: str) -> None:
+def test_handovers_keep_all_data_with_1_gib_other_shutdown_orders_or_three_directories(
+    made: Trip, endings: str
+) -> None:
     travel(made, endings)

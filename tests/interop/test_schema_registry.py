@@ -56,7 +56,7 @@ def order_class():
     return message_factory.GetMessageClass(pool.FindMessageTypeByName("Order"))
 
 
-def test_confluent_kafka(kafka):
+def test_confluent_kafka_reads_avro_json_and_protobuf_with_references_after_a_kill(kafka):
     def client():
         return SchemaRegistryClient({"url": kafka.schema_registry_url})
 
@@ -89,7 +89,7 @@ def output(*command):
     return done.stdout.splitlines()[-1]
 
 
-def test_franz_go(kafka):
+def test_franz_go_decodes_its_record_after_a_broker_kill(kafka):
     program = tool(toolchain.built_go, HERE / "registry_go")
     written = bytes.fromhex(output(program, kafka.schema_registry_url, "encode", json.dumps(ORDER)))
     data = across_a_kill(kafka, "go", written)
@@ -168,7 +168,7 @@ def exchange(kafka, command, topic, files, write, read):
     return [base64.b64decode(one) for one in result["written"]], result["read"]
 
 
-def test_maps_and_nested_messages_in_python(kafka, files, java_records):
+def test_confluents_python_client_exchanges_protobuf_maps_and_nested_messages(kafka, files, java_records):
     pool, context = descriptor_pool.DescriptorPool(), SerializationContext("python", MessageField.VALUE)
     for one in files:
         pool.AddSerializedFile(one.SerializeToString())
@@ -181,8 +181,8 @@ def test_maps_and_nested_messages_in_python(kafka, files, java_records):
             assert MessageToDict(ProtobufDeserializer(kind, {}, client)(one, context)) == event["value"]
 
 
-def test_maps_and_nested_messages_in_go(kafka, files):
-    """It cannot parse a declared entry, which stays in Java's text if a nested message follows it."""
+def test_confluents_go_client_exchanges_protobuf_maps_and_nested_messages(kafka, files):
+    """It cannot parse an explicit map entry, which stays in Java's schema if a nested message follows it."""
     head, labels, lines, *rest = DECLARED_MAPS.removesuffix("}\n").split("  message ")
     java_records = as_java(kafka, "java-maps-last", "message ".join([head, *rest, labels, lines]) + "}")
     program = tool(toolchain.built_go, HERE / "registry_confluent_go")
@@ -190,15 +190,15 @@ def test_maps_and_nested_messages_in_go(kafka, files):
     assert ([kafka.schemas.decode(one) for one in written], read) == (VALUES, EVENTS * 2)
 
 
-def test_maps_and_nested_messages_in_confluents_node_client(kafka, files, java_records):
-    """It skips maps in the indexes, so it cannot read a nested message that Java wrote."""
+def test_confluents_node_client_exchanges_protobuf_maps_and_nested_messages(kafka, files, java_records):
+    """Its message indexes skip map entries, so it cannot read a nested message that Java wrote."""
     program = tool(toolchain.installed_node, HERE / "registry_node", "clients")
     written, read = exchange(kafka, ["node", program, "confluent"], "node", files, EVENTS, java_records[:1])
     assert ([kafka.schemas.decode(one) for one in written], read) == (VALUES, EVENTS + EVENTS[:1])
     assert written[2][5:8] == b"\4\0\2"
 
 
-def test_references_in_kafkajs(kafka):
+def test_kafkajs_exchanges_avro_json_and_protobuf_records_with_references(kafka):
     program = tool(toolchain.installed_node, HERE / "registry_node", "clients")
     labelled = {"labels": {"a": "é"}} | ORDER
     schemas = {
@@ -239,7 +239,7 @@ def test_references_in_kafkajs(kafka):
 
 @pytest.mark.java
 @pytest.mark.slow
-def test_spring_cloud_stream(kafka):
+def test_spring_cloud_stream_decodes_its_avro_record_after_a_broker_kill(kafka):
     classes = tool(toolchain.compiled_java, HERE / "registry_java", toolchain.registry_classpath)
     java = [
         toolchain.java_command(),

@@ -58,7 +58,7 @@ def admin(broker, call, *arguments):
         return call(cluster, *arguments)
 
 
-def test_confluent_kafka(broker):
+def test_librdkafka_accepts_releases_and_rejects_records(broker):
     fill(broker, "python", VALUES)
     settings = {"bootstrap.servers": broker.bootstrap, "group.id": "python", "fetch.wait.max.ms": 50}
     seen, deadline = [], time.monotonic() + 60
@@ -74,13 +74,13 @@ def test_confluent_kafka(broker):
 
 
 @pytest.mark.parametrize("mode", ["batch_optimized", "record_limit"])
-def test_java(broker, tools, mode):
+def test_java_accepts_releases_rejects_and_renews_records(broker, tools, mode):
     fill(broker, mode, [*VALUES, "RENEW"])
     done = tools.run("ShareWorker", broker.bootstrap, mode, "9", mode)
     assert (done.status, sorted(done.out.split())) == (0, [*DELIVERIES, "RENEW:1", "RENEW:1"]), done.err
 
 
-def test_coordinators_on_another_broker(tmp_path):
+def test_a_share_group_consumes_when_its_coordinators_are_not_on_the_partition_leader(tmp_path):
     with clusters.Cluster(
         tmp_path, [clusters.BARNABAS] * 2, overrides={"broker.session.timeout.ms": "120000"}
     ) as cluster:
@@ -96,7 +96,7 @@ def test_coordinators_on_another_broker(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_consumer_follows_failovers(tmp_path):
+def test_a_share_consumer_gets_each_new_record_once_across_broker_failovers(tmp_path):
     with clusters.Cluster(tmp_path) as cluster:
         cluster.create_topic("jobs")
         admin(cluster.live[0], share_groups.reset_share_offsets, "g", {("jobs", 0): 0})
@@ -115,7 +115,7 @@ def test_a_consumer_follows_failovers(tmp_path):
 
 
 @pytest.mark.slow
-def test_kafkas_tools(broker, tools):
+def test_kafkas_tools_consume_describe_reset_and_delete_a_share_group(broker, tools):
     def share_tool(line):
         done = tools.run(
             ".consumer.group.ShareGroupCommand", "--bootstrap-server", broker.bootstrap, *line.split()
@@ -141,7 +141,7 @@ def test_kafkas_tools(broker, tools):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_state_survives_a_directory_exchange(tmp_path):
+def test_share_group_state_survives_moving_the_directory_to_apache_kafka_and_back(tmp_path):
     snapshots = {"share.coordinator.snapshot.update.records.per.snapshot": "2"}
     options = {"data_dir": tmp_path / "data", "overrides": SMALL | snapshots}
 

@@ -114,7 +114,7 @@ def test_a_python_stream_processor_counts_words_at_least_once(
         processor.kill()
         processor = Processor(command, tmp_path / "processor.log")
         wanted = words_in([*first, *second, *third])
-        # Every count of one counter is there, and at least as high.
+        # Counter's >= compares the count of every word.
         processor.wait(lambda: counts.read() >= wanted, "the rest")
         assert set(counts.last) == set(wanted)
     finally:

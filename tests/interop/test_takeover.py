@@ -1,6 +1,6 @@
 """A data directory moves from Barnabas to Apache Kafka and back, and nothing is lost.
 
-Each broker appends to what the other left and reads all of it from the start; Apache Kafka's own tool judges
+Each broker appends to what the other left and reads all of it from the start; kafka-dump-log checks
 every file in between. Producers keep their ids and sequences over both changes.
 """
 
@@ -65,7 +65,7 @@ def topic_id(port: int) -> bytes:
 
 
 def judge(data: Path) -> None:
-    """Let kafka-dump-log read every file of every partition."""
+    """Check the partitions' files, except the metadata log's, with kafka-dump-log."""
     files = [path for path in sorted(data.glob("*-*/*")) if path.suffix in JUDGED]
     partitions = [path for path in files if not path.parent.name.startswith("__cluster_metadata")]
     assert sum(path.suffix == ".log" for path in partitions) > PARTITIONS, "nothing has rolled"
@@ -98,7 +98,7 @@ def test_a_directory_moves_to_apache_kafka_and_back(tmp_path: Path) -> None:
         with Wire(theirs.port) as wire:
             assert new_producer_id(wire) > writer.producer_id
         said = theirs.log_path.read_text(errors="replace")
-        # Its own metadata log it always recovers.
+        # It always recovers its own metadata log.
         assert f"recovered for {TOPIC}" not in said, "a clean stop needs no recovery"
     judge(data)
 

@@ -82,7 +82,7 @@ class Churn:
             admin.delete_topics([name])[name].result(2)
 
     def _move(self, number: int) -> None:
-        """Move the partitions of the stream to one of the directories."""
+        """Move one partition of the stream to a random log directory."""
         topic = m.AlterReplicaLogDirsRequestAlterReplicaLogDirTopic(name=TOPIC, partitions=[number % 3])
         path = str(self._directories[self._rng.randrange(2)])
         asked = m.AlterReplicaLogDirsRequestAlterReplicaLogDir(path=path, topics=[topic])
@@ -91,7 +91,7 @@ class Churn:
         time.sleep(0.5)
 
     def _overwrite(self, number: int) -> None:
-        """Give the cleaner something to do, and delete records."""
+        """Overwrite keys in the compacted topic, and delete the records of the trimmed one."""
         producer = Producer({"bootstrap.servers": self._broker.bootstrap, "log_level": 0})
         for key in range(2000):
             producer.produce("compacted", b"v" * 1000, b"%d" % (key % 50))

@@ -1,6 +1,6 @@
 """Directories that Apache Kafka formatted, upgraded and secured in other ways than we do.
 
-Users, ACLs and quotas are kept for its next start.
+Its users, ACLs and quotas must survive a run of Barnabas.
 """
 
 from collections.abc import Iterator
@@ -117,7 +117,7 @@ def features(port: int) -> dict[str, int]:
 
 
 def upgrade(port: int, **levels: int) -> None:
-    """Finalise levels; names with _ for dots."""
+    """Upgrade feature levels; underscores in names stand for dots."""
     updates = [
         m.UpdateFeaturesRequestFeatureUpdateKey(
             feature=name.replace("_", "."), max_version_level=level, upgrade_type=1

@@ -1,4 +1,4 @@
-"""Real clients over TLS, each showing a certificate: what they write they read, byte for byte."""
+"""Real clients over TLS with client certificates read back what they write."""
 
 import asyncio
 import random
@@ -33,7 +33,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory, certificates: Certificates) -> Iterator[BarnabasBroker]:
-    """A broker whose only listener does TLS and wants certificates."""
+    """A broker whose only listener uses TLS and requires client certificates."""
     overrides = {
         "listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
         "ssl.client.auth": "required",
@@ -66,7 +66,9 @@ def make_tls_topic(rdkafka: dict[str, object]) -> Callable[[str], str]:
     return make
 
 
-def test_librdkafka(rdkafka: dict[str, object], make_tls_topic: Callable[[str], str]) -> None:
+def test_librdkafka_reads_back_its_records_over_mutual_tls(
+    rdkafka: dict[str, object], make_tls_topic: Callable[[str], str]
+) -> None:
     topic = make_tls_topic("librdkafka")
     producer = Producer(rdkafka)
     for value in VALUES:
@@ -89,7 +91,7 @@ def test_a_client_without_certificate_is_refused(rdkafka: dict[str, object]) -> 
     assert refused.value.args[0].code() == KafkaError._TRANSPORT
 
 
-def test_kafka_python(
+def test_kafka_python_reads_back_its_records_over_mutual_tls(
     broker: BarnabasBroker, certificates: Certificates, make_tls_topic: Callable[[str], str]
 ) -> None:
     topic = make_tls_topic("kafka-python")
@@ -110,7 +112,7 @@ def test_kafka_python(
     consumer.close()
 
 
-def test_aiokafka(
+def test_aiokafka_reads_back_its_records_over_mutual_tls(
     broker: BarnabasBroker, certificates: Certificates, make_tls_topic: Callable[[str], str]
 ) -> None:
     topic = make_tls_topic("aiokafka")
@@ -133,7 +135,7 @@ def test_aiokafka(
 
 
 class TlsJavaClient(JavaClient):
-    """The Java client with its stores."""
+    """The Java client, with TLS settings added to its producer's."""
 
     def __init__(self, settings: Mapping[str, str]) -> None:
         super().__init__()
@@ -144,7 +146,7 @@ class TlsJavaClient(JavaClient):
 
 
 @pytest.mark.java
-def test_java(
+def test_the_java_client_reads_back_its_records_over_mutual_tls(
     broker: BarnabasBroker, certificates: Certificates, make_tls_topic: Callable[[str], str], slow: bool
 ) -> None:
     settings = {
@@ -166,7 +168,7 @@ def test_java(
         client.close()
 
 
-def test_franz_go(
+def test_franz_go_reads_back_its_records_over_mutual_tls(
     broker: BarnabasBroker,
     certificates: Certificates,
     make_tls_topic: Callable[[str], str],

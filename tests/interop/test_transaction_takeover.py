@@ -27,7 +27,7 @@ TOPIC = "handed-over"
 
 FORGOTTEN_AFTER_S = 20
 WITH_MARKER = 2
-"""Where a partition ends that holds a record and the marker of its transaction."""
+"""The end offset of a partition with one record and its transaction marker."""
 
 LONG_MS = 600_000
 SHORT_MS = 8_000
@@ -48,7 +48,7 @@ class Producing:
         self.sequence = 0
 
     def begin(self, broker: Broker) -> None:
-        """Get an id and the next epoch; what was open before is aborted."""
+        """Get a producer id and the next epoch, which aborts any open transaction."""
         found = ask(
             broker,
             5,
@@ -58,7 +58,7 @@ class Producing:
         self.producer_id, self.epoch, self.sequence = found.producer_id, found.producer_epoch, 0
 
     def write(self, broker: Broker, value: str) -> None:
-        """Write one record, by which its partition becomes a part of the transaction (KIP-890)."""
+        """Write one record, which also adds the partition to the transaction (KIP-890)."""
         built = build_batch(
             [f"{self.name} {value}".encode()],
             timestamp=int(time.time() * 1000),
@@ -97,7 +97,7 @@ class Producing:
 
 
 def read_committed(broker: Broker, partition: int, until: str) -> list[str]:
-    """All committed values of a partition, up to a certain one."""
+    """Return a partition's committed values, up to and including `until`."""
     reader = Consumer(
         {
             "bootstrap.servers": broker.bootstrap,
@@ -139,9 +139,9 @@ def wait_until_nothing_is_open(broker: Broker, partition: int) -> None:
 
 
 def forgets_marker(broker: Broker, partition: int) -> bool:
-    """Whether Apache Kafka takes a partition for deleted that has no leader yet, as it may when it starts.
+    """Return whether Apache Kafka skipped the marker, mistaking a still leaderless partition for deleted.
 
-    The transaction is complete for it then, without a marker; the next one of the same producer ends both.
+    That can happen at startup. The same producer's next marker then ends both transactions.
     """
     if isinstance(broker, BarnabasBroker):
         return False

@@ -1,6 +1,6 @@
 """Topics are copied within transactions, exactly once, while copiers and broker are killed.
 
-Run against Apache Kafka with BARNABAS_TEST_BROKER=kafka: the copiers are right when that passes as well.
+BARNABAS_TEST_BROKER=kafka runs the test on Apache Kafka, which validates the copiers.
 """
 
 import os
@@ -88,11 +88,9 @@ class Copier:
         poll(holds, restart_unless, lambda: f"{what}\n{self.tail()}", DEADLINE_S)
 
     def tail(self) -> str:
-        """The end of what it wrote to standard error."""
         return self._log.read_text(errors="replace")[-3000:]
 
     def kill(self) -> None:
-        """End it at once."""
         self.process.kill()
         self.process.wait()
 
@@ -114,7 +112,6 @@ class Source:
         self.count = 0
 
     def write(self, count: int) -> None:
-        """Write so many more."""
         for number in range(self.count, self.count + count):
             self._producer.produce(self._topic, value=str(number).encode(), partition=number % PARTITIONS)
         self.count += count
@@ -136,7 +133,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 @pytest.mark.parametrize("client", COPIERS)
-def test_a_topic_is_copied_exactly_once_whatever_is_killed(
+def test_a_topic_is_copied_exactly_once_although_copier_and_broker_are_killed(
     client: str, broker: Broker, tmp_path: Path, slow: bool
 ) -> None:
     seed = int(os.environ.get("BARNABAS_SEED", "7"))

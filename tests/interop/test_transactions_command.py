@@ -105,7 +105,7 @@ def test_transactions_are_listed_and_described(run: Run, ongoing: str, topic: st
 def test_a_hanging_transaction_is_found_and_aborted(
     run: Run, ongoing: str, hanging: int, topic: str, broker: BarnabasBroker
 ) -> None:
-    # Its batch is of 2023.
+    # Its batch has a timestamp in 2023.
     search = ("find-hanging", "--topic", topic)
     assert found(run, *search, "--longer-than", "100000000") == []
     (one,) = found(run, *search)
@@ -121,7 +121,7 @@ def test_a_hanging_transaction_is_found_and_aborted(
 
 @pytest.mark.java
 @pytest.mark.timeout(180)
-def test_apache_kafkas_tool_finds_the_same(
+def test_kafka_transactions_describes_an_open_transaction_and_aborts_a_hanging_one(
     run: Run, ongoing: str, hanging: int, topic: str, broker: BarnabasBroker
 ) -> None:
     def tool(*arguments: str) -> str:

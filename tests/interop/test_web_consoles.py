@@ -29,7 +29,7 @@ ELSEWHERE = (
 
 @pytest.fixture(scope="module")
 def kafka_apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheKafka]:
-    """An Apache Kafka of which this module knows every topic."""
+    """An Apache Kafka for this module alone, so that it has no other topics."""
     with running(tmp_path_factory.mktemp("consoles-kafka")) as broker:
         yield broker
 

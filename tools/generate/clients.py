@@ -39,8 +39,8 @@ GROUP_SUITE = ("test_groups.py", "test_group_tools.py", "test_stream_processing.
 """Run with --slow, without which they omit most clients."""
 
 FEATURE_TESTS = {
-    "interop/test_share_groups.py::test_confluent_kafka": "librdkafka",
-    "interop/test_share_groups.py::test_java": "java",
+    "interop/test_share_groups.py::test_librdkafka_accepts_releases_and_rejects_records": "librdkafka",
+    "interop/test_share_groups.py::test_java_accepts_releases_rejects_and_renews_records": "java",
     "security/test_clients.py::test_java_logs_in_over_tls": "java",
     "security/test_clients.py::test_a_real_client_logs_in_with_each_sasl_mechanism": None,
 }
@@ -97,10 +97,10 @@ the suite does not test it.
 """
 
 GROUP_TESTS = {
-    "test_members_join_die_and_are_suspended_and_the_broker_is_killed": "long life",
+    "test_a_group_loses_no_record_or_commit_when_members_and_the_broker_fail": "long life",
     "test_a_closed_members_partitions_are_reassigned_without_waiting_for_its_session": "handed over",
     "test_a_static_member_restarts_without_a_rebalance": "static",
-    "test_a_new_groups_first_record_arrives_within_a_second": "first record",
+    "test_a_new_groups_first_record_arrives_within_a_second_in_one_of_three_tries": "first record",
 }
 """Test of test_groups.py -> column."""
 
@@ -114,7 +114,7 @@ TOOLS_HEAD = """
 CONSUMER_GROUPS = "kafka-consumer-groups"
 
 TOOLS = {
-    "test_topics_are_created_once": ("kafka-topics", "create"),
+    "test_creating_an_existing_topic_fails_unless_if_not_exists_is_given": ("kafka-topics", "create"),
     "test_topics_are_described_and_listed": ("kafka-topics", "describe, list"),
     "test_partitions_are_added": ("kafka-topics", "alter"),
     "test_topics_are_deleted": ("kafka-topics", "delete"),
@@ -122,23 +122,38 @@ TOOLS = {
         "kafka-console-producer, kafka-console-consumer, kafka-get-offsets",
         "records with keys, read from a given partition",
     ),
-    "test_topic_configs": ("kafka-configs", "topics"),
-    "test_broker_configs": ("kafka-configs", "brokers, one and all"),
-    "test_group_and_client_metrics_configs": ("kafka-configs, kafka-client-metrics", "groups, subscriptions"),
-    "test_log_directories": ("kafka-log-dirs", "describe"),
+    "test_kafka_configs_alters_describes_and_validates_topic_configs": ("kafka-configs", "topics"),
+    "test_kafka_configs_alters_dynamic_broker_configs_and_is_refused_static_ones": (
+        "kafka-configs",
+        "brokers, one and all",
+    ),
+    "test_group_and_client_metrics_configs_are_altered_and_described": (
+        "kafka-configs, kafka-client-metrics",
+        "groups, subscriptions",
+    ),
+    "test_kafka_log_dirs_describes_a_topics_replicas_and_their_sizes": ("kafka-log-dirs", "describe"),
     "test_kafkas_tools_move_a_partition_within_a_quota": (
         "kafka-log-dirs, kafka-reassign-partitions",
         "a partition moved between log directories, throttled; verify",
     ),
-    "test_features": ("kafka-features", "describe, dry downgrade, refused upgrade"),
-    "test_the_metadata_quorum": ("kafka-metadata-quorum", "status, replication"),
-    "test_the_cluster": ("kafka-cluster", "id, endpoints"),
-    "test_leaders_and_reassignments": (
+    "test_kafka_features_describes_levels_and_validates_changes": (
+        "kafka-features",
+        "describe, dry downgrade, refused upgrade",
+    ),
+    "test_kafka_metadata_quorum_shows_the_node_as_voter_and_leader": (
+        "kafka-metadata-quorum",
+        "status, replication",
+    ),
+    "test_kafka_cluster_prints_the_cluster_id_and_an_unfenced_endpoint": ("kafka-cluster", "id, endpoints"),
+    "test_a_preferred_election_changes_nothing_and_no_reassignment_is_listed": (
         "kafka-leader-election, kafka-reassign-partitions",
         "preferred election, list",
     ),
     "test_records_are_deleted": ("kafka-delete-records", "to the end"),
-    "test_the_verifiable_producer": ("kafka-verifiable-producer", "200 records, all acknowledged"),
+    "test_the_verifiable_producer_gets_all_its_records_acknowledged": (
+        "kafka-verifiable-producer",
+        "200 records, all acknowledged",
+    ),
     "test_an_empty_group_is_listed_and_described": (CONSUMER_GROUPS, "list, describe: empty groups"),
     "test_a_stable_group_is_described_with_its_members": (
         CONSUMER_GROUPS,
@@ -148,9 +163,15 @@ TOOLS = {
         CONSUMER_GROUPS,
         "groups amid a rebalance",
     ),
-    "test_a_group_of_the_consumer_protocol": (CONSUMER_GROUPS, "groups of the consumer protocol"),
-    "test_an_unknown_group": (CONSUMER_GROUPS, "groups that are not there"),
-    "test_offsets_are_reset": (
+    "test_a_consumer_protocol_group_is_described_and_listed_by_type": (
+        CONSUMER_GROUPS,
+        "groups of the consumer protocol",
+    ),
+    "test_describing_or_deleting_an_unknown_group_reports_group_id_not_found": (
+        CONSUMER_GROUPS,
+        "groups that are not there",
+    ),
+    "test_reset_offsets_moves_offsets_with_execute_and_not_in_a_dry_run": (
         CONSUMER_GROUPS,
         "reset-offsets, dry and executed: earliest, latest, current, offset, shift, duration, datetime",
     ),
@@ -160,14 +181,26 @@ TOOLS = {
     ),
     "test_offsets_and_groups_are_deleted": (CONSUMER_GROUPS, "delete, delete-offsets"),
     "test_offsets_of_a_subscribed_topic_cannot_be_deleted": (CONSUMER_GROUPS, "refusals"),
-    "test_all_kinds_of_groups_are_listed": ("kafka-groups", "list, by type and protocol"),
+    "test_kafka_groups_lists_classic_consumer_and_simple_groups": (
+        "kafka-groups",
+        "list, by type and protocol",
+    ),
     "test_the_console_consumer_resumes_at_its_groups_offsets": (
         "kafka-console-consumer",
         "as a group's member, twice",
     ),
-    "test_the_consumer_performance_test": ("kafka-consumer-perf-test", "all records, in a group"),
-    "test_the_verifiable_consumer": ("kafka-verifiable-consumer", "assignment, records, commits"),
-    "test_the_producer_performance_test": ("kafka-producer-perf-test", "20,000 records"),
+    "test_the_consumer_performance_tool_consumes_all_records": (
+        "kafka-consumer-perf-test",
+        "all records, in a group",
+    ),
+    "test_the_verifiable_consumer_gets_all_partitions_and_records_and_commits": (
+        "kafka-verifiable-consumer",
+        "assignment, records, commits",
+    ),
+    "test_the_producer_performance_tool_sends_all_its_records": (
+        "kafka-producer-perf-test",
+        "20,000 records",
+    ),
 }
 """Test of test_kafka_tools.py or test_group_tools.py -> the tools it runs, and what they do."""
 
@@ -308,19 +341,24 @@ def _note(rows: dict[str, Row], file: str, name: str) -> None:
     test, parameters = (parts[1], parts[2]) if parts else (name, "")
     if file == "test_kafkajs":
         row = rows.setdefault("kafkajs", Row())
-        if test == "test_acks":
+        if test == "test_records_from_kafkajs_are_stored_with_each_acks_setting":
             row.acks.add(f"acks={'all' if parameters == '-1' else parameters}")
-        row.also.add({"test_offsets_by_time": "offsets", "test_the_cluster": "cluster"}.get(test, ""))
+        row.also.add(
+            {
+                "test_kafkajs_gets_the_offset_range_and_offsets_by_timestamp": "offsets",
+                "test_kafkajs_gets_the_cluster_id_and_one_broker": "cluster",
+            }.get(test, "")
+        )
     elif file == "test_administration":
         rows.setdefault(parameters or "kafkajs", Row()).also.add("admin")
     elif file == "test_kcat":
         rows.setdefault("kcat", Row()).also.update(("offsets", "metadata"))
-    elif test == "test_acks":
+    elif test == "test_each_client_reads_back_its_records_with_each_acks_setting":
         client = next(name for name in versions() if parameters.startswith(name + "-"))
         acks = parameters.removeprefix(client + "-")
         if (client, acks) != (_WITHOUT_IDEMPOTENCE, "idempotent"):
             rows.setdefault(client, Row()).acks.add(acks)
-    elif test == "test_offsets_and_reading_from_the_middle":
+    elif test == "test_each_client_lists_offsets_looks_up_timestamps_and_reads_from_an_offset":
         rows.setdefault(parameters, Row()).also.add("offsets")
 
 

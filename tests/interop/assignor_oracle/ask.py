@@ -1,4 +1,4 @@
-"""Runs Apache Kafka's classes."""
+"""Runs Apache Kafka's assignors and topic hash in a JVM."""
 
 from __future__ import annotations
 

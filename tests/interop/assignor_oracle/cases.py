@@ -1,12 +1,10 @@
 """The groups that both sides assign, and the topics that both hash: drawn from a fixed seed.
 
-Each group lives through several rounds: what came out of one is the target that members have in the next, in
-which members come and go, topics grow, and subscriptions change. So stickiness is compared as well. A case is
-a line that the oracle reads (AssignorOracle.java); the next round needs the result of the last one, which is
-ours.
+A case is one input line of AssignorOracle.java. Each group has several rounds, between which members, topics
+and subscriptions change. Each round starts from our previous assignment, so stickiness is compared too.
 
-Topic ids are small numbers. Apache Kafka takes topics in the order of a hash table and so it takes these in
-ascending order, as we do always; what both may decide freely they then decide alike.
+Topic ids are small numbers, so that Apache Kafka's hash table yields them in ascending order, as we always
+do. Both sides then break ties alike.
 """
 
 from __future__ import annotations
@@ -119,7 +117,7 @@ def _topic_id(number: int) -> bytes:
 def _next_members(
     draw: random.Random, group: int, members: Members, counts: Mapping[bytes, int], mixed: bool
 ) -> Members:
-    """Let some members leave, some come, and some change what they subscribe to."""
+    """Return the next round's members, after random leaves, joins and subscription changes."""
     everything = frozenset(counts)
     stay = {name: spec for name, spec in members.items() if draw.random() < 0.8}
     while not stay or (draw.random() < 0.5 and len(stay) < MEMBERS_MAX):

@@ -19,7 +19,7 @@ SESSION_MS = 6_000
 HEARTBEAT_MS = 500
 LOOK_EVERY_S = 0.05
 SETTLE_TIMEOUT_S = 60
-"""For any step; only a hang or a fault reaches it."""
+"""For any step; only a hang or a bug reaches it."""
 
 
 TOO_MANY = ("record", "committed", "commit-sent")
@@ -52,13 +52,12 @@ class Stream:
         self.failures: list[KafkaError] = []
 
     def start(self) -> None:
-        """Resume sending."""
         self._stopping.clear()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
-        """Stop and wait until all is stored.
+        """Stop, and wait until every record is acknowledged.
 
         Raises:
             AssertionError: something could not be stored.
@@ -87,7 +86,6 @@ class Stream:
         self._producer.poll(0)
 
     def flush(self) -> None:
-        """Wait until all is stored."""
         assert self._producer.flush(SETTLE_TIMEOUT_S) == 0
 
     def _delivered(self, error: KafkaError | None, _: Message, value: str) -> None:
@@ -98,10 +96,10 @@ class Stream:
 
 
 class Group:
-    """Members of one kind; as a context it ends their processes.
+    """A consumer group of one client's member processes; a context manager that kills them on exit.
 
     Args:
-        folder: where what they write to standard error goes.
+        folder: for the members' standard error.
     """
 
     def __init__(
@@ -148,12 +146,11 @@ class Group:
             self._events.append(event)
 
     def snapshot(self) -> list[Event]:
-        """The events so far."""
+        """Return a copy of the events so far."""
         with self._lock:
             return list(self._events)
 
     def add(self, *names: str, instance: str = "") -> list[Member]:
-        """Start members."""
         made = []
         for name in names:
             settings = [*self._settings, f"instance={instance}"]
@@ -166,7 +163,7 @@ class Group:
         """Wait until a condition on the events is true.
 
         Raises:
-            AssertionError: it did not become true, or a member died of itself.
+            AssertionError: it did not become true, or a member reported a failure.
         """
 
         def holds() -> bool:
@@ -195,7 +192,7 @@ class Group:
         self.wait(settled, f"shared by {names}")
 
     def got(self, values: Collection[str]) -> None:
-        """Wait until each of these records was delivered to somebody."""
+        """Wait until each of these records was delivered to some member."""
         wanted = set(values)
 
         def all_there(events: list[Event]) -> bool:
@@ -225,10 +222,8 @@ class Group:
         )
 
     def close(self, *names: str) -> None:
-        """Close members cleanly."""
         for name in names:
             self.members[name].close()
 
     def close_all(self) -> None:
-        """Cleanly close all remaining members."""
         self.close(*(name for name, one in self.members.items() if one.alive))

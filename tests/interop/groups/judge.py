@@ -18,10 +18,10 @@ from tests.interop.groups.member import Event
 
 @dataclass(slots=True, kw_only=True)
 class Judgement:
-    """What was found.
+    """The result of checking a group's history.
 
     Args:
-        faults: sentences; none when all is well.
+        faults: a description of each violation.
         values: each record's value -> how many times it was delivered.
         committed: partition -> the last offset reported by a commit.
     """
@@ -57,11 +57,7 @@ class _MemberState:
 
 
 def judge(events: Iterable[Event], *, session_s: float, heartbeat_s: float, max_poll_s: float) -> Judgement:
-    """Return the violations in a group's history.
-
-    Args:
-        session_s, heartbeat_s, max_poll_s: of every member.
-    """
+    """Return the violations, deliveries and commits in a group's history. All members share the timeouts."""
     found = Judgement()
     seats: dict[str, _MemberState] = defaultdict(_MemberState)
     delivered: dict[int, int] = {}
@@ -139,7 +135,7 @@ def _commit(found: Judgement, seat: _MemberState, event: Event) -> None:
 
 
 def owners(events: Sequence[Event]) -> dict[str, set[int]]:
-    """Return member -> what it says it owns, of those that are in the group."""
+    """Return the partitions that each active member reports as its own."""
     owned: dict[str, set[int]] = {}
     for event in sorted(events, key=lambda one: one.at):
         match event.event:

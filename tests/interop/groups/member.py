@@ -24,7 +24,7 @@ CLOSE_TIMEOUT_S = 30
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """An event that a member reported, or that was done to it (started, killed, stopped, continued).
+    """An event that a member reported, or that was done to it (born, killed, stopped, continued).
 
     Args:
         at: seconds since the epoch, by the clock that all processes share.
@@ -43,16 +43,16 @@ class Event:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """A client as a member.
+    """How to run a client library as a group member, and how it behaves.
 
     Args:
         command: gives the command line without settings; may raise ToolchainMissingError.
         protocol: the group protocol, classic or consumer.
-        cooperative: whether `assigned` names what is new instead of all there is.
-        notices_pauses: whether it leaves by itself when its owner does not poll for max.poll.interval.ms.
+        cooperative: whether `assigned` lists only the added partitions.
+        notices_pauses: whether it leaves the group when it is not polled for max.poll.interval.ms.
         commits_surely: whether the library reports the result of a commit.
-        is_static: whether it knows group.instance.id.
-        asks_as_leader: whether a static leader that comes back may ask for a rebalance, which moves nothing.
+        is_static: whether it supports group.instance.id.
+        asks_as_leader: whether a restarted static leader may request a rebalance, which moves no partition.
     """
 
     command: Callable[[], list[str]]
@@ -104,7 +104,7 @@ KINDS = {
         is_static=True,
     ),
 }
-"""Every client of the suite, and those that speak the consumer protocol (KIP-848) once more with it."""
+"""The clients by name; those ending in -848 use the consumer protocol (KIP-848)."""
 
 
 class Member:
@@ -153,7 +153,7 @@ class Member:
         return self._process.poll() is None
 
     def command(self, line: str) -> None:
-        """Give a command."""
+        """Send a line to its standard input."""
         assert self._process.stdin is not None
         self._process.stdin.write(line + "\n")
         self._process.stdin.flush()
@@ -171,7 +171,6 @@ class Member:
         self.record_event("stopped")
 
     def resume(self) -> None:
-        """Let it run again after stop()."""
         self.record_event("continued")
         self.stopped = False
         os.kill(self._process.pid, signal.SIGCONT)
@@ -192,14 +191,13 @@ class Member:
         self._reader.join(CLOSE_TIMEOUT_S)
 
     def clean_up(self) -> None:
-        """End the process whatever it does."""
+        """Kill the process, without recording an event."""
         with contextlib.suppress(ProcessLookupError):
             self._process.kill()
         with contextlib.suppress(BrokenPipeError):
             self._process.communicate()
 
     def log_tail(self) -> str:
-        """The end of what it wrote to standard error."""
         return self._log.read_text(errors="replace")[-2000:]
 
 

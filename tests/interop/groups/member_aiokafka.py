@@ -1,7 +1,7 @@
-"""A member by aiokafka: `python -m tests.interop.groups.member_aiokafka name=value ...`.
+"""An aiokafka group member: `python -m tests.interop.groups.member_aiokafka name=value ...`.
 
-Its listener runs beside the loop that takes records, so a lock keeps partitions from being given back between
-a batch and its commit.
+Its listener runs concurrently with the poll loop, so a lock prevents revocation between a batch and its
+commit.
 """
 
 import asyncio

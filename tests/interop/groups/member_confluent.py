@@ -1,4 +1,4 @@
-"""A member by confluent-kafka: `python -m tests.interop.groups.member_confluent name=value ...`."""
+"""A confluent-kafka group member: `python -m tests.interop.groups.member_confluent name=value ...`."""
 
 import sys
 import time
@@ -43,7 +43,7 @@ def numbers(partitions: list[TopicPartition]) -> list[int]:
 
 
 def take(consumer: Consumer, topic: str, positions: dict[int, int]) -> None:
-    """Report and commit one batch."""
+    """Consume, report and commit one batch."""
     batch: dict[int, int] = {}
     for message in consumer.consume(500, timeout=POLL_MS / 1000):
         if usable(message):

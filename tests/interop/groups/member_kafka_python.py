@@ -1,4 +1,4 @@
-"""A member by kafka-python: `python -m tests.interop.groups.member_kafka_python name=value ...`."""
+"""A kafka-python group member: `python -m tests.interop.groups.member_kafka_python name=value ...`."""
 
 import sys
 import time

@@ -7,12 +7,12 @@ Settings are `name=value` words: bootstrap, group, topic, session_ms, heartbeat_
 
 Commands, a line each: `commit`, `pause SECONDS` (does not poll meanwhile), `close`.
 
-An event is a line of JSON with its name and its moment (seconds since the epoch): started, assigned, revoked
+An event is a line of JSON with its name and its time (seconds since the epoch): started, assigned, revoked
 and lost (partitions), record (partition, offset, value), committed and commit-failed (offsets: the next one
 of each partition), commit-sent (the same, where the library does not report a commit's result), paused,
 resumed, closing, closed, failed (message). A member commits what it got after each batch, before it polls
 again. `revoked` is printed before the client replies to the broker, `assigned` after the response, so that
-the moments of two members can be compared.
+the times of two members can be compared.
 """
 
 import json
@@ -28,8 +28,6 @@ POLL_MS = 100
 
 
 class Settings(NamedTuple):
-    """A member's settings."""
-
     bootstrap: str
     group: str
     topic: str
@@ -42,7 +40,6 @@ class Settings(NamedTuple):
 
 
 def settings_of(arguments: Sequence[str]) -> Settings:
-    """Return the settings of `name=value` words."""
     given = dict(word.split("=", 1) for word in arguments)
     return Settings(
         bootstrap=given["bootstrap"],
@@ -58,13 +55,11 @@ def settings_of(arguments: Sequence[str]) -> Settings:
 
 
 def report(event: str, **fields: object) -> None:
-    """Report an event."""
     sys.stdout.write(json.dumps({"event": event, "at": time.time(), **fields}) + "\n")
     sys.stdout.flush()
 
 
 def report_committed(offsets: Mapping[int, int], error: object = None) -> None:
-    """Report the outcome of a commit."""
     told = {str(partition): offset for partition, offset in offsets.items()}
     if error is None:
         report("committed", offsets=told)
@@ -73,7 +68,7 @@ def report_committed(offsets: Mapping[int, int], error: object = None) -> None:
 
 
 class Commands:
-    """Reads standard input in a thread; without it, when the test has died, the process ends itself."""
+    """Reads commands from standard input in a thread, and exits when that closes because the test died."""
 
     def __init__(self) -> None:
         self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()
@@ -85,7 +80,7 @@ class Commands:
         os._exit(3)
 
     def next(self) -> list[str]:
-        """Return the words of the next command, none when there is none."""
+        """Return the words of the next command, or [] if none is waiting."""
         try:
             return self._lines.get_nowait().split()
         except queue.Empty:

@@ -2,11 +2,9 @@
 
     python -m tests.interop.groups.word_count BOOTSTRAP GROUP LINES COUNTS
 
-A member reads lines, counts words in a table, writes each new count to the topic COUNTS, which is the table's
-changelog as well, and commits after each batch, once all counts are stored. When it is given a partition it
-first reads that partition of the changelog. Lines and words are parted alike: a line holds words of its own
-partition only, so that a table's part has one owner. It says "ready" when it has partitions and "done N"
-after each batch.
+Each new count goes to the topic COUNTS, which is also the changelog that restores a newly assigned partition.
+Offsets are committed once a batch's counts are stored. Each word occurs in only one partition, so its count
+has one owner. It prints "ready" when it has partitions and "done N" after each batch.
 """
 
 import asyncio

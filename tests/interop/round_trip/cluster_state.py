@@ -63,7 +63,6 @@ def retried(ask: Any) -> Any:
 
 
 def state_of(broker: Broker, groups: list[str]) -> ClusterState:
-    """Read the whole state from a broker."""
     admin = admin_of(broker)
     topics = _topics(admin)
     asked = [TopicPartition(name, p) for name, (_, count) in topics.items() for p in range(count)]
@@ -119,7 +118,7 @@ def delete_topic(broker: Broker, name: str) -> None:
 
 
 def set_config(broker: Broker, kind: ResourceType, resource: str, name: str, value: str) -> None:
-    """Set one config; an empty resource name is that of all brokers, which librdkafka cannot say."""
+    """Set one config. An empty resource name means all brokers, which librdkafka cannot express."""
     change = m.IncrementalAlterConfigsRequestAlterableConfig(name=name, config_operation=0, value=value)
     asked = m.IncrementalAlterConfigsRequestAlterConfigsResource(
         resource_type=kind.value, resource_name=resource, configs=[change]

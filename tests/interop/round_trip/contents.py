@@ -84,7 +84,7 @@ def digest_of(message: Message, headers: Headers = None) -> bytes:
 
 
 def difference(found: dict[int, bytes], expected: dict[int, bytes]) -> str:
-    """Say in a line how contents differ, offsets only."""
+    """Describe in one line which offsets are missing, unexpected or different."""
     missing = sorted(expected.keys() - found.keys())
     extra = sorted(found.keys() - expected.keys())
     other = sorted(offset for offset in found.keys() & expected.keys() if found[offset] != expected[offset])

@@ -30,17 +30,13 @@ def now_ms() -> int:
 
 @dataclass(kw_only=True)
 class Expected:
-    """What clients must read.
-
-    Attributes:
-        uncommitted, committed: by isolation level.
-    """
+    """The records that clients must read at each isolation level."""
 
     uncommitted: Contents = field(default_factory=dict)
     committed: Contents = field(default_factory=dict)
 
     def stored(self, place: Place, offset: int, record: bytes, *, committed: bool = True) -> None:
-        """A record was acknowledged at an offset."""
+        """Expect a record that was acknowledged at an offset."""
         assert offset not in self.uncommitted.setdefault(place, {}), f"{place} has two records at {offset}"
         self.uncommitted[place][offset] = record
         self.committed.setdefault(place, {})
@@ -48,13 +44,13 @@ class Expected:
             self.committed[place][offset] = record
 
     def trimmed(self, place: Place, start: int) -> None:
-        """Records below an offset were deleted."""
+        """Stop expecting the records below `start`."""
         for contents in (self.uncommitted, self.committed):
             contents[place] = {offset: one for offset, one in contents[place].items() if offset >= start}
 
 
 class Sequenced:
-    """One producer id for all brokers: its sequence numbers continue where the last broker left off.
+    """An idempotent producer whose id and sequence numbers continue from one broker to the next.
 
     Every batch is sent twice, and the first batch that a broker receives repeats the last one sent to its
     predecessor.
@@ -119,7 +115,7 @@ class Transaction:
         self._open: dict[int, bytes] = {}
 
     def begin(self, broker: Broker) -> None:
-        """Get an id and the next epoch; what was open before is aborted."""
+        """Get a producer id and the next epoch, which aborts any open transaction."""
         request = m.InitProducerIdRequest(transactional_id=self.name, transaction_timeout_ms=LONG_MS)
         found = ask(broker, 5, request)
         assert found.error_code == 0, found
@@ -179,7 +175,7 @@ class Transaction:
 def write_bulk(
     broker: Broker, topic: str, partitions: int, total_bytes: int, expected: Expected, *, seed: int
 ) -> None:
-    """Write records of 4 KiB by librdkafka, one codec for each partition."""
+    """Write records of 4 KiB with librdkafka, one codec for each partition."""
     source = random.Random(seed)
     pool = [source.randbytes(2048) for _ in range(61)]
     failed: list[object] = []

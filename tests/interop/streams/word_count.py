@@ -48,11 +48,11 @@ class Processor:
         )
 
     def done(self) -> int:
-        """How many words it reports as counted and committed."""
+        """Return how many words it has reported as counted and committed."""
         return sum(int(line.split()[1]) for line in self.said if line.startswith("done"))
 
     def close(self) -> None:
-        """End it cleanly, by the end of its standard input."""
+        """Close its standard input, and assert that it exits cleanly."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         assert self.process.wait(DEADLINE_S) == 0, self._log.read_text(errors="replace")[-3000:]

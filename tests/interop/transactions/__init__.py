@@ -1,1 +1,1 @@
-"""Programs that copy a topic within transactions, one for each client, and what drives them."""
+"""A transactional topic copier, and a reader for its output."""

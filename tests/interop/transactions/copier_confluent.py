@@ -1,10 +1,10 @@
-"""Copies a topic within transactions by confluent-kafka.
+"""Copies a topic within transactions, using confluent-kafka.
 
     python -m tests.interop.transactions.copier_confluent BOOTSTRAP GROUP SOURCE TARGET ABORT-EVERY
 
-Each batch of SOURCE is written to the same partitions of TARGET, and with the group's offsets becomes one
-transaction. Every so many transactions one is aborted when all of it is written, and done again. It says
-"copied N" and "aborted N", ends with its standard input, and with an error when it cannot continue.
+Each batch of SOURCE goes to the same partitions of TARGET, in one transaction with the group's offsets. One
+transaction in ABORT-EVERY is aborted once it is written, and repeated. It prints "copied N" and "aborted N",
+and exits when its standard input closes or on a fatal error.
 """
 
 import sys
@@ -17,8 +17,6 @@ BATCH_MAX = 50
 
 
 class Copier:
-    """One consumer, one producer."""
-
     def __init__(self, bootstrap: str, group: str, source: str, target: str, abort_every: int) -> None:
         self._source, self._target = source, target
         self._abort_every = abort_every
@@ -96,7 +94,6 @@ class Copier:
 
 
 def main(bootstrap: str, group: str, source: str, target: str, abort_every: str) -> None:
-    """Copy until standard input ends."""
     stopped = threading.Event()
     threading.Thread(target=lambda: (sys.stdin.read(), stopped.set()), daemon=True).start()
     Copier(bootstrap, group, source, target, int(abort_every)).run(stopped)

@@ -26,7 +26,7 @@ class Topic:
         """Partition -> (key, value) in the order of the log."""
 
     def read(self) -> Counter[bytes]:
-        """Return how often each value was seen."""
+        """Consume more records, and return how often each value has been seen so far."""
         for message in self._reader.consume(1000, timeout=0.1):
             partition, value = message.partition(), message.value()
             if message.error() is None and value is not None and partition is not None:
