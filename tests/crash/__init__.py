@@ -1,1 +1,1 @@
-"""Brokers that die at any moment, and what must be there afterwards."""
+"""Kills brokers at random moments, and checks what survives."""

@@ -20,7 +20,7 @@ class FailingMachine:
     """A clock and a disk; reads do not count as operations.
 
     Attributes:
-        left: operations until the power goes.
+        left: disk operations until the power fails.
     """
 
     def __init__(self, seed: int) -> None:
@@ -38,7 +38,7 @@ class FailingMachine:
             raise PowerLossError(5, f"power lost before {what}", path)
 
     def run_until_crash(self, life: Callable[[], None], operations_max: int) -> None:
-        """Run `life` until it ends or the power fails, then drop what was not synced."""
+        """Run `life` until it ends or the power fails, then crash the disk, which may drop unsynced data."""
         self.left = self.random.randrange(operations_max)
         try:
             life()

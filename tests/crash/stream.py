@@ -146,7 +146,7 @@ def read_partition(bootstrap: str, topic: str, partition: int) -> list[tuple[int
 
 
 def check(stream: Stream, seen: list[tuple[int, bytes]]) -> None:
-    """Check that every record is there once, in order, where its acknowledgement said.
+    """Check that every record is stored once, in order, at its acknowledged offset.
 
     Raises:
         AssertionError: naming the first record that is not.

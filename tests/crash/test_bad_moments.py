@@ -69,7 +69,7 @@ def create(wire: Wire, name: str, partitions: int = 2) -> bytes:
 
 
 def while_it_lives(work: Any) -> threading.Thread:
-    """Run `work(wire)` steps in a thread until the broker is gone."""
+    """Run `work` in a thread, which ends silently on the error that the broker's death causes."""
 
     def run() -> None:
         try:
@@ -82,7 +82,7 @@ def while_it_lives(work: Any) -> threading.Thread:
     return thread
 
 
-def test_killed_while_topics_are_created_and_deleted(
+def test_acknowledged_topic_creations_and_deletions_survive_kills(
     broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
     known: dict[str, bytes] = {}
@@ -131,7 +131,9 @@ def test_killed_while_topics_are_created_and_deleted(
     assert known.keys() <= directories
 
 
-def test_killed_during_its_first_startup(tmp_path: Path, rng: random.Random, slow: bool) -> None:
+def test_a_broker_killed_during_its_first_startup_starts_and_stores_records(
+    tmp_path: Path, rng: random.Random, slow: bool
+) -> None:
     for number in range(60 if slow else 3):
         broker = BarnabasBroker(tmp_path / str(number))
         for _ in range(rng.choice((1, 2))):
@@ -146,7 +148,9 @@ def test_killed_during_its_first_startup(tmp_path: Path, rng: random.Random, slo
         broker.kill()
 
 
-def test_killed_during_shutdown(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
+def test_acknowledged_records_survive_a_kill_during_shutdown(
+    broker: BarnabasBroker, rng: random.Random, slow: bool
+) -> None:
     broker.start()
     sent = 0
     with Wire(broker.port) as wire:
@@ -166,7 +170,7 @@ def test_killed_during_shutdown(broker: BarnabasBroker, rng: random.Random, slow
             assert wire.end_offset("topic-0") == sent
 
 
-def test_killed_during_rolls_and_twice_during_recovery(
+def test_acknowledged_records_survive_kills_during_segment_rolls_and_recovery(
     broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
     """Segments of 1 MiB, one roll every four batches, an idempotent producer over all crashes."""
@@ -253,7 +257,9 @@ def test_a_parked_fetch_does_not_delay_shutdown(broker: BarnabasBroker) -> None:
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["stopped", "killed"])
-def test_ids_high_watermarks_and_producers_outlive_a_restart(broker: BarnabasBroker, clean: bool) -> None:
+def test_topic_ids_high_watermarks_and_producer_state_survive_a_restart(
+    broker: BarnabasBroker, clean: bool
+) -> None:
     broker.start()
     seen: set[int] = set()
     with Wire(broker.port) as wire:
@@ -304,7 +310,7 @@ def test_a_failed_startup_prints_one_line(broker: BarnabasBroker, tmp_path: Path
         broker.data_dir.mkdir()
         (broker.data_dir / "meta.properties").write_text("nonsense")
     else:
-        # Also root cannot write here.
+        # Not even root can write here.
         broker.data_dir = Path("/proc/barnabas")
     try:
         said = start_and_fail(broker)
@@ -318,7 +324,7 @@ def test_a_failed_startup_prints_one_line(broker: BarnabasBroker, tmp_path: Path
 
 
 def test_startup_on_a_full_disk_prints_one_line(tmp_path: Path) -> None:
-    """A file system of 64 KiB, where we may mount one."""
+    """It needs permission to mount a 64 KiB file system."""
     small = tmp_path / "small"
     small.mkdir()
     mounted = subprocess.run(

@@ -27,7 +27,7 @@ class Committer:
 
     Attributes:
         tried: the last number whose commit was sent; all partitions are committed with it at once.
-        acknowledged: the last number that the broker said it has.
+        acknowledged: the last number whose commit was acknowledged.
     """
 
     def __init__(self, bootstrap: str, group: str) -> None:
@@ -71,7 +71,7 @@ class Committer:
 
 
 def check(bootstrap: str, committer: Committer, acknowledged: int) -> None:
-    """All partitions were committed together, at or after what was acknowledged before."""
+    """Assert that all partitions have one committed offset, between `acknowledged` and the last sent."""
     reader = Consumer({"bootstrap.servers": bootstrap, "group.id": committer.group, "log_level": 0})
     try:
         asked = [TopicPartition(TOPIC, number) for number in range(PARTITIONS)]

@@ -44,7 +44,7 @@ KEY = TopicPartition("t", 0)
 
 @dataclass(frozen=True)
 class Appended:
-    """A record; `in_transaction` of the transactional producer, `commit` only of a marker."""
+    """An appended record or transaction marker; `commit` is None unless it is a marker."""
 
     key: bytes
     value: bytes | None
@@ -66,9 +66,9 @@ class Model:
         self.flushed_end = min(self.flushed_end, end)
 
     def acceptable(self, key: bytes, end: int, *, committed: bool) -> tuple[list[bytes | None], int]:
-        """Return what a reader of [0, end) may take for a key's newest value, and from which offset that is.
+        """Return the values that a reader of [0, end) may see last for a key, and the oldest one's offset.
 
-        Records of aborted transactions may be gone or not, for whoever reads what is not committed.
+        A read_uncommitted reader may or may not see aborted records, since compaction removes them.
         """
         values: list[bytes | None] = []
         for offset in sorted(self.records, reverse=True):
@@ -113,7 +113,7 @@ class CompactionWorkload(FailingMachine):
         cleaner = LogCleaner(
             manager,
             config=CleanerConfig(
-                # A map of a few keys is full early.
+                # The small map fills up before a cleaning reaches the end.
                 dedupe_buffer_bytes=self.random.choice([200, 100_000]),
                 io_buffer_bytes=300,
             ),
@@ -155,7 +155,7 @@ class CompactionWorkload(FailingMachine):
             self.step_cleaner()
         elif action == 28 and self.random.randrange(4) == 0 and log.log_end_offset > self.lowest_cut(log):
             target = self.random.randrange(self.lowest_cut(log), log.log_end_offset)
-            # A crash in the middle may leave either, and a batch across the target goes whole.
+            # A crash may or may not keep the truncation, which removes whole batches.
             self.model.flushed_end = min(self.model.flushed_end, max(target - 4, 0))
             log.truncation.truncate_to(target)
             self.model.truncate(log.log_end_offset)
@@ -258,7 +258,7 @@ class CompactionWorkload(FailingMachine):
 
     @staticmethod
     def markers(log: Log) -> set[int]:
-        """Return where transactions end."""
+        """Return the offsets of the transaction markers."""
         found = set()
         for segment in log.segments:
             content = segment.leased.file.read_at(0, segment.size)
@@ -267,7 +267,7 @@ class CompactionWorkload(FailingMachine):
 
     @staticmethod
     def read(log: Log, end: int, *, committed: bool) -> dict[int, tuple[bytes, bytes | None]]:
-        """Read as a consumer does, of this isolation, across segments and gaps."""
+        """Return (key, value) by offset below `end`, as a consumer at this isolation level reads them."""
         found: dict[int, tuple[bytes, bytes | None]] = {}
         offset, bound = log.log_start_offset, log.offset_metadata(end)
         aborting: set[int] = set()
@@ -321,13 +321,13 @@ def test_the_seeded_runs_reach_compaction() -> None:
     assert sum(run(seed) for seed in range(10)) > 10
 
 
-def test_files_left_by_a_truncation_do_not_excuse_a_gap() -> None:
+def test_each_key_keeps_its_newest_value_in_seed_2939_where_a_truncation_leaves_files() -> None:
     run(2939)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_many_power_losses_while_compacting() -> None:
+def test_after_power_loss_each_key_has_its_newest_value_over_thousands_of_seeds() -> None:
     for seed in range(CI_SEEDS, SLOW_SEEDS):
         try:
             run(seed)

@@ -34,7 +34,7 @@ class DeletionWorkload:
 
     Attributes:
         deleted_to: the offset of the last acknowledged DeleteRecords.
-        next_offset: behind the last append that returned; all is synced then.
+        next_offset: the log end after the last append that was synced.
     """
 
     def __init__(self, seed: int) -> None:

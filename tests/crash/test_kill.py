@@ -99,7 +99,7 @@ def check_streams(broker: Broker, streams: list[Stream]) -> None:
 
 
 def check_files(broker: Broker) -> None:
-    """Let Apache Kafka's own tool read every segment and index, if there is a JVM."""
+    """Check every segment and index with kafka-dump-log, if there is a JVM."""
     files = [
         path
         for partition in range(len(CODECS))

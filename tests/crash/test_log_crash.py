@@ -34,13 +34,13 @@ TOPIC = "t"
 
 @dataclass
 class Model:
-    """What must and may be there.
+    """The batches that a recovered log must and may hold.
 
     Attributes:
         batches: every appended batch as stored, by base offset, in order; cut by truncations.
         flushed_end: nothing below may be lost.
-        start: where records were deleted up to at most; the log's start may fall back behind it as long as no
-            checkpoint was written, and leader epochs below it are forgotten then.
+        start: the highest offset that records were deleted up to. Until a checkpoint is written, a crash may
+            move the log start back below it, without the leader epochs of those records.
     """
 
     batches: dict[int, bytes] = field(default_factory=dict)
@@ -99,7 +99,7 @@ class LogWorkload(FailingMachine):
             log.roll()
         elif action == 19 and self.random.randrange(3) == 0 and log.log_end_offset > log.log_start_offset:
             target = self.random.randrange(log.log_start_offset, log.log_end_offset + 1)
-            # From the call on: a crash in the middle may leave either. A batch across the target goes whole.
+            # A crash may or may not keep the truncation, which removes whole batches.
             across = max((base for base in self.model.batches if base <= target), default=0)
             self.model.flushed_end = min(self.model.flushed_end, across)
             log.truncation.truncate_to(target)
@@ -194,7 +194,9 @@ def test_after_power_loss_the_log_is_a_prefix_with_all_that_was_flushed(
 
 
 @pytest.mark.parametrize("new_start", [50, 200])
-def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int) -> None:
+def test_power_loss_while_a_log_restarts_at_a_new_offset_never_mixes_old_and_new_batches(
+    new_start: int,
+) -> None:
     def restart_and_append(log: Log) -> None:
         log.truncation.restart_step(new_start)
         for _ in range(3):
@@ -222,7 +224,9 @@ def test_power_loss_never_mixes_a_restarted_log_with_the_old_one(new_start: int)
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_many_power_losses(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_after_power_loss_the_log_is_a_prefix_over_thousands_of_seeds(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     for seed in range(CI_SEEDS, SLOW_SEEDS):
         try:
             run(seed, monkeypatch)

@@ -1,4 +1,4 @@
-"""Twenty workers share one partition while workers die or hang and brokers are killed."""
+"""Twenty share group workers consume one partition while workers die or hang and brokers are killed."""
 
 import random
 import threading
@@ -59,7 +59,7 @@ class Workers:
                     pass
 
     def take(self, wire, requests, rng):
-        """Fetch and acknowledge once. False ends this worker's life."""
+        """Fetch and acknowledge once; return False if the worker must reconnect as a new member."""
         requested = time.monotonic()
         response = wire.ask(
             requests.fetch(max_wait_ms=200, max_records=7, share_acquire_mode=rng.randrange(2)), 2
@@ -151,7 +151,7 @@ def run(brokers, topic_id, rounds, leader, recover):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("rounds", [2, pytest.param(20, marks=pytest.mark.slow)])
-def test_one_broker(tmp_path, rounds):
+def test_share_delivery_guarantees_hold_while_workers_and_a_single_broker_are_killed(tmp_path, rounds):
     with BarnabasBroker(tmp_path, overrides=OVERRIDES) as broker:
 
         def recover(_):
@@ -167,7 +167,7 @@ def test_one_broker(tmp_path, rounds):
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("other", [BARNABAS, KAFKA])
-def test_cluster(tmp_path, other):
+def test_share_delivery_guarantees_hold_while_workers_and_a_clusters_brokers_are_killed(tmp_path, other):
     with Cluster(tmp_path, (BARNABAS, other, BARNABAS), (other,), overrides=OVERRIDES) as cluster:
 
         def recover(victim):

@@ -1,9 +1,7 @@
-"""kill -9 every few seconds for minutes, while the broker does all of its long-term work.
+"""kill -9 every few seconds, under producers, committing consumers, compaction and retention.
 
-Idempotent producers, consumers that follow them and commit, a compacted topic, retention that takes segments
-away right behind the consumers. Every record is followed by its partition and number: none may be missing,
-none come twice, none lie elsewhere than was acknowledged; committed offsets, high watermarks and log starts
-never go back. Thirty seconds in every run, ten minutes with --slow.
+No record may be missing, duplicated or at another offset than was acknowledged. Committed offsets, high
+watermarks and log starts never decrease. It runs for thirty seconds, or ten minutes with --slow.
 """
 
 import random
@@ -77,11 +75,11 @@ class Follower:
     """Reads a partition from its beginning until stopped, and commits its position.
 
     Args:
-        may_skip: retention may be faster.
+        may_skip: whether retention may delete records before they are read.
 
     Attributes:
         offsets: by record number.
-        seen: the number behind the last record.
+        seen: the number of the last record read, plus one.
         committed: the last offset whose commit was acknowledged.
     """
 
@@ -253,7 +251,7 @@ class Watch:
 
 
 def check_keyed(bootstrap: str, sent: int) -> int:
-    """Check the compacted topic: numbers of a key rise, each key ends with its last; return the records."""
+    """Check that each key's numbers rise and end with its last; return how many records are left."""
     consumer = reader(bootstrap, "keyed")
     low, high = consumer.get_watermark_offsets(TopicPartition(KEYED, 0), timeout=30)
     consumer.assign([TopicPartition(KEYED, 0, low)])

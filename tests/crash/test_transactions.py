@@ -31,7 +31,7 @@ class Writer:
 
     Attributes:
         committed: numbers whose commit was acknowledged.
-        aborted: numbers that were given up before any commit was asked for.
+        aborted: numbers whose abort was requested.
     """
 
     def __init__(self, bootstrap: str) -> None:
@@ -93,7 +93,7 @@ class Writer:
 
 
 def ends(bootstrap: str, isolation: IsolationLevel) -> dict[int, int]:
-    """Partition -> the offset where readers stand at the end."""
+    """Return each partition's end offset at an isolation level."""
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
     asked = {TopicPartition(TOPIC, number): OffsetSpec.latest() for number in range(PARTITIONS)}
     found = admin.list_offsets(asked, isolation_level=isolation)

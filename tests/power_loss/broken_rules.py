@@ -41,7 +41,7 @@ DURABLE_WRITERS = (
 
 
 def nothing(*_: Any, **__: Any) -> None:
-    """Do nothing, in place of the patched call."""
+    """Replace a patched call."""
 
 
 def appended_names_are_not_synced() -> Patches:

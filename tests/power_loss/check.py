@@ -38,15 +38,11 @@ LogKey = tuple[str, bytes | None]
 _FETCHES_MAX = 100
 _RETENTION_MS_MAX = 60_000
 _RETENTION_MS = 6000
-"""Longer than the retention check interval and the file deletion delay."""
+"""At least the retention check interval plus the file deletion delay."""
 
 
 class Written(NamedTuple):
-    """What was written before a crash.
-
-    Attributes:
-        logs: by directory name and topic id.
-    """
+    """The batches written before a crash, by directory name and topic id."""
 
     logs: dict[LogKey, list[StoredBatch]]
 
@@ -72,11 +68,7 @@ def log_batches(log: Log) -> list[StoredBatch]:
 
 
 class Checker:
-    """Checks the invariants after each crash.
-
-    Attributes:
-        stock: of the last crash.
-    """
+    """Checks the invariants after each crash."""
 
     def __init__(self, world: PowerLossRun) -> None:
         self._world = world
@@ -93,7 +85,7 @@ class Checker:
     # Before a crash ----------------------------------------------------------------------------------
 
     def record_written(self, *, all_kept: bool) -> None:
-        """Note what is written."""
+        """Record every log's batches before a crash; `all_kept` means that it will lose none of them."""
         world = self._world
         self._stock = Written(self._written())
         for key, batches in self._stock.logs.items():
@@ -355,7 +347,7 @@ class Checker:
             f"open from {first_open}",
         )
         if history.is_compacted:
-            committed, aborted = [], []  # by records, elsewhere; nothing there is transactional
+            committed, aborted = [], []  # checked by records elsewhere, and never transactional
         for batch in committed:
             attempt = history.attempts[batch.tail]
             expect(

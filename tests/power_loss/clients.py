@@ -57,11 +57,7 @@ Action = Generator[Ask, Any, None]
 
 
 class Client:
-    """A client with one connection that performs one action at a time.
-
-    Attributes:
-        is_busy: an action is under way.
-    """
+    """A client with one connection that performs one action at a time."""
 
     def __init__(self, world: PowerLossRun, name: str) -> None:
         self.world = world
@@ -81,7 +77,7 @@ class Client:
 
 
 class Producing(Client):
-    """What all producers share."""
+    """Base class of the producers."""
 
     def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
@@ -96,7 +92,7 @@ class Producing(Client):
         sequence: int = -1,
         transaction: Transaction | None = None,
     ) -> tuple[Attempt, bytes]:
-        """Build a unique batch."""
+        """Build a unique batch and record it as sent; return the attempt and its bytes."""
         count = self.random.randrange(1, 4)
         builder = BatchBuilder(
             producer_id=producer_id,
@@ -129,7 +125,7 @@ class Producing(Client):
     def produce(
         history: PartitionHistory, raw: bytes, *, acks: int, transactional_id: str | None = None
     ) -> Ask:
-        """A produce of one batch to one partition."""
+        """Return a Produce request for one batch."""
         partition = m.ProduceRequestPartitionProduceData(index=history.partition, records=raw)
         topic = m.ProduceRequestTopicProduceData(topic_id=history.topic_id, partition_data=[partition])
         return Ask(
@@ -213,7 +209,7 @@ class IdempotentProducer(Producing):
 
 
 class TransactionalProducer(Producing):
-    """One transaction after the other, over several partitions and the offsets of a group."""
+    """Runs one transaction after another, over several partitions and a group's offsets."""
 
     def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
@@ -377,7 +373,7 @@ class Consumer(Client):
 
 
 def fetch(history: PartitionHistory, offset: int, *, isolation: int, wait_ms: int = 0) -> Ask:
-    """A fetch of one partition without a session."""
+    """Return a sessionless Fetch request for one partition."""
     partition = m.FetchRequestFetchPartition(
         partition=history.partition, fetch_offset=offset, partition_max_bytes=1_000_000
     )

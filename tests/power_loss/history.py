@@ -27,7 +27,7 @@ class RuleBrokenError(AssertionError):
 
 
 def expect(holds: bool, what: str) -> None:
-    """Raise unless a rule holds."""
+    """Raise RuleBrokenError unless `holds`."""
     if not holds:
         raise RuleBrokenError(what)
 
@@ -48,12 +48,11 @@ class StoredBatch(NamedTuple):
 
     @property
     def tail(self) -> bytes:
-        """What its producer made: everything that the checksum covers."""
+        """The bytes that the checksum covers, which the broker stores unchanged."""
         return self.raw[ATTRIBUTES_POSITION:]
 
     @property
     def records(self) -> list[Record]:
-        """Its records, with their offsets."""
         return parse_records(self.raw, 0, self.header)
 
     @property
@@ -96,8 +95,9 @@ class Transaction:
     """A transaction as its client knows it.
 
     Attributes:
-        outcome: "open", "committing", "aborting", "committed", "aborted", or "lost": nobody will end it.
-        is_durable: its decision was acknowledged while that promised to survive.
+        outcome: "open", "committing", "aborting", "committed", "aborted", "lost" (its client abandoned it)
+            or "unsure" (committed, but a power loss may have undone that).
+        is_durable: its decision was acknowledged under flush.messages=1.
     """
 
     name: str
@@ -120,9 +120,8 @@ class Attempt:
     """A batch that a client has sent, perhaps several times.
 
     Attributes:
-        tail: what a log keeps of it as it is.
+        tail: the bytes that the checksum covers.
         offset: where it was acknowledged; -1 before that.
-        sends: how often.
     """
 
     tail: bytes
@@ -151,14 +150,13 @@ class PartitionHistory:
     Attributes:
         attempts: everything sent, by tail.
         values: the same by each record's value, for compacted logs, whose batches are rewritten.
-        is_durable: what is acknowledged now survives everything.
-        is_settled: so does what consumers see: nothing is left of a time when that was not promised.
-        durable_end: nothing below may be lost, whatever happens.
-        acked: offset -> attempt; what a power loss took is taken out.
-        start_deleted: the deletion of all below was acknowledged.
-        start_asked: records below it may be deleted.
-        seen_end: consumers have seen what lies below.
-        has_lost: a power loss took something that was written, though not promised.
+        is_durable: records acknowledged from now on must survive a power loss.
+        is_settled: so must those that consumers see, because all earlier records are synced too.
+        durable_end: no record below it may be lost.
+        acked: attempts by offset, without those that a power loss removed.
+        start_deleted, start_asked: the highest acknowledged, and requested, DeleteRecords offset.
+        seen_end: the end of the records that clients know of.
+        has_lost: a power loss may have removed records that were not guaranteed.
         is_gone: its topic was deleted, or may have been.
         may_expire: retention may have deleted records.
     """
@@ -182,7 +180,7 @@ class PartitionHistory:
 
     @property
     def may_be_out_of_range(self) -> bool:
-        """Whether an offset that was there may be below the log's start now."""
+        """Whether a formerly valid offset may now be below the log start."""
         return self.start_asked > 0 or self.may_expire
 
     @property
@@ -190,14 +188,12 @@ class PartitionHistory:
         return f"{self.topic}-{self.partition}"
 
     def sent(self, attempt: Attempt) -> None:
-        """Record that a batch was sent."""
         attempt.sends += 1
         self.attempts[attempt.tail] = attempt
         if self.is_compacted:
             self.values.update(dict.fromkeys(attempt.values, attempt))
 
     def acknowledged(self, attempt: Attempt, offset: int) -> None:
-        """Record that a batch was acknowledged."""
         expect(offset >= 0, f"{self.name}: acknowledged at offset {offset}")
         if attempt.offset >= 0:
             expect(attempt.offset == offset or offset not in self.acked, f"{self.name}: moved")
@@ -209,7 +205,7 @@ class PartitionHistory:
         self.seen(offset + attempt.records)
 
     def seen(self, end: int) -> None:
-        """A client knows of records below `end`."""
+        """Record that a client knows of the records below `end`."""
         self.seen_end = max(self.seen_end, end)
         if self.is_settled:
             self.durable_end = max(self.durable_end, end)
@@ -304,7 +300,7 @@ class PartitionHistory:
 
 
 def visible_batches(batches: list[StoredBatch]) -> tuple[list[StoredBatch], list[StoredBatch], int | None]:
-    """Return what committed readers see of a log, what was aborted, and where an open transaction begins."""
+    """Return a log's committed batches, its aborted ones, and the first open transaction's offset."""
     open_from: dict[int, list[StoredBatch]] = {}
     committed: list[StoredBatch] = []
     aborted: list[StoredBatch] = []
@@ -327,10 +323,10 @@ class CommittedOffset:
     """The possible values of a group's committed offset for a partition.
 
     Attributes:
-        is_durable: what is acknowledged now survives everything.
+        is_durable: acknowledged commits must survive a power loss.
         acked: the last one acknowledged, -1 for none.
-        later: sent after that, and not acknowledged: each may hold as well.
-        history: everything that ever held or may have.
+        later: those sent after it and not acknowledged; any of them may be stored.
+        history: every value that was or may have been stored.
     """
 
     __slots__ = ("acked", "history", "is_durable", "later", "promised")
@@ -343,7 +339,6 @@ class CommittedOffset:
         self.history: list[int] = [-1]
 
     def sent(self, offset: int) -> None:
-        """Record that a commit was sent."""
         self.later.append(offset)
         self.history.append(offset)
 

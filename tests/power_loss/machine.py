@@ -60,23 +60,21 @@ class SimulatedLoop:
         self.is_stopping = False
 
     def listen(self, config: Any, handler: Any) -> Any:
-        """Bind nothing."""
+        """Return a fake listener without binding a socket."""
         return SimpleNamespace(port=9092, traffic=SimpleNamespace(tls=None), handler=handler)
 
     def limit_connections(self, limits: Any) -> None:
         """Do nothing: the simulated loop has no connections."""
 
     def limit_listener(self, listener: Any, max_connections: int, creation_rate: int = 0) -> None:
-        """There is none."""
+        """Do nothing."""
 
     def call_soon(self, callback: Callable[[], object]) -> None:
-        """Call in the next iteration."""
         self._calls.append(callback)
 
     call_soon_threadsafe = call_soon
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> Any:
-        """Call after at least `delay_ms`."""
         return self._timers.add(self._clock.monotonic_ms() + delay_ms, callback)
 
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
@@ -84,11 +82,10 @@ class SimulatedLoop:
         self._at_turn_end.append(callback)
 
     def add_stopping_hook(self, callback: Callable[[], object]) -> None:
-        """Call when shutdown begins."""
         self._stopping_hooks.append(callback)
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing."""
 
     @property
     def is_idle(self) -> bool:
@@ -118,8 +115,8 @@ class SimulatedThreads:
     """A fake worker thread or pool that runs its jobs when the simulation steps it.
 
     Args:
-        deliver: brings a call to the loop.
-        is_ordered: one thread; else any work may be done first, as by several threads.
+        deliver: queues a callback on the loop.
+        is_ordered: whether jobs run in order, as on one thread, or in random order.
     """
 
     def __init__(
@@ -135,7 +132,6 @@ class SimulatedThreads:
         return len(self._queue)
 
     def run(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
-        """Queue a job."""
         self._queue.append((work, done))
 
     def step(self) -> None:
@@ -210,7 +206,7 @@ class SimulatedConnection(SocketlessConnection):
         when_sent()
 
     def complete_without_response(self) -> None:
-        """An acks=0 request is done."""
+        """Pass None to the callback of an acks=0 request."""
         self.requests_in_flight = 0
         self._answered(None)
 
@@ -246,7 +242,7 @@ def simulated_parts(machine: SimulatedMachine) -> Iterator[None]:
 
 
 class SimulatedBroker(Broker):
-    """The broker itself, on a loop and threads that are stepped, with logs of tiny segments."""
+    """The real broker with tiny segments, on a loop and threads that the simulation steps."""
 
     loop: SimulatedLoop
 
@@ -285,22 +281,18 @@ class SimulatedBroker(Broker):
 
     @property
     def logs(self) -> LogManager:
-        """The log manager."""
         return self._logs
 
     @property
     def replicas(self) -> Any:
-        """The replica manager."""
         return self._replicas
 
     @property
     def controller(self) -> Any:
-        """The controller."""
         return self._controller
 
     @property
     def dispatcher(self) -> Any:
-        """The dispatcher, which receives request frames."""
         return self._dispatcher
 
     def settle(self) -> None:
@@ -330,12 +322,11 @@ class SimulatedMachine:
     """The disk, clock and entropy of one machine, and the operation at which it loses power.
 
     Attributes:
-        operations: that changed the disk, so far.
-        crash_at: power goes before this one.
+        operations: how many operations have changed the disk.
+        crash_at: the number of the operation before which the power fails.
         preempt: called between operations of worker threads; it may run the event loop.
-        on_gone: called before a segment's file loses its name.
-        threads: of the broker that runs.
-        is_off_loop: one of them is at work.
+        on_gone: called before a segment's file is renamed or unlinked.
+        is_off_loop: a worker thread's job is running.
     """
 
     def __init__(self, source: random.Random) -> None:

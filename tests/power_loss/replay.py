@@ -1,6 +1,6 @@
-"""Running seeds: one for a test, many over all cores, or one that failed, as short as it still fails.
+"""Runs one seed or a range of seeds, or shrinks a failing seed.
 
-python -m tests.power_loss.replay 17             # run it and print its story
+python -m tests.power_loss.replay 17             # run it and print its trace
 python -m tests.power_loss.replay 0-2000 --jobs 2
 """
 
@@ -33,7 +33,7 @@ class FaultLines(logging.Handler):
 
 @contextmanager
 def listening() -> Iterator[list[str]]:
-    """Collect error lines of the broker, and keep its warnings of every crash from the terminal."""
+    """Yield the errors that the broker logs, and keep its warnings off the terminal."""
     handler = FaultLines()
     logger = logging.getLogger("barnabas")
     kept, logger.propagate = logger.propagate, False
@@ -66,7 +66,7 @@ def run_seed(seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES) -
 
 
 def shrink(seed: int) -> tuple[int, int] | None:
-    """Return the fewest crashes and steps with which a seed still fails; None when it does not."""
+    """Return the fewest crashes, then steps, with which a seed fails; None if it passes."""
     for crashes in range(CRASHES + 1):
         for steps_max in (8, 16, 30, 45, STEPS_MAX):
             try:
@@ -85,7 +85,7 @@ def _outcome(seed: int) -> tuple[int, str]:
 
 
 def run_many(seeds: range, jobs: int) -> dict[int, str]:
-    """Run seeds over several processes; return what failed, by seed."""
+    """Run seeds in `jobs` processes; return the first line of each failure, by seed."""
     if jobs <= 1:
         return {seed: said for seed, said in map(_outcome, seeds) if said}
     with ProcessPoolExecutor(jobs) as pool:
@@ -93,7 +93,6 @@ def run_many(seeds: range, jobs: int) -> dict[int, str]:
 
 
 def main() -> None:
-    """Run what the command line says."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds", help="a seed, or FIRST-BEHIND")
     parser.add_argument("--jobs", type=int, default=1)

@@ -44,12 +44,12 @@ OFFSETS_TOPIC = "plain"
 
 
 class PowerLossRun:
-    """Everything of one seed.
+    """The machine, clients and checker of one seed.
 
     Attributes:
-        internal_durable: flush.messages=1 holds for all topics, by the broker's own setting.
-        topics: every topic there ever was.
-        story: what happened, for people.
+        internal_durable: the broker's default is flush.messages=1, so internal topics are durable too.
+        topics: includes deleted ones.
+        story: the trace that a failure prints.
     """
 
     offsets_topic = OFFSETS_TOPIC
@@ -111,7 +111,7 @@ class PowerLossRun:
     # Used by the clients -----------------------------------------------------------------------------
 
     def any_partition(self, *, compacted: bool = True) -> PartitionHistory | None:
-        """Return a partition of an existing topic."""
+        """Return a random partition of an existing topic, or None."""
         there = [
             history
             for topic in self.topics
@@ -121,19 +121,17 @@ class PowerLossRun:
         return self.random.choice(there) if there else None
 
     def producer_id_given(self, producer_id: int) -> None:
-        """A client got a new producer id."""
+        """Record a new producer id, and check that it was not given before."""
         expect(producer_id not in self.producer_ids, f"producer id {producer_id} was given twice")
         self.producer_ids.add(producer_id)
 
     def trace(self, what: str) -> None:
-        """Note what happens."""
         self.story.append(f"{self.machine.clock.monotonic_ms():7d} {self.machine.operations:5d} {what}")
 
     # Running -----------------------------------------------------------------------------------------
 
     @property
     def broker(self) -> SimulatedBroker:
-        """The broker that runs."""
         assert self.machine.broker is not None
         return self.machine.broker
 
@@ -237,7 +235,7 @@ class PowerLossRun:
                 self._deliver()
 
     def _step(self) -> None:
-        """Run one random event: a client action, a response, a worker job or an event loop iteration."""
+        """Run a random client action, worker job or clock advance, then one event loop iteration."""
         choice = self.random.randrange(12)
         if choice < 7:
             self._act_somebody()

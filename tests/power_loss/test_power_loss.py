@@ -45,7 +45,7 @@ def test_a_durability_mutation_is_detected(rule: str) -> None:
         run_until_noticed()
 
 
-def test_the_fast_path_is_exercised() -> None:
+def test_the_simulation_exercises_the_fast_path() -> None:
     with taking_the_fast_path():
         for seed in range(5):
             run_seed(seed)
@@ -58,6 +58,6 @@ def run_until_noticed() -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
-def test_many_power_losses() -> None:
+def test_the_broker_keeps_everything_it_guaranteed_over_thousands_of_seeds() -> None:
     failed = run_many(range(CI_SEEDS, SLOW_SEEDS), jobs=2)
     assert not failed, "\n".join(f"{seed}: {said}" for seed, said in sorted(failed.items()))

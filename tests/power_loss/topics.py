@@ -1,4 +1,4 @@
-"""The administrator's view of topics, and the administrator: it creates, deletes, grows, alters and trims.
+"""The administrator client, which changes topics, and its record of what each topic must look like.
 
 An acknowledged change must survive any crash, since metadata is synced before the response. An unacknowledged
 one may or may not have taken effect.
@@ -23,14 +23,12 @@ PARTITIONS_MAX = 5
 
 @dataclass(kw_only=True, slots=True)
 class TopicHistory:
-    """A topic, from its creation to its end.
+    """What the administrator knows of one topic.
 
     Attributes:
-        state: "asked", "there", "doomed" when its deletion was asked, or "gone".
-        partitions: acknowledged.
-        partitions_asked: perhaps there.
-        configs: acknowledged, None for a default.
-        configs_asked: perhaps so.
+        state: "asked" (creation requested), "there", "doomed" (deletion requested) or "gone".
+        partitions, configs: as acknowledged; a config is None for its default.
+        partitions_asked, configs_asked: requested, but not acknowledged.
     """
 
     name: str
@@ -81,7 +79,7 @@ class TopicHistory:
                 history.may_expire |= expires or self.configs.get(name) is not None
 
     def check(self, image: MetadataImage, known_ids: set[bytes]) -> None:
-        """Compare with the metadata after a start, and take over what they say.
+        """Check the topic in the metadata after a restart, and adopt the outcome of unacknowledged changes.
 
         Args:
             known_ids: the ids of topics whose creation was acknowledged.
@@ -150,7 +148,7 @@ class Administrator(Client):
                 return
 
     def create_first(self, name: str, partitions: int, configs: dict[str, str | None]) -> Action:
-        """Create a topic that stays."""
+        """Create a topic that is never deleted."""
         return self._create(name, partitions, configs, is_stable=True)
 
     def _create(

@@ -16,10 +16,10 @@ RANGE, COOPERATIVE = "range", "cooperative-sticky"
 
 
 class ClassicMember(Reader):
-    """One member.
+    """A member of a classic group.
 
     Args:
-        protocol: RANGE, which gives everything up before it joins, or COOPERATIVE, which keeps it.
+        protocol: RANGE, which revokes all partitions before it joins, or COOPERATIVE, which keeps them.
     """
 
     def __init__(self, world: SimulatedGroup, name: str, instance_id: str | None, protocol: str) -> None:
@@ -47,7 +47,7 @@ class ClassicMember(Reader):
             yield Ask(m.LeaveGroupRequest(group_id=GROUP, members=[leaving]), LEAVE_VERSION)
 
     def _join(self) -> Life:
-        """Join and sync; True when it is a member with an assignment."""
+        """Join and sync; return whether it is now a member with an assignment."""
         if self._protocol == RANGE:
             self.lose()
         answer = yield Ask(self._join_request(), JOIN_VERSION)
@@ -117,7 +117,7 @@ class ClassicMember(Reader):
             self.heard()
 
     def _refused(self, error_code: int) -> Life:
-        """Handle an error; return True if the member lost its membership."""
+        """Handle an error; return True if the member must rejoin."""
         match ErrorCode(error_code):
             case ErrorCode.UNKNOWN_MEMBER_ID:
                 self.lose()

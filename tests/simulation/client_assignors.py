@@ -10,7 +10,7 @@ Assignment = dict[str, list[TopicPartition]]
 
 
 def assign_range(members: list[str], topics: Mapping[str, int]) -> Assignment:
-    """Each topic in ranges of its own, the first members get the larger ones."""
+    """Split each topic into ranges; the first members get the extra partitions."""
     given: Assignment = {member: [] for member in members}
     for topic, count in sorted(topics.items()):
         share, extra = divmod(count, len(members))
@@ -25,7 +25,7 @@ def assign_range(members: list[str], topics: Mapping[str, int]) -> Assignment:
 def assign_cooperative(
     owned: Mapping[str, tuple[int, list[TopicPartition]]], topics: Mapping[str, int]
 ) -> Assignment:
-    """Balanced and sticky; a partition that has to move is left unassigned in this round.
+    """Assign evenly and stickily; a partition that has to move is left unassigned in this round.
 
     Args:
         owned: member -> (generation it owned them in, partitions).

@@ -15,7 +15,7 @@ NAME_TAKEN_RETRY_MS = 1000
 
 
 class ConsumerMember(Reader):
-    """One member, optionally with a preferred assignor."""
+    """A member of a consumer group, optionally with a preferred assignor."""
 
     def __init__(
         self, world: SimulatedGroup, name: str, instance_id: str | None, assignor: str | None

@@ -51,11 +51,7 @@ KINDS: dict[str, Make] = {
 
 
 class GroupSimulation:
-    """A simulation with members of one kind, and the failures injected into it.
-
-    Args:
-        seed: repeats it.
-    """
+    """A seeded simulation with members of one kind, and the failures injected into it."""
 
     def __init__(self, kind: str, seed: int) -> None:
         self.world = SimulatedGroup(seed, TOPICS)
@@ -75,10 +71,10 @@ class GroupSimulation:
         ]
 
     def run(self) -> None:
-        """Run it to its end.
+        """Inject failures, then check that the group stabilises.
 
         Raises:
-            RuleBrokenError: with the end of the story.
+            RuleBrokenError: with the end of the trace.
         """
         try:
             self._run()

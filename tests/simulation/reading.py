@@ -24,11 +24,11 @@ RETRY_MS = 200
 
 
 class Reader(SimulatedMember):
-    """A member that reads.
+    """A member that consumes and commits.
 
     Attributes:
         member_id, generation: as the coordinator returned them; the generation is a consumer's epoch.
-        positions: where it is in what it owns; not there until it has asked where to begin.
+        positions: the next offset of each owned partition, once its committed offset has been fetched.
     """
 
     def __init__(self, world: SimulatedGroup, name: str, instance_id: str | None) -> None:
@@ -42,17 +42,17 @@ class Reader(SimulatedMember):
         self.heard_ms = max(self.heard_ms, self.session_began_ms)
 
     def lose(self, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Stop reading these; all of them by default."""
+        """Give up these partitions, by default all."""
         for partition in list(self.owned if partitions is None else partitions):
             self.owned.discard(partition)
             self.positions.pop(partition, None)
 
     def sleep(self) -> Sleep:
-        """About a heartbeat's interval."""
+        """Return a sleep of between a half and a whole heartbeat interval."""
         return Sleep(HEARTBEAT_MS // 2 + self.world.random.randrange(HEARTBEAT_MS // 2))
 
     def read_on(self) -> None:
-        """Read some records."""
+        """Advance each position by a random number of records."""
         for partition in self.positions:
             self.positions[partition] += self.world.random.randrange(10)
 

@@ -49,7 +49,7 @@ class Ask(NamedTuple):
 
 
 class Sleep(NamedTuple):
-    """A member does nothing for a while."""
+    """A member's pause."""
 
     ms: int
 
@@ -65,12 +65,12 @@ class SimulatedMember:
     """A member's state as the simulation tracks it; subclasses add their own.
 
     Attributes:
-        owned: partitions it may read, as far as it knows.
-        heard_ms: since when its session runs, at the earliest, as far as it can know.
+        owned: the partitions that it believes it owns.
+        heard_ms: the earliest time at which its session may last have been renewed.
         session_began_ms: when the coordinator got the request whose response is being handled.
-        joined_ms: since when it runs if that request was a JoinGroup.
-        waits: the coordinator has a JoinGroup of it under way: its session does not run.
-        is_leaving: it shall go at the next occasion.
+        joined_ms: when its session began, if that request was a JoinGroup.
+        waits: its JoinGroup is pending, so its session cannot expire.
+        is_leaving: it must leave the group at the next opportunity.
     """
 
     def __init__(self, world: SimulatedGroup, name: str, instance_id: str | None) -> None:
@@ -88,12 +88,12 @@ class SimulatedMember:
         self.joined_ms = 0
 
     def life(self) -> Life:
-        """What it does from its first request to its last."""
+        """Yield the member's requests and sleeps, from joining to leaving."""
         raise NotImplementedError
 
     @property
     def is_settled(self) -> bool:
-        """Whether it is a member in good standing that waits for nothing."""
+        """Whether it has joined, is not rebalancing, and has a position in every partition that it owns."""
         raise NotImplementedError
 
     def is_lapsed(self, now_ms: int) -> bool:
@@ -102,14 +102,11 @@ class SimulatedMember:
 
 
 class SimulatedGroup:
-    """One coordinator, its members, and everything between them.
-
-    Args:
-        seed: repeats all of it.
+    """One coordinator, its members, and the network between them.
 
     Attributes:
         loss: how many of a thousand requests, and responses, are lost.
-        story: what happened, for people.
+        story: the trace that a failure prints.
     """
 
     def __init__(self, seed: int, topics: dict[str, int]) -> None:
@@ -139,11 +136,10 @@ class SimulatedGroup:
         return self.host.clock.monotonic_ms()
 
     def after(self, ms: int, act: Callable[[], None]) -> None:
-        """Do something later."""
         heapq.heappush(self._events, (self.now_ms + ms, next(self._numbers), act))
 
     def run_ms(self, ms: int) -> None:
-        """Let time pass."""
+        """Advance time by `ms`, running the events that become due."""
         end_ms = self.now_ms + ms
         while True:
             host_ms = self.host.next_ms()
@@ -159,7 +155,6 @@ class SimulatedGroup:
         self.host.advance_ms(end_ms - self.now_ms)
 
     def trace(self, what: str) -> None:
-        """Add a line to the trace."""
         self.story.append(f"{self.now_ms / 1000:8.3f} {what}")
 
     # Members -----------------------------------------------------------------------------------------
@@ -200,7 +195,6 @@ class SimulatedGroup:
     # The network -------------------------------------------------------------------------------------
 
     def latency_ms(self) -> int:
-        """How long a message takes."""
         return self.random.randrange(LATENCY_MS)
 
     def _is_lost(self) -> bool:
@@ -326,7 +320,7 @@ class SimulatedGroup:
         self.check_commits()
 
     def check_commits(self) -> None:
-        """Every acknowledged commit is in the log and in the coordinator's memory."""
+        """Check that every acknowledged commit is in the log and in the coordinator's memory."""
         for (topic, number), acked in self.acked.items():
             logged = self._logged.get((topic, number), 0)
             kept = self.host.shard.offsets.committed.get(GROUP, topic, number)
@@ -334,5 +328,4 @@ class SimulatedGroup:
                 raise RuleBrokenError(f"{topic}-{number}: {acked} was acknowledged, {logged} is in the log")
 
     def partitions(self) -> set[TopicPartition]:
-        """All partitions that there are."""
         return {(topic, number) for topic, count in self.topics.items() for number in range(count)}

@@ -1,8 +1,7 @@
 """Groups under failures, over many seeds: no double ownership, no lost commit, no stuck group.
 
-A failing seed is in the test's name; `pytest "tests/simulation/test_groups.py::test_rules_hold[17-range]"`
-repeats it, and the end of its story is printed with the failure. With --slow there are a thousand seeds for
-each kind of members.
+A failing seed is in the test's id, and the end of its trace is printed with the failure. With --slow there
+are a thousand seeds for each kind of member.
 """
 
 import pytest
@@ -16,14 +15,14 @@ _KINDS = list(KINDS)
 
 
 @pytest.mark.parametrize(("seed", "kind"), [(seed, _KINDS[seed % len(_KINDS)]) for seed in range(SEEDS)])
-def test_rules_hold(kind: str, seed: int) -> None:
+def test_group_invariants_hold_under_failures(kind: str, seed: int) -> None:
     GroupSimulation(kind, seed).run()
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("kind", KINDS)
-def test_rules_hold_over_a_thousand_seeds(kind: str) -> None:
+def test_group_invariants_hold_over_a_thousand_seeds(kind: str) -> None:
     for seed in range(SLOW_SEEDS):
         try:
             GroupSimulation(kind, seed).run()
