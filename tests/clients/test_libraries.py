@@ -53,29 +53,29 @@ def node(clone, tmp_path_factory):
     return project(clone, tmp_path_factory, "node")
 
 
-def test_ci_java(clone, java):
+def test_ci_java_library_and_example_pass_their_tests(clone, java):
     strict = "rm -r target/classes target/test-classes; mvn -B test -Dmaven.compiler.failOnWarning"
     assert "Tests run: 8, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
     assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in clone.shell("mvn -B test", java)
 
 
-def test_ci_go(clone, go):
+def test_ci_go_library_and_example_pass_lint_and_their_tests(clone, go):
     assert clone.shell("gofmt -l clients examples", "") == ""
     assert "ok " in clone.shell("go vet ./...; go test -count=1 ./...", "clients/go")
     assert clone.shell("go test -count=1 -v ./...", go).count("--- PASS") == 2
 
 
-def test_ci_node(clone, node):
+def test_ci_node_library_and_example_pass_their_tests(clone, node):
     assert " pass 9\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
     assert " pass 2\n" in clone.shell("node --test node.test.mjs", node)
 
 
-def test_go_has_no_data_race(clone, go):
+def test_the_go_library_and_example_pass_under_the_race_detector(clone, go):
     assert "ok " in clone.shell("go test -race -count=2 ./...", "clients/go")
     assert "ok " in clone.shell("go test -race ./...", "examples/go")
 
 
-def test_spring_boot(clone, java):
+def test_the_spring_boot_example_passes_its_test(clone, java):
     assert "Tests run: 1, Failures: 0, Errors: 0" in clone.shell("mvn -B test", "examples/spring-boot")
 
 

@@ -1,1 +1,1 @@
-"""Bytes captured from Apache Kafka, and what our codecs make of them."""
+"""Compares our output with files and responses recorded from Apache Kafka and earlier releases."""

@@ -1,4 +1,4 @@
-"""What each real client does while it is recorded: a little of everything it is used for."""
+"""The traffic of real clients and tools that is recorded: produce, consume, groups and administration."""
 
 import asyncio
 import time
@@ -50,7 +50,6 @@ JAVA_TOOLS: tuple[tuple[str, ...], ...] = (
 
 
 def play_clients(bootstrap: str, proxy: RecordingProxy) -> None:
-    """Let every client work through the proxy."""
     proxy.client = "librdkafka"
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
     admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(30)

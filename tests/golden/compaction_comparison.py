@@ -63,7 +63,7 @@ class Case:
 
 
 def make_case(seed: int) -> Case:
-    """Return a case without its outcome."""
+    """Return a seeded case that has not been cleaned yet."""
     random = Random(f"case {seed}")
     is_compressed = random.random() < 0.3
     maker = LogMaker(
@@ -174,12 +174,11 @@ def assert_same(ours: Case, theirs: Case) -> None:
 
 
 def _may_take_for_aborted(before: Cleaning, starts: int) -> bool:
-    """Whether Apache Kafka may take transactions for aborted when the next cleaning begins at `starts`.
+    """Whether Apache Kafka may mistake transactions for aborted in a cleaning that begins at `starts`.
 
-    It asks for the aborted transactions of the segment that holds the first dirty offset from the log's start
-    on, but reads the segment only from an index entry before that offset: a marker further ahead is not met,
-    and the producer's next transaction seems to be aborted, too. Its records then supersede nothing; they
-    and what is older stay until a later cleaning. Ours supersede.
+    It collects the first dirty segment's aborted transactions from the log start, but reads the segment only
+    from an index entry before the first dirty offset. It misses an earlier abort marker, so the producer's
+    next transaction seems aborted too, and supersedes nothing until a later cleaning. In ours it does.
     """
     files = before.files or {}
     bases = [int(name[:20]) for name in files if name.endswith(".log") and int(name[:20]) <= starts]
@@ -191,7 +190,6 @@ def _may_take_for_aborted(before: Cleaning, starts: int) -> bool:
 
 
 def save(cases: list[Case]) -> None:
-    """Write cases with their outcome."""
     with lzma.open(GOLDEN, "wt", preset=9) as file:
         json.dump([vars(case) for case in cases], file, default=_plain)
 
@@ -207,7 +205,6 @@ def _bytes(text: str) -> bytes:
 
 
 def load() -> list[Case]:
-    """Read what `save` wrote."""
     with lzma.open(GOLDEN, "rt") as file:
         values = json.load(file)
     cases = []

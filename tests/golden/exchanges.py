@@ -1,8 +1,7 @@
-"""Captured exchanges: a request as a client sent it, the response as Apache Kafka gave it.
+"""Captured exchanges: a client's request and Apache Kafka's response.
 
-One file an API holds its frames as they were on the wire, each behind its length; index.jsonl has a
-line for every exchange: who asked, in which version, for what, and where the two frames lie. A file for
-every frame was rejected: there are a thousand.
+There are a thousand, so each API has one file of length-prefixed frames. index.jsonl gives each exchange's
+client, version, scenario and frame positions.
 """
 
 import contextlib
@@ -22,7 +21,7 @@ class Exchange(NamedTuple):
 
     Args:
         client: "java", "librdkafka", ..., or "script" for requests made with our own codecs.
-        scenario: what was asked; empty for clients' own traffic.
+        scenario: the script's name for the request; "small" or "large" for real clients.
     """
 
     api: str
@@ -49,7 +48,6 @@ def noted(name: str) -> Iterator[None]:
 
 
 def load() -> list[Exchange]:
-    """Return all captured exchanges."""
     files: dict[str, bytes] = {}
     exchanges = []
     for line in (FOLDER / INDEX_FILE).read_text().splitlines():
@@ -64,13 +62,13 @@ def load() -> list[Exchange]:
 
 
 def frame_at(data: bytes, position: int) -> bytes:
-    """Return the frame whose length stands at `position`."""
+    """Return the frame whose length prefix is at `position`."""
     start = position + LENGTH_BYTES
     return data[start : start + int.from_bytes(data[position:start], "big")]
 
 
 def save(exchanges: Iterable[Exchange]) -> None:
-    """Write the frames and the index afresh."""
+    """Replace the stored frames and index."""
     FOLDER.mkdir(exist_ok=True)
     for old in FOLDER.glob("*.bin"):
         old.unlink()

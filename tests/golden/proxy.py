@@ -52,7 +52,7 @@ class RecordingProxy:
             _Connection(self, near, far, self.client)
 
     def keep(self, client: str, request: bytes, response: bytes) -> None:
-        """Note an exchange if it is a smallest or largest one that is not too large to publish."""
+        """Keep an exchange if it is the smallest or largest of its kind so far, within EXCHANGE_BYTES_MAX."""
         key, version = struct.unpack_from(">hh", request)
         size = len(request) + len(response)
         if size > EXCHANGE_BYTES_MAX or key not in messages.BY_KEY:

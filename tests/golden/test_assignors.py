@@ -1,7 +1,6 @@
 """The assignors and the topic hash match recorded results of Apache Kafka 4.4's classes. Needs no JVM.
 
-python -m tests.golden.record assignors writes it; tests/interop/test_assignor_oracle.py checks that it
-is true.
+`python -m tests.golden.record assignors` records them; tests/interop/test_assignor_oracle.py verifies them.
 """
 
 import gzip

@@ -37,12 +37,12 @@ def golden(name: str) -> bytes:
 
 
 @pytest.mark.parametrize("name", PLAIN)
-def test_our_batches_are_byte_identical(name: str) -> None:
+def test_our_uncompressed_batches_are_byte_identical_to_kafkas(name: str) -> None:
     assert build(golden_records(), **PLAIN[name]) == golden(name)
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_every_codec_is_read(codec: Codec) -> None:
+def test_kafkas_batches_are_read_in_every_codec(codec: Codec) -> None:
     batch = golden(codec.name.lower())
     header = parse_header(batch)
     assert header.codec is codec
@@ -73,7 +73,7 @@ def test_log_append_time_applies_to_every_record() -> None:
     assert {record.timestamp for record in records} == {BASE_TIMESTAMP + 77}
 
 
-def test_the_transaction_marker() -> None:
+def test_kafkas_commit_marker_is_parsed_and_ours_is_byte_identical() -> None:
     batch = golden("commit_marker")
     (record,) = parse_records(batch, 0, parse_header(batch))
     assert parse_end_txn_marker(record) == EndTxnMarker(control_type=ControlType.COMMIT, coordinator_epoch=9)

@@ -31,8 +31,9 @@ def test_the_result_is_the_same_with_small_memory_limits(
     assert_same(clean_here(cases[seed]), cases[seed])
 
 
-def test_the_cases_cover_every_rule(cases: dict[int, Case]) -> None:
-    """Check that the seeded cases exercise each rule: a rule that is never reached proves nothing."""
+def test_the_cases_include_compression_partial_cleanings_aborts_and_keyless_records(
+    cases: dict[int, Case],
+) -> None:
     assert any(case.is_compressed for case in cases.values())
     assert any(len(cleaning.files or ()) > 4 for case in cases.values() for cleaning in case.cleanings)
     assert any(case.cleanings[0].cleaned_to < case.first_uncleanable_offset for case in cases.values())

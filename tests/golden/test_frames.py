@@ -1,6 +1,6 @@
-"""Frames captured from Apache Kafka 4.4 and its clients: decoded whole, encoded again, equal.
+"""Frames captured from Apache Kafka 4.4 and its clients decode and encode to the same bytes.
 
-One test checks all frames of an API, not one alone: there are twelve hundred.
+There are twelve hundred, so one test checks all frames of an API.
 """
 
 import pytest
@@ -25,14 +25,14 @@ def of_api(api: str) -> list[Exchange]:
 
 
 @pytest.mark.parametrize("api", APIS)
-def test_requests(api: str) -> None:
+def test_captured_requests_decode_and_encode_to_the_same_bytes(api: str) -> None:
     for exchange in of_api(api):
         with noted(exchange.name):
             check_request(exchange)
 
 
 @pytest.mark.parametrize("api", APIS)
-def test_responses(api: str) -> None:
+def test_captured_responses_decode_and_encode_to_the_same_bytes(api: str) -> None:
     for exchange in of_api(api):
         with noted(exchange.name):
             check_response(exchange)

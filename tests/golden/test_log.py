@@ -1,4 +1,4 @@
-"""A partition directory that Apache Kafka made, and ours made of the same batches: equal byte for byte.
+"""Given the same batches, our partition directory equals Apache Kafka's byte for byte.
 
 `python -m tests.golden.record log` records the directory.
 """
@@ -86,7 +86,7 @@ def test_recovery_rebuilds_every_file_that_kafka_had(harness: LogHarness, tmp_pa
     assert_like_kafka(tmp_path / "golden-0")
 
 
-def test_a_batch_truncated_anywhere_in_the_last_segment_loses_only_itself(
+def test_recovery_keeps_every_complete_batch_of_a_truncated_last_segment(
     harness: LogHarness, tmp_path: Path
 ) -> None:
     directory = tmp_path / "golden-0"

@@ -50,7 +50,7 @@ def test_released_names_resolve_and_take_their_arguments(release):
     assert not broken, "add to compat/aliases.py:\n" + "\n".join(broken)
 
 
-def test_an_old_path_is_the_same_module():
+def test_an_old_import_path_gives_the_same_module_as_the_new_one():
     from barnabas.cli.client import producer as old
     from barnabas.client import producer
 
@@ -79,7 +79,7 @@ def test_the_released_replica_manager_serves_fetches(monkeypatch):
     assert broker.partition().isr == (replica_setup.LOCAL_ID,)
 
 
-def test_own_overrides_come_before_the_users() -> None:
+def test_own_overrides_lists_the_serve_options_settings_before_the_users_overrides() -> None:
     from barnabas.cli.serve import own_overrides
     from barnabas.cli.serve_options import ServeOptions
 
@@ -88,7 +88,7 @@ def test_own_overrides_come_before_the_users() -> None:
     assert own_overrides(ServeOptions(ephemeral=True), "/scratch") == ["log.dirs=/scratch"]
 
 
-def test_the_released_connection_is_held_back_and_copies() -> None:
+def test_the_released_connection_methods_hold_back_let_go_and_copied_still_work() -> None:
     _, file = leased(b"records")
     bench = Bench()
     bench.connection.hold_back()

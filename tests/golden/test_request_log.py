@@ -21,7 +21,7 @@ def api_of(exchange: LoggedExchange) -> str:
     return exchange.line["requestHeader"]["requestApiKeyName"]
 
 
-def test_every_api_of_the_script_was_captured():
+def test_the_recording_has_over_150_exchanges_of_at_least_ten_apis():
     assert len(EXCHANGES) > 150
     assert len(set(map(api_of, EXCHANGES))) >= 10
 

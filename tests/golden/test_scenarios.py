@@ -60,7 +60,7 @@ def test_every_allowed_difference_is_needed(suite, played):
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @every_suite
-def test_strict_mode_has_fewer_differences(suite, tmp_path):
+def test_strict_mode_differs_from_kafka_only_where_its_own_rules_allow(suite, tmp_path):
     played = suite.strict.run(tmp_path).items()
     pairs = (
         pair for name, ours in played for pair in suite.pairs(name, suite.recording[name], ours.result())
@@ -69,11 +69,11 @@ def test_strict_mode_has_fewer_differences(suite, tmp_path):
 
 
 @every_suite
-def test_exactly_the_scenarios_are_recorded(suite):
+def test_the_recording_has_exactly_the_suites_scenarios(suite):
     assert sorted(suite.recording) == sorted(suite.scenarios)
 
 
-def test_enough_is_compared():
+def test_the_recordings_have_a_minimum_number_of_scenarios_exchanges_and_admin_apis():
     for suite, scenarios_min in ((FETCH, 290), (GROUPS, 150)):
         assert len({name.rsplit(", step ", 1)[0] for name in suite.scenarios}) >= scenarios_min
         assert sum(len(result["exchanges"]) for result in suite.recording.values()) >= 3000

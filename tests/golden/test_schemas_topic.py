@@ -16,7 +16,7 @@ EXTRAS = {
 }
 
 
-def test_the_same_bytes_are_written():
+def test_registry_operations_write_the_recorded_schemas_topic_bytes():
     api = Memory()
     api.add("é", {"type": "enum", "name": "E", "symbols": ["A"]})
     api.add("list", {"type": "array", "items": "E"}, **EXTRAS)

@@ -102,14 +102,14 @@ def extract(path, directory):
 
 
 def check(directory, state, program=None):
-    """Start a broker on a copy from the archive, and assert that it is whole."""
+    """Start a broker on a copy from the archive, and assert that all its data is there."""
     extract(ARCHIVE, directory)
     with BarnabasBroker(directory, data_dir=directory / state, overrides=SETTINGS, program=program) as broker:
         assert_whole(broker)
 
 
 def assert_whole(broker):
-    """Assert that all that `fill` wrote is there."""
+    """Assert that everything that `fill` wrote is there."""
     run = runner(broker.bootstrap)
     assert run("topics", "list", "--exclude-internal").stdout == b"orders\npayments\nprices\n"
     for resource, configs in CONFIGS.items():

@@ -32,12 +32,12 @@ def wheel(tmp_path_factory):
 
 
 @pytest.mark.parametrize("state", released_data.STATES)
-def test_data_of_the_first_release_opens_whole(state, tmp_path):
+def test_data_of_the_first_release_opens_with_nothing_missing(state, tmp_path):
     released_data.check(tmp_path, state)
 
 
 @pytest.mark.parametrize("state", released_data.STATES)
-def test_data_and_remote_tier_of_the_first_tiered_release_open_whole(state, tmp_path):
+def test_data_and_remote_tier_of_the_first_tiered_release_open_with_nothing_missing(state, tmp_path):
     released_tiered_data.check(tmp_path, state)
 
 
@@ -62,7 +62,9 @@ def test_no_dependency_needs_a_compiler(platform, python, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("python", PYTHONS)
 @pytest.mark.parametrize(("source", "native"), [("wheel", True), ("git", True), ("git", False)])
-def test_an_installed_broker_under_ordinary_limits(source, native, python, wheel, tmp_path, monkeypatch):
+def test_an_installed_broker_serves_1200_partitions_across_a_kill_with_1024_descriptors(
+    source, native, python, wheel, tmp_path, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONPATH", raising=False)
     monkeypatch.setenv("KAFKA_BROKERS", "localhost:9092")  # an application's own variable

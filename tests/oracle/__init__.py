@@ -1,1 +1,1 @@
-"""A real Apache Kafka as the reference: its jars, its broker, its tools and its Java client."""
+"""Compares our message definitions and responses with Apache Kafka's."""

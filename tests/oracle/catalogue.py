@@ -39,7 +39,7 @@ def definitions(jars: Path) -> dict[str, Facts]:
 
 
 def message_facts(definition: Facts) -> Facts:
-    """Return what the catalogue must say of a message, out of Kafka's definition."""
+    """Convert Kafka's definition of a message to the facts that the catalogue must have."""
     structs = {shared["name"]: shared for shared in definition.get("commonStructs", [])}
     return {
         "kind": definition["type"],

@@ -49,14 +49,13 @@ class Allowed:
     """A difference that is allowed.
 
     Args:
-        reason: for people; why both brokers are right.
+        reason: why both brokers are right.
         api: name of the API, `*` for all.
         path: of the field with indexes left out, `topics[].topic_id`; may hold `*`. Elements of an unordered
-            list stand under their name: `results[].configs[listeners].value`.
+            list are keyed by name: `results[].configs[listeners].value`.
         scenario: of the request; may hold `*`.
         theirs: what Apache Kafka has there; ANYTHING covers all.
-        same_presence: the values may differ, but either both say something (not null, 0, -1, empty) or
-            none does.
+        same_presence: the values must be both set or both unset (null, 0, -1 or empty).
         in_strict_mode: it remains under compatibility.strict.
     """
 
@@ -69,7 +68,6 @@ class Allowed:
     in_strict_mode: bool = True
 
     def covers(self, api: str, scenario: str, difference: Difference) -> bool:
-        """Whether this rule allows a difference."""
         if not fnmatchcase(api, self.api) or not fnmatchcase(scenario, self.scenario):
             return False
         if not fnmatchcase(_pattern(_INDEX.sub("[]", difference.path)), _pattern(self.path)):
@@ -105,7 +103,7 @@ def flatten(value: object, path: str = "", unordered: Collection[str] = ()) -> I
     """Yield (path, value) for every scalar of a message or of plain data; lists yield their length too.
 
     Args:
-        unordered: paths of lists, indexes left out, whose order says nothing.
+        unordered: paths of lists, indexes left out, whose order does not matter.
     """
     if isinstance(value, Struct):
         for name in value.__slots__:

@@ -128,7 +128,7 @@ def make_groups(connection: Wire, bootstrap: str) -> list[Any]:
 
 
 def answers(connection: Wire) -> dict[str, Any]:
-    """Ask for all groups and offsets."""
+    """Return Kafka's groups, their committed offsets and the topic ids."""
     listed = connection.ask(m.ListGroupsRequest(), 5).groups
     groups = {
         one.group_id: [one.group_type, one.group_state, one.protocol_type]

@@ -2,7 +2,7 @@
 
 Produces a mixed sequence of batches to one partition with small segments and a dense index: plain and
 idempotent producers, timestamps that jump back and ahead, transactions committed and aborted, batches larger
-than the index interval. Stops the broker cleanly and keeps the partition's directory as it lies there.
+than the index interval. Stops the broker cleanly and keeps the partition's directory.
 `tests/golden/test_log.py` appends the same batches to our log and compares every file.
 """
 

@@ -22,7 +22,6 @@ MARK = "Completed request:"
 
 
 def record(folder: Path) -> None:
-    """Record and write everything."""
     os.environ["JAVA_TOOL_OPTIONS"] = f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} {LOGGER}".strip()
     with ApacheKafka(folder) as broker:
         exchanges = list(script.play(broker.port))

@@ -19,7 +19,6 @@ class LoggedExchange(NamedTuple):
 
 
 def load() -> list[LoggedExchange]:
-    """Return everything that was captured."""
     found = []
     for text in gzip.decompress(FILE.read_bytes()).decode().splitlines():
         entry = json.loads(text)
