@@ -54,6 +54,7 @@ def lz4(
     stored: bool = False,
     lie: int = 0,
     end: int = 0,
+    prefix: bytes = b"",
 ) -> bytes:
     """Return an LZ4 frame. `lie` is added to its content size and content checksum, if it has them."""
     content = b"".join(blocks)
@@ -61,7 +62,7 @@ def lz4(
     header += struct.pack("<Q", len(content) + lie) if flags & 0x08 else b""
     frame = b"\x04\x22\x4d\x18" + header + bytes((xxh32_intdigest(header) >> 8 & 0xFF,))
     for block in blocks:
-        packed = block if stored else bytes(cramjam.lz4.compress_block(block, store_size=False))
+        packed = block if stored else prefix + bytes(cramjam.lz4.compress_block(block, store_size=False))
         frame += struct.pack("<I", len(packed) | stored << 31) + packed
         frame += struct.pack("<I", xxh32_intdigest(packed)) if flags & 0x10 else b""
     frame += struct.pack("<I", end)
@@ -144,6 +145,7 @@ _NAMED = {
         "framing format": bytes(cramjam.snappy.compress(SECTION)),
     },
     (Codec.LZ4, Read.BY_ALL): {
+        "one block": lz4(SECTION),
         "two blocks": lz4(_A, _B),
         "stored": lz4(_A, _B, stored=True),
         "every field": lz4(_A, _B, flags=0x7C, descriptor=0x70),
@@ -163,6 +165,9 @@ _NAMED = {
         "no end mark": lz4(SECTION)[:-4],
         "wrong header checksum": lz4(SECTION).replace(b"\x60\x40\x82", b"\x60\x40\x1a") + b"a",
         "skippable frame": SKIPPABLE + lz4(SECTION),
+        "block that starts with its size": lz4(SECTION, prefix=struct.pack("<I", len(SECTION))),
+        "block that starts with a large size": lz4(SECTION, prefix=struct.pack("<I", 1 << 20)),
+        "block that starts with a negative size": lz4(SECTION, prefix=struct.pack("<i", -1)),
     },
     (Codec.ZSTD, Read.BY_ALL): {
         "plain": zstd(SECTION),

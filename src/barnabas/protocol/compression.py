@@ -16,6 +16,7 @@ MB of code are imported on first use, so a broker without compressed batches nev
 import zlib
 from contextlib import suppress
 from enum import IntEnum
+from functools import cache
 from struct import Struct
 from types import ModuleType
 from typing import Any
@@ -47,6 +48,8 @@ _LZ4_STORED_BIT = 0x80000000
 # Java's client writes, and the only one that its oldest readers take.
 _LZ4_FRAME_HEADER = b"\x04\x22\x4d\x18\x60\x40\x82"
 _LZ4_END_MARK = bytes(4)
+_LZ4_ONE_BLOCK = Struct("<7sII")  # the header, the block's size, and the block's first bytes
+_LZ4_LIKELY_RATIO_MAX = 16
 _U32 = Struct("<I")
 _U32_BIG = Struct(">I")
 # Every zstd decoder must support this window size, so it is allowed even under a smaller limit.
@@ -115,17 +118,7 @@ def decode(codec: Codec, data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
         DecompressedTooLargeError: more than `bytes_max`.
         DecodeError: so malformed that Apache Kafka cannot read it either.
     """
-    if codec is Codec.NONE:
-        if len(data) > bytes_max:
-            raise DecompressedTooLargeError(f"{len(data)} bytes, {bytes_max} are allowed")
-        return data, True
-    if codec is Codec.GZIP:
-        return _decode_gzip(data, bytes_max)
-    if codec is Codec.SNAPPY:
-        return _decode_snappy(data, bytes_max)
-    if codec is Codec.LZ4:
-        return _decode_lz4(data, bytes_max)
-    return _decode_zstd(data, bytes_max)
+    return _DECODERS[codec](data, bytes_max)
 
 
 def decode_quickly(codec: Codec, data: Buffer, records_count: int) -> tuple[Buffer | None, bool]:
@@ -152,6 +145,7 @@ def decompress_quickly(codec: Codec, data: Buffer, records_count: int) -> Buffer
     return decode_quickly(codec, data, records_count)[0] if records_count else b""
 
 
+@cache
 def _cramjam() -> Any:
     import cramjam  # noqa: PLC0415
 
@@ -169,6 +163,12 @@ def _decompress_into(module: ModuleType, data: Buffer, size_max: int, bytes_max:
         raise DecodeError(f"malformed compressed records: {error}") from None
     del output[size:]
     return output
+
+
+def _decode_plain(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
+    if len(data) > bytes_max:
+        raise DecompressedTooLargeError(f"{len(data)} bytes, {bytes_max} are allowed")
+    return data, True
 
 
 def _decode_gzip(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
@@ -217,6 +217,8 @@ def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
 
     They can if it is well-formed and liblz4 accepts it unchanged.
     """
+    if output := _decode_single_lz4_block(data, bytes_max):
+        return output, True
     size_max, start, blocks_end, is_well_formed = lz4_blocks(data)
     if is_well_formed:
         try:
@@ -227,6 +229,27 @@ def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
             pass
     frame = lz4_unchecked_header(data[:start]) + data[start:blocks_end] + _LZ4_END_MARK
     return _decompress_into(_cramjam().lz4, frame, size_max, bytes_max), False
+
+
+def _decode_single_lz4_block(data: Buffer, bytes_max: int) -> bytearray | None:
+    """Decompress a small batch as Java and librdkafka frame it. None leaves it to the frame decoder.
+
+    Setting up the frame decoder takes five times as long as decompressing a few kilobytes.
+    """
+    block = data[11:-4]
+    if not 4 <= len(block) <= _LZ4_BLOCK_BYTES or data[-4:] != _LZ4_END_MARK:
+        return None
+    header, block_bytes, first_word = _LZ4_ONE_BLOCK.unpack_from(data)
+    size_max = min(len(block) * _LZ4_LIKELY_RATIO_MAX, _LZ4_BLOCK_BYTES, bytes_max)
+    # cramjam would accept a malformed block that starts with a size which fits the buffer. No consumer does.
+    if header != _LZ4_FRAME_HEADER or block_bytes != len(block) or first_word <= size_max:
+        return None
+    cramjam, output = _cramjam(), bytearray(size_max)
+    try:
+        del output[cramjam.lz4.decompress_block_into(block, output, size_max) :]
+    except cramjam.DecompressionError:
+        return None
+    return output
 
 
 def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
@@ -275,6 +298,15 @@ def _decode_snappy(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
     except _cramjam().DecompressionError as error:
         raise DecodeError(f"malformed compressed records: {error}") from None
     return output, is_portable
+
+
+_DECODERS = {
+    Codec.NONE: _decode_plain,
+    Codec.GZIP: _decode_gzip,
+    Codec.SNAPPY: _decode_snappy,
+    Codec.LZ4: _decode_lz4,
+    Codec.ZSTD: _decode_zstd,
+}
 
 
 def _compress_snappy(data: Buffer) -> bytes:

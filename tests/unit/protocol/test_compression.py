@@ -1,6 +1,7 @@
 """Round trips of every codec, unusual framings, and decompression bombs."""
 
 import contextlib
+import random
 import resource
 import struct
 import subprocess
@@ -101,6 +102,18 @@ def test_lz4_blocks_that_do_not_shrink_are_stored() -> None:
     packed = compress(Codec.LZ4, data)
     assert len(packed) <= len(data) + 15
     assert decompress(Codec.LZ4, packed) == data
+
+
+def test_mutated_lz4_blocks_decode_only_as_the_frame_decoder_reads_them() -> None:
+    draw, decoded = random.Random(4), 0
+    for _ in range(3000):
+        packed = bytearray(compress(Codec.LZ4, SECTION))
+        packed[draw.randrange(11, len(packed) - 4)] = draw.randrange(256)
+        with contextlib.suppress(DecodeError):
+            section = decompress(Codec.LZ4, packed)
+            assert section == bytes(cramjam.lz4.decompress(packed))
+            decoded += 1
+    assert 0 < decoded < 3000
 
 
 def test_a_zstd_frame_without_a_content_size_is_decompressed() -> None:
