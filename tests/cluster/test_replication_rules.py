@@ -248,7 +248,7 @@ def test_a_truncation_replays_producer_state_in_steps(stage, monkeypatch):
     assert len(list(log.truncation.prepare(1900))) == 3
     monkeypatch.setattr("barnabas.storage.producer_state.replay.apply_head", None)
     log.truncation.truncate_to(1900)
-    assert [batch.last_offset for batch in log.producers.producers[7].batches][-1] == 1899
+    assert [batch.last_offset for batch in log.producers.producers[7].recent][-1] == 1899
 
 
 @pytest.mark.parametrize("offset", [2500, 2501, 2502, 2503, 2506])

@@ -443,7 +443,7 @@ def state_of(partition):
         partition.fetches,
         [getattr(traffic, name) for name in traffic.__slots__],
         [
-            (one.snapshot(), list(one.batches), one.run_start, one.run_max_timestamp)
+            (one.snapshot(), one.recent, one.run_start, one.run_max_timestamp)
             for one in log.producers.producers.values()
         ],
         [[getattr(one, name) for name in one.__slots__] for one in partition.replica_set.followers.values()],

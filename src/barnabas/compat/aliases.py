@@ -282,6 +282,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "storage.change_watch": {"ChangeWatch": {"": "tell=notify"}},
     "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
     "storage.flush.scheduler": {"FlushScheduler": {".compat.storage": "flush_due"}},
+    "storage.producer_state.entry": {"ProducerState": {".compat.storage": "batches"}},
     "storage.producer_state.states": {"ProducerStates": {".compat.storage": "earlier"}},
     "storage.log": {
         "Log": {

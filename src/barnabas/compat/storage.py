@@ -1,8 +1,10 @@
 """Released functions of `storage`, expressed with today's. Only the alias table leads here."""
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
 from typing import Any
 
+from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED, BatchMetadata
 from barnabas.storage.producer_state.replay import replay_in_steps
 from barnabas.storage.segments import Segments
 from barnabas.timing.steps import StepRunner
@@ -19,6 +21,45 @@ class FlushScheduler:
     def flush_due(self: Any, logs: Any, now_ms: int) -> None:
         """Run `flush_due_in_steps` to its end."""
         StepRunner().run(self.flush_due_in_steps(logs, now_ms))
+
+
+class _RecentBatches(deque[BatchMetadata]):
+    """A producer's recent batches as a deque that writes each change back to the producer."""
+
+    def __init__(self, batches: Iterable[BatchMetadata], maxlen: int = BATCHES_REMEMBERED) -> None:
+        super().__init__(batches, maxlen)
+        self.producer: Any = None
+
+
+def _writing_back(change: Callable[..., Any]) -> Callable[..., Any]:
+    def changed(self: _RecentBatches, *arguments: Any) -> Any:
+        result = change(self, *arguments)
+        if self.producer is not None:
+            self.producer.recent = tuple(self)
+        return result
+
+    return changed
+
+
+for _name in (
+    "__delitem__", "__iadd__", "__imul__", "__setitem__", "append", "appendleft", "clear", "extend",
+    "extendleft", "insert", "pop", "popleft", "remove", "reverse", "rotate",
+):  # fmt: skip
+    setattr(_RecentBatches, _name, _writing_back(getattr(deque, _name)))
+
+
+class ProducerState:
+    """Members lent to the class of this name."""
+
+    @property
+    def batches(self: Any) -> deque[BatchMetadata]:
+        batches = _RecentBatches(self.recent)
+        batches.producer = self
+        return batches
+
+    @batches.setter
+    def batches(self: Any, batches: Iterable[BatchMetadata]) -> None:
+        self.recent = tuple(batches)[-BATCHES_REMEMBERED:]
 
 
 class ProducerStates:

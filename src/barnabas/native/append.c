@@ -104,19 +104,19 @@ static void note_in_segment(PyObject *grant, const Batch *batch, int64_t last_of
 
 /* Of the producer's last batch; without one, a value that no sequence follows. */
 static int64_t last_sequence_of(PyObject *producer) {
-    PyObject *batches = SLOT(producer, batches);
+    PyObject *batches = SLOT(producer, recent);
     Py_ssize_t count = PyErr_Occurred() ? 0 : PyTuple_Size(batches);
     return count > 0 ? field_of(PyTuple_GetItem(batches, count - 1), 0) : INT32_MAX;
 }
 
 /* Consumes `metadata`. */
 static void remember_batch(PyObject *producer, PyObject *metadata) {
-    PyObject *before = SLOT(producer, batches);
+    PyObject *before = SLOT(producer, recent);
     Py_ssize_t count = PyErr_Occurred() ? 0 : PyTuple_Size(before), kept = Py_MIN(count, BATCHES_REMEMBERED - 1);
     PyObject *after = PyErr_Occurred() ? NULL : PyTuple_New(kept + 1);
     for (Py_ssize_t i = 0; after && i <= kept; i++)
         PyTuple_SetItem(after, i, Py_NewRef(i < kept ? PyTuple_GetItem(before, count - kept + i) : metadata));
-    SET(producer, batches, after);
+    SET(producer, recent, after);
     Py_XDECREF(metadata);
 }
 

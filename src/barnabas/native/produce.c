@@ -60,7 +60,7 @@ static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
 
 /* Whether the batch follows the producer's last one and repeats none of those that are remembered (P4). */
 static bool is_next_of_producer(PyObject *grant, const Batch *batch) {
-    PyObject *producer = producer_of(grant, batch), *batches = producer ? SLOT(producer, batches) : NULL;
+    PyObject *producer = producer_of(grant, batch), *batches = producer ? SLOT(producer, recent) : NULL;
     Py_ssize_t count = batches ? PyTuple_Size(batches) : 0;
     int64_t last_sequence = -1;
     for (Py_ssize_t i = 0; i < count; i++) {

@@ -35,7 +35,7 @@ static void put_older_batches(Writer *w, PyObject *state, Remembered oldest, int
 }
 
 static void put_producer(Writer *snapshot, Writer *recent, PyObject *state) {
-    PyObject *batches = SLOT(state, batches), *txn_offset = SLOT(state, txn_first_offset);
+    PyObject *batches = SLOT(state, recent), *txn_offset = SLOT(state, txn_first_offset);
     Py_ssize_t count = batches ? PyTuple_Size(batches) : 0;
     Remembered last = count > 0 ? batch_at(batches, count - 1) : (Remembered){-1, -1, 0, 0};
     last.timestamp = INT(state, last_timestamp);

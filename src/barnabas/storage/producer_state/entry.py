@@ -39,7 +39,7 @@ class ProducerState:
     """What a partition remembers of one idempotent producer: epoch, last batches and open transaction.
 
     Attributes:
-        batches: its most recent batches, oldest first.
+        recent: its most recent batches, oldest first.
         run_start: every sequence from this one to the last is in the log (ADR 15). It is negative if the
             sequences have wrapped around since.
         run_max_timestamp: of those batches.
@@ -47,14 +47,14 @@ class ProducerState:
     """
 
     __slots__ = (
-        "batches", "coordinator_epoch", "epoch", "last_timestamp", "producer_id", "run_max_timestamp",
+        "coordinator_epoch", "epoch", "last_timestamp", "producer_id", "recent", "run_max_timestamp",
         "run_start", "txn_first_offset",
     )  # fmt: skip
 
     def __init__(self, producer_id: int) -> None:
         self.producer_id = producer_id
         self.epoch = NO_EPOCH
-        self.batches: tuple[BatchMetadata, ...] = ()  # an empty deque would take 600 bytes
+        self.recent: tuple[BatchMetadata, ...] = ()  # an empty deque would take 600 bytes
         self.run_start = 0
         self.run_max_timestamp = -1
         self.coordinator_epoch = -1
@@ -63,35 +63,35 @@ class ProducerState:
 
     @property
     def last_sequence(self) -> int:
-        return self.batches[-1].last_sequence if self.batches else NO_SEQUENCE
+        return self.recent[-1].last_sequence if self.recent else NO_SEQUENCE
 
     @property
     def last_offset(self) -> int:
-        return self.batches[-1].last_offset if self.batches else -1
+        return self.recent[-1].last_offset if self.recent else -1
 
     def raise_epoch(self, epoch: int) -> None:
         """Switch to `epoch`. A new epoch restarts the sequence numbers."""
         if epoch != self.epoch:
-            self.batches = ()
+            self.recent = ()
             self.epoch = epoch
 
     def add_batch(self, batch: BatchMetadata) -> None:
         """Remember the newest batch, and update `run_start`, where the gapless sequences begin."""
         previous = self.last_sequence
-        if not self.batches or batch.first_sequence != (previous + 1) & SEQUENCE_MAX:
+        if not self.recent or batch.first_sequence != (previous + 1) & SEQUENCE_MAX:
             self.run_start = batch.last_sequence - batch.offset_delta
             self.run_max_timestamp = batch.timestamp
         else:
             if batch.last_sequence <= previous:
                 self.run_start -= SEQUENCE_MAX + 1
             self.run_max_timestamp = max(self.run_max_timestamp, batch.timestamp)
-        self.batches = (*self.batches, batch)[-BATCHES_REMEMBERED:]
+        self.recent = (*self.recent, batch)[-BATCHES_REMEMBERED:]
 
     def find_duplicate(self, head: BatchHead) -> BatchMetadata | None:
         """Return the remembered batch that has this one's epoch and sequences, or None."""
         if head.producer_epoch == self.epoch:
             last_sequence = head.last_sequence
-            for batch in self.batches:
+            for batch in self.recent:
                 if batch.last_sequence == last_sequence and batch.first_sequence == head.base_sequence:
                     return batch
         return None
@@ -108,9 +108,9 @@ class ProducerState:
 
     def _older_batches(self) -> BatchMetadata | None:
         """Return one stand-in for the consecutive batches before the remembered ones, or None."""
-        if len(self.batches) < BATCHES_REMEMBERED:
+        if len(self.recent) < BATCHES_REMEMBERED:
             return None
-        oldest = self.batches[0]
+        oldest = self.recent[0]
         end = self.last_sequence - ((self.last_sequence - oldest.first_sequence) & SEQUENCE_MAX)
         count = end - max(self.run_start, self.last_sequence - _RUN_MAX)
         if count <= 0:
@@ -121,11 +121,11 @@ class ProducerState:
 
     def batch_entries(self) -> list[SnapshotEntry]:
         """Return this producer's entries for the `.batches` file; none if its snapshot entry suffices."""
-        if len(self.batches) < 2 or self.last_sequence < 0:
+        if len(self.recent) < 2 or self.last_sequence < 0:
             return []
         return [
             SnapshotEntry(self.producer_id, self.epoch, *batch, -1, snapshots.NO_OFFSET)
-            for batch in (self._older_batches(), *self.batches)
+            for batch in (self._older_batches(), *self.recent)
             if batch is not None
         ]
 
@@ -137,16 +137,16 @@ class ProducerState:
         batches = [
             BatchMetadata(e.last_sequence, e.last_offset, e.offset_delta, e.timestamp) for e in entries
         ]
-        if self.batches and (entries[-1].producer_epoch, batches[-1][:3]) == (
+        if self.recent and (entries[-1].producer_epoch, batches[-1][:3]) == (
             self.epoch,
-            self.batches[-1][:3],
+            self.recent[-1][:3],
         ):
-            self.batches = ()
+            self.recent = ()
             for batch in batches:
                 self.add_batch(batch)
 
     def snapshot(self) -> SnapshotEntry:
-        last = self.batches[-1] if self.batches else None
+        last = self.recent[-1] if self.recent else None
         return SnapshotEntry(
             self.producer_id,
             self.epoch,

@@ -265,7 +265,7 @@ class ProducerStates:
     @staticmethod
     def _check_sequence(head: BatchHead, state: ProducerState, waiting: VerificationState | None) -> None:
         sequence = head.base_sequence
-        if waiting is not None and waiting.starts_at_zero and sequence != 0 and not state.batches:
+        if waiting is not None and waiting.starts_at_zero and sequence != 0 and not state.recent:
             expected = 0
         elif waiting is not None and head.is_transactional and sequence > waiting.lowest_sequence:
             expected = waiting.lowest_sequence
@@ -283,7 +283,7 @@ class ProducerStates:
             f"sequence {sequence} where {expected} is expected"
         )
         if state.is_old_duplicate(head):
-            raise OldDuplicateError(message, state.batches[0].first_offset)
+            raise OldDuplicateError(message, state.recent[0].first_offset)
         raise ApiError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, message)
 
     def check_marker(self, head: BatchHead, marker: EndTransactionMarker, origin: AppendOrigin) -> None:

@@ -124,7 +124,7 @@ def test_scanned_producer_state_equals_applying_every_batch(seed: int) -> None:
                     end = parse_marker(content) if head.is_control else None
                     apply_head(segment, states, head, marker=end, indexed=False)
         outcomes.append((
-            {pid: (p.epoch, list(p.batches), p.txn_first_offset, p.coordinator_epoch, p.last_timestamp)
+            {pid: (p.epoch, p.recent, p.txn_first_offset, p.coordinator_epoch, p.last_timestamp)
              for pid, p in states.producers.items()},
             states.first_unstable(),
         ))  # fmt: skip

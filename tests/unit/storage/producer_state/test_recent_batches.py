@@ -75,7 +75,7 @@ def test_the_batches_file_is_unused_if_its_snapshot_was_replaced_or_deleted():
     (entry,) = snapshots.decode(harness.content(f"{STEM}.snapshot"))
     replaced = snapshots.encode([entry._replace(producer_epoch=1)])
     write_file_durably(harness.disk, f"{harness.path}/{STEM}.snapshot", replaced)
-    assert len(harness.open(clean=True).producers.producers[1].batches) == 1
+    assert len(harness.open(clean=True).producers.producers[1].recent) == 1
     harness.disk.unlink(f"{harness.path}/{STEM}.snapshot")
     harness.open(clean=True)
     assert f"{STEM}.batches" not in harness.names()
