@@ -260,6 +260,10 @@ class LogSegment:
             if before[0] is not None or self._pages is not None:
                 # The log is corrupt. Keep the old index, which still leads past the corruption.
                 self._offset_index, self._time_index, self._max_timestamp, self._max_timestamp_offset = before
+            elif (mtime_ms := self.mtime_ms) > self.max_timestamp:
+                # Newer records may follow the corruption, and retention must not take them for expired.
+                self._max_timestamp, self._max_timestamp_offset = mtime_ms, next_offset
+                self.time_index.maybe_append(mtime_ms, next_offset)
             raise
         if self.sealed:
             self.time_index.maybe_append(self.max_timestamp, self._max_timestamp_offset)

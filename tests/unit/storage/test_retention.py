@@ -215,6 +215,24 @@ def test_a_corrupt_segment_without_a_time_index_has_no_max_timestamp() -> None:
     assert read_age(machine.disk, "/a/t-0", 0, 2 * SIZE).max_timestamp == -1
 
 
+@pytest.mark.parametrize("restarts", [1, 2])
+def test_rebuilding_the_indexes_of_a_corrupt_segment_does_not_expire_its_newer_records(restarts) -> None:
+    machine = RetentionHarness(segment_bytes=3 * SIZE, segment_ms=100 * DAY_MS)
+    machine.log(batches=4, step_ms=3 * DAY_MS)  # the first segment has records of days 0, 3 and 6
+    machine.manager.shutdown()
+    for suffix in ("index", "timeindex"):
+        machine.disk.unlink(f"/a/t-0/{0:020d}.{suffix}")
+    machine.disk.open(f"/a/t-0/{0:020d}.log").write_at(SIZE, [bytes(20)])
+    machine.start()
+    for _ in range(restarts - 1):
+        machine.restart()
+    machine.search()
+    assert machine.log().log_start_offset == 0
+    machine.clock.advance_ms(WEEK_MS + 1)
+    machine.search()
+    assert machine.log().log_start_offset >= 3
+
+
 @pytest.mark.parametrize(("trusts", "start"), [(True, 0), (False, 5)])
 def test_a_future_timestamp_retains_its_segment_only_if_such_timestamps_are_trusted(
     caplog: pytest.LogCaptureFixture, trusts: bool, start: int
