@@ -413,6 +413,10 @@ def test_the_log_dirs_command_moves_a_partition_describes_directories_and_report
         "b": (None, 3),
     }
     assert "cordoned" not in run("describe").output
+    broker = ["--broker", str(found[0]["broker"])]
+    assert len(json.loads(run("describe", "--output", "json", *broker).output)) == 2
+    assert run("move", f"{TOPIC}-{number}", "--to", str(tmp_path / "b"), *broker).exit_code == 0
+    assert "broker 99 is not known" in run("describe", "--broker", "99").output
     assert f"{TOPIC}-{number}" in run("describe", "--partitions").output
     refused = run("move", f"{TOPIC}-{number}", "--to", "/elsewhere")
     assert refused.exit_code == 1

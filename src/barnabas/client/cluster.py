@@ -220,6 +220,8 @@ class Cluster:
         """Return a broker's connection, opening it if needed."""
         connection = self._connections.get(node_id)
         if connection is None:
+            if not self._addresses:
+                self.broker_ids()
             address = self._addresses.get(node_id)
             if address is None:
                 raise ConnectionLostError(f"broker {node_id} is not known to the cluster")
