@@ -298,7 +298,7 @@ def _leadership(
                 facts=facts,
             )
         ]
-    if error is ErrorCode.KAFKA_STORAGE_ERROR or partition.leader_epoch != ours:
+    if error is ErrorCode.KAFKA_STORAGE_ERROR:
         text = f"the log directory has failed{failed}"
     elif theirs == NO_LEADER_EPOCH:
         text = f"the request has no leader epoch, so the current one ({ours}) is not checked"

@@ -131,7 +131,8 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
         )
         _examine_all(asked, found, jobs, tell)
     except (OSError, UnsupportedLogError) as error:
-        found.release()
+        for lock in filter(None, locks):
+            lock.close()
         raise CannotExamineError(str(error)) from error
     for root in found.roots:
         logs = {
