@@ -254,7 +254,6 @@ class Run:
 
 
 def simulate(seed, *, mistakes=False):
-    """Run one seed, check every guarantee, and return the clients' history."""
     with ClusterSimulator(
         seed, metadata_log_max_record_bytes_between_snapshots=2000, metadata_max_retention_bytes=1
     ) as world:

@@ -356,7 +356,6 @@ class ClusterSimulator(ExitStack):
         self.disks[node_id].crash(self.random, keep_all=not power)
 
     def backup(self, node_id):
-        """Return a copy of a node's disk as it is now."""
         disk = deepcopy(self.disks[node_id], {id(self.clock): self.clock})
         disk.crash(self.random, keep_all=True)
         return disk

@@ -107,7 +107,6 @@ class Stream:
         assert not self.failures, f"partition {self.partition}: {self.failures[0]}"
 
     def finish(self) -> None:
-        """Stop sending and wait until all that was sent is acknowledged."""
         self._stopping.set()
         self._thread.join()
         left = self._producer.flush(DELIVERY_TIMEOUT_S)
@@ -116,7 +115,6 @@ class Stream:
 
 
 def read_partition(bootstrap: str, topic: str, partition: int) -> list[tuple[int, bytes]]:
-    """Return (offset, value) of everything in a partition."""
     consumer = Consumer(
         {
             "bootstrap.servers": bootstrap,

@@ -289,7 +289,6 @@ def test_topic_ids_high_watermarks_and_producer_state_survive_a_restart(
 
 
 def start_and_fail(broker: BarnabasBroker) -> str:
-    """Start the broker, expect it to exit with 1, and return its standard error."""
     done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=30, check=False)
     assert done.returncode == 1, done
     return done.stderr
@@ -324,7 +323,6 @@ def test_a_failed_startup_prints_one_line(broker: BarnabasBroker, tmp_path: Path
 
 
 def test_startup_on_a_full_disk_prints_one_line(tmp_path: Path) -> None:
-    """It needs permission to mount a 64 KiB file system."""
     small = tmp_path / "small"
     small.mkdir()
     mounted = subprocess.run(

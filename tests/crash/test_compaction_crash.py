@@ -89,8 +89,6 @@ class Model:
 
 
 class CompactionWorkload(FailingMachine):
-    """Logs and their cleaner on a disk that fails after a number of operations."""
-
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.model = Model()
@@ -258,7 +256,6 @@ class CompactionWorkload(FailingMachine):
 
     @staticmethod
     def markers(log: Log) -> set[int]:
-        """Return the offsets of the transaction markers."""
         found = set()
         for segment in log.segments:
             content = segment.leased.file.read_at(0, segment.size)

@@ -2,7 +2,7 @@
 
 Each seed appends, deletes records, expires segments, deletes topics and unlinks files on a MemoryDisk that
 loses power at a random operation. After each restart the log starts no lower than the last acknowledged
-DeleteRecords and has no gap from there to its end. A failing seed is in the test's name.
+DeleteRecords and has no gap from there to its end.
 """
 
 import random

@@ -99,7 +99,6 @@ def check_streams(broker: Broker, streams: list[Stream]) -> None:
 
 
 def check_files(broker: Broker) -> None:
-    """Check every segment and index with kafka-dump-log, if there is a JVM."""
     files = [
         path
         for partition in range(len(CODECS))

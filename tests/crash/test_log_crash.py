@@ -3,7 +3,7 @@
 Each seed appends, flushes, rolls, truncates, deletes records, checkpoints and closes at random on a
 MemoryDisk that loses power at a random operation, even in the middle of recovering from the last crash. After
 each restart the log must hold a prefix of what was appended that includes everything flushed, its indexes
-must agree with its batches, and appending must still work. A failing seed is in the test's name.
+must agree with its batches, and appending must still work.
 """
 
 from dataclasses import dataclass, field
@@ -57,8 +57,6 @@ class Model:
 
 
 class LogWorkload(FailingMachine):
-    """A log manager on a disk that fails after a number of operations."""
-
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.model = Model()

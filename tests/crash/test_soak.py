@@ -221,7 +221,6 @@ class Watch:
         self._seen: dict[tuple[str, int], tuple[int, int]] = {}
 
     def check(self, followers: list[Follower]) -> None:
-        """Compare with the previous values, retrying while the broker starts."""
         before = {follower.group: follower.committed for follower in followers}
         positions = {(one.topic, one.partition): one.end for one in followers}
         for topic, (count, _) in TOPICS.items():

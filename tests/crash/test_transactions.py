@@ -93,7 +93,6 @@ class Writer:
 
 
 def ends(bootstrap: str, isolation: IsolationLevel) -> dict[int, int]:
-    """Return each partition's end offset at an isolation level."""
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
     asked = {TopicPartition(TOPIC, number): OffsetSpec.latest() for number in range(PARTITIONS)}
     found = admin.list_offsets(asked, isolation_level=isolation)

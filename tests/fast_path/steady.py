@@ -42,7 +42,6 @@ class Steady:
         return [(one.error_code, one.base_offset) for one in response.responses[0].partition_responses]
 
     def end_transaction(self, number=0, **producer):
-        """Append an abort marker."""
         now_ms = self.broker.services.clock.wall_ms()
         marker = build_end_txn_batch(
             control_type=ControlType.ABORT, coordinator_epoch=0, timestamp=now_ms, **producer

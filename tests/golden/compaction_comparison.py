@@ -63,7 +63,6 @@ class Case:
 
 
 def make_case(seed: int) -> Case:
-    """Return a seeded case that has not been cleaned yet."""
     random = Random(f"case {seed}")
     is_compressed = random.random() < 0.3
     maker = LogMaker(
@@ -147,7 +146,6 @@ def _canonical(content: bytes) -> list[tuple[Any, ...]]:
 
 
 def assert_same(ours: Case, theirs: Case) -> None:
-    """Fail where our cleaner ended a case differently from Apache Kafka's."""
     assert ours.producers == theirs.producers
     starts = case_start = ours.segments[0][0]
     for number, (our, their) in enumerate(zip(ours.cleanings, theirs.cleanings, strict=True)):

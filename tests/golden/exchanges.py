@@ -62,13 +62,11 @@ def load() -> list[Exchange]:
 
 
 def frame_at(data: bytes, position: int) -> bytes:
-    """Return the frame whose length prefix is at `position`."""
     start = position + LENGTH_BYTES
     return data[start : start + int.from_bytes(data[position:start], "big")]
 
 
 def save(exchanges: Iterable[Exchange]) -> None:
-    """Replace the stored frames and index."""
     FOLDER.mkdir(exist_ok=True)
     for old in FOLDER.glob("*.bin"):
         old.unlink()

@@ -25,7 +25,6 @@ Ask = tuple[str, m.Message]
 
 
 def play(port: int) -> Iterator[Exchange]:
-    """Send every request and yield the exchanges."""
     with Wire(port, client_id=CLIENT_ID) as wire:
         topic_id = _make_topic(wire)
         for key, asks in _ASKS.items():

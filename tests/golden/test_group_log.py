@@ -24,7 +24,6 @@ SHARE_GROUP_RECORDS = range(10, 16)
 
 @pytest.fixture(scope="module")
 def groups() -> Groups:
-    """A coordinator over the recorded files."""
     made = Groups(logs=[path.read_bytes() for path in LOGS])
     for name, topic_id in ANSWERS["topics"].items():
         made.create_topic(name, bytes.fromhex(topic_id), 3)

@@ -46,7 +46,6 @@ def consumer(broker, group, settings=None):
 
 
 def read(broker, topic, partition=0, isolation="read_committed"):
-    """Return the offset, key and value of each record of a partition."""
     settings = {"enable.partition.eof": True, "isolation.level": isolation, "fetch.wait.max.ms": 10}
     with consumer(broker, "reader", settings) as reader:
         reader.assign([TopicPartition(topic, partition, 0)])
@@ -102,7 +101,6 @@ def extract(path, directory):
 
 
 def check(directory, state, program=None):
-    """Start a broker on a copy from the archive, and assert that all its data is there."""
     extract(ARCHIVE, directory)
     with BarnabasBroker(directory, data_dir=directory / state, overrides=SETTINGS, program=program) as broker:
         assert_whole(broker)

@@ -36,7 +36,7 @@ def broker_in(directory, program=None):
 
 
 def write(broker, numbers):
-    """Write a transaction per record, abort every fourth, and wait until all but the last are remote."""
+    """Write a transaction per record, abort every fourth, and wait until only the last three are local."""
     producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "archivist"})
     producer.list_topics("archive", 30)
     producer.init_transactions(30)

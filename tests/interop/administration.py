@@ -1,7 +1,6 @@
 """An admin scenario for one topic, in the Python clients; the other languages implement the same.
 
-Create it with a config, create it again, describe it, alter the config, add partitions, delete it. Each
-client returns its observations in a dict like `EXPECTED`; an unexpected error raises.
+Each client returns its observations in a dict like `EXPECTED`; an unexpected error raises.
 """
 
 import asyncio

@@ -33,7 +33,6 @@ class ConfluentJsClient(NodeClient):
         return self.seen(record)
 
     def seen(self, record: Record) -> Record:
-        """Make null header values empty, as its consumer does."""
         return record._replace(headers=tuple((key, value or b"") for key, value in record.headers))
 
 
@@ -50,7 +49,6 @@ class KafkajsClient(NodeClient):
         return record._replace(headers=tuple(together))
 
     def seen(self, record: Record) -> Record:
-        """Group the headers by key, as its consumer does."""
         keys = dict.fromkeys(key for key, _ in record.headers)
         together = [(key, value) for wanted in keys for key, value in record.headers if key == wanted]
         return record._replace(headers=tuple(together))

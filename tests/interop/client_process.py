@@ -34,7 +34,6 @@ class ProcessClient:
         return record
 
     def produce_options(self, settings: ProduceSettings) -> Mapping[str, object]:
-        """Return the settings under the child program's option names."""
         return {
             "codec": settings.codec,
             "acks": settings.acks,

@@ -40,19 +40,16 @@ _CLIENTS: dict[str, Callable[[], Client]] = {
 
 @pytest.fixture(scope="session")
 def bootstrap(request: pytest.FixtureRequest) -> str:
-    """The bootstrap address of the broker under test."""
     return str(request.getfixturevalue(under_test.chosen()).bootstrap)
 
 
 @pytest.fixture(scope="session")
 def tools() -> KafkaTools:
-    """Apache Kafka's command line tools, in one JVM."""
     return shared_tools()
 
 
 @pytest.fixture(scope="session")
 def client_named() -> Iterator[Callable[[str], Client]]:
-    """A function that returns a client by name, creating each once."""
     made: dict[str, Client] = {}
 
     def get(name: str) -> Client:
@@ -67,7 +64,6 @@ def client_named() -> Iterator[Callable[[str], Client]]:
 
 @pytest.fixture
 def run(barnabas: BarnabasBroker) -> Run:
-    """Runs a command against the broker that tests share."""
     return runner(barnabas.bootstrap)
 
 

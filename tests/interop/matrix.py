@@ -8,7 +8,6 @@ import pytest
 
 
 def write(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print the result of each combination of producer, consumer and codec."""
     cells: dict[tuple[str, str], dict[str, str]] = {}
     for outcome in ("passed", "failed"):
         for report in terminalreporter.getreports(outcome):

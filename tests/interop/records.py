@@ -14,8 +14,6 @@ FIRST_TIMESTAMP_MS = 1_700_000_000_000
 
 
 class Record(NamedTuple):
-    """One record without its offset."""
-
     partition: int
     timestamp_ms: int
     key: bytes | None
@@ -24,8 +22,6 @@ class Record(NamedTuple):
 
 
 class Consumed(NamedTuple):
-    """One record as a consumer saw it."""
-
     offset: int
     record: Record
 
@@ -36,7 +32,6 @@ _HEADER_KEYS = ("trace", "content-type", "Grüße", "x", "")
 
 @functools.cache
 def make_records(count: int, seed: int) -> tuple[Record, ...]:
-    """Return `count` records for PARTITIONS partitions, always the same ones for a seed."""
     rng = random.Random(seed)
     return tuple(_make_record(rng, i) for i in range(count))
 

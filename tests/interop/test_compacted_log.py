@@ -28,7 +28,6 @@ CONFIG = {
 
 @pytest.fixture(scope="module")
 def compacted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker]:
-    """A broker whose topic `table` was compacted."""
     overrides = {"log.cleaner.backoff.ms": "100"}
     with BarnabasBroker(tmp_path_factory.mktemp("compacted"), overrides=overrides) as broker:
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})

@@ -26,8 +26,6 @@ Owned = dict[bytes, list[int]]
 
 
 class Member:
-    """The client-side state of a consumer group member."""
-
     def __init__(self, member_id: str, *topics: str, regex: str | None = None) -> None:
         self.member_id = member_id
         self.epoch = 0

@@ -25,7 +25,6 @@ DAMAGED, LOSSY = 0, 1
 
 
 def doctor(data: Path, *arguments: str) -> tuple[int, list[dict[str, Any]]]:
-    """Run `barnabas doctor`, and return its exit code and JSON lines."""
     line = [sys.executable, "-m", "barnabas", "doctor", str(data), "-o", "json", *arguments]
     done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
     assert "Traceback" not in done.stderr, done.stderr
@@ -33,12 +32,10 @@ def doctor(data: Path, *arguments: str) -> tuple[int, list[dict[str, Any]]]:
 
 
 def findings(rows: list[dict[str, Any]]) -> set[str]:
-    """Return the kinds of findings that are more severe than a note."""
     return {row["what"] for row in rows if row["kind"] == "finding" and row["severity"] != "note"}
 
 
 def judge(data: Path) -> None:
-    """Check the topic's files with kafka-dump-log."""
     files = [path for path in sorted(data.glob(f"{TOPIC}-*/*")) if path.suffix in JUDGED]
     assert len(files) >= 3 * PARTITIONS
     # With deep iteration it reports every offset gap, even those that compaction leaves.

@@ -25,8 +25,6 @@ API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000001 0000")
 
 
 class Admin:
-    """One connection, with the requests that these tests need."""
-
     def __init__(self, broker: BarnabasBroker) -> None:
         self.broker = broker
         self.wire = Wire(broker.port)

@@ -48,7 +48,6 @@ class Counts:
         self._topic = Topic(bootstrap, topic, "read_committed")
 
     def read(self) -> Counter[str]:
-        """Return the last count of each word."""
         self._topic.read()
         last: Counter[str] = Counter()
         for values in self._topic.records.values():

@@ -19,7 +19,6 @@ CONVERTED = (57, 95)
 
 
 def learn_topics(asker: RecordingClient) -> None:
-    """Fetch the ids of the existing topics."""
     wanted = [m.MetadataRequestMetadataRequestTopic(name=name) for name in TOPICS]
     answer = asker.exchange(12, m.MetadataRequest(topics=wanted))
     assert isinstance(answer, m.MetadataResponse)

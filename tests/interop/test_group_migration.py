@@ -27,10 +27,7 @@ OVERRIDES = {
 
 
 class MixedGroup(Group):
-    """A group whose members speak one protocol or the other."""
-
     def add_of(self, kind: str, name: str) -> None:
-        """Start a member of another kind."""
         self.kind = KINDS[kind]
         kept = [setting for setting in self._settings if not setting.startswith("protocol=")]
         self._settings = [*kept, f"protocol={self.kind.protocol}"]

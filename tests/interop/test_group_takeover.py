@@ -33,7 +33,6 @@ def make_topics(broker: Broker) -> None:
 
 
 def make_groups(broker: Broker, prefix: str) -> None:
-    """Create simple, classic, static and consumer-protocol groups, a deleted one and one of many commits."""
     commit(broker, f"{prefix}-simple", {"first": [1, 2, 3], "second": [4, 5, 6]})
     consume(broker, f"{prefix}-classic", 2 * RECORDS * PARTITIONS)
     consume(broker, f"{prefix}-static", 30, group_instance_id="seat")
@@ -46,7 +45,6 @@ def make_groups(broker: Broker, prefix: str) -> None:
 
 
 def described(tools: KafkaTools, broker: Broker) -> list[str]:
-    """The tool's output for all groups: their offsets, members, states and types."""
     found: list[str] = []
     for what in (("--describe", "--all-groups", "--offsets"), ("--list", "--state"), ("--list", "--type")):
         said = ask(tools, broker, *what)
@@ -75,7 +73,6 @@ def names(said: list[str]) -> set[str]:
 
 
 def judge(data: Path) -> None:
-    """Check that kafka-dump-log decodes every record of __consumer_offsets."""
     segments = sorted(data.glob("__consumer_offsets-*/*.log"))
     assert segments
     dump_log(*segments, extra=("--offsets-decoder",))

@@ -41,8 +41,6 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 
 @pytest.fixture(scope="module")
 def tool(broker: Broker, tools: KafkaTools) -> Tool:
-    """Run a tool that is expected to end with `status`."""
-
     def run(name: str, *arguments: str, status: int = 0) -> ToolResult:
         said = tools.run(name, "--bootstrap-server", broker.bootstrap, *arguments)
         assert said.status == status, said
@@ -138,7 +136,6 @@ def rows(said: ToolResult) -> list[Row]:
 
 
 def offsets_of(said: ToolResult, column: str) -> dict[int, str]:
-    """Partition -> its value in a column."""
     return {int(row["PARTITION"]): row[column] for row in rows(said)}
 
 
@@ -228,7 +225,6 @@ def test_describing_or_deleting_an_unknown_group_reports_group_id_not_found(
 
 
 def in_utc(stamp_ms: int) -> str:
-    """Format a timestamp for --to-datetime."""
     moment = datetime.fromtimestamp(stamp_ms / 1000, UTC)
     return moment.isoformat(timespec="milliseconds").removesuffix("+00:00") + "Z"
 

@@ -49,7 +49,6 @@ ATTEMPTS = 3
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """A broker that a test may kill and start."""
     made = under_test.make_broker(tmp_path_factory.mktemp("groups"), overrides=OVERRIDES)
     with made as running:
         yield running

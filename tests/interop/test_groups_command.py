@@ -19,7 +19,6 @@ RECORDS = 5
 
 @pytest.fixture
 def topic(run: Run) -> str:
-    """Two partitions; the first holds five records."""
     name = f"groups-{uuid.uuid4().hex[:8]}"
     run("topics", "create", name, "--partitions", "2")
     run("produce", name, "--partition", "0", stdin=b"record\n" * RECORDS)

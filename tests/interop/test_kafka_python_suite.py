@@ -1,4 +1,4 @@
-"""kafka-python's own integration tests, run against Barnabas: its consumer's, producer's and admin client's.
+"""kafka-python's own consumer, producer and admin integration tests, run against Barnabas.
 
 The tests come with the library's source distribution. Its harness accepts a running broker (KAFKA_URI), but
 imports a module that the distribution lacks, so a stub is added.

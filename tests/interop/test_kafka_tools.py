@@ -31,8 +31,6 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker 
 
 @pytest.fixture(scope="module")
 def tool(broker: BarnabasBroker | ApacheKafka, tools: KafkaTools) -> Tool:
-    """Run a tool that is expected to end with `status`."""
-
     def run(name: str, *arguments: str, stdin: str = "", status: int = 0) -> ToolResult:
         said = tools.run(name, "--bootstrap-server", broker.bootstrap, *arguments, stdin=stdin)
         assert said.status == status, said
@@ -43,7 +41,6 @@ def tool(broker: BarnabasBroker | ApacheKafka, tools: KafkaTools) -> Tool:
 
 @pytest.fixture(scope="module")
 def topic(tool: Tool) -> str:
-    """A topic with 3 partitions."""
     made = tool(
         ".TopicCommand",
         "--create",

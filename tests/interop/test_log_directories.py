@@ -41,7 +41,6 @@ def create(broker: BarnabasBroker | ApacheKafka, partitions: int) -> None:
 
 
 def consumed(bootstrap: str, partition: int, count: int) -> list[bytes]:
-    """The first records of a partition, in order."""
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "g", "enable.auto.commit": False})
     consumer.assign([TopicPartition(TOPIC, partition, 0)])
     found: list[bytes] = []

@@ -112,7 +112,6 @@ class Trip:
                 assert now == before
 
     def add(self, broker: Broker) -> None:
-        """Write more records, transactions, topics, configs and groups, and remember the resulting state."""
         self.step += 1
         self.sequenced.write(broker, 20)
         write_bulk(broker, "bulk", len(CODECS), self._step_bytes, self.expected, seed=self.step)

@@ -65,7 +65,6 @@ def topic_id(port: int) -> bytes:
 
 
 def judge(data: Path) -> None:
-    """Check the partitions' files, except the metadata log's, with kafka-dump-log."""
     files = [path for path in sorted(data.glob("*-*/*")) if path.suffix in JUDGED]
     partitions = [path for path in files if not path.parent.name.startswith("__cluster_metadata")]
     assert sum(path.suffix == ".log" for path in partitions) > PARTITIONS, "nothing has rolled"

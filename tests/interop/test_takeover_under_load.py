@@ -82,7 +82,6 @@ class Churn:
             admin.delete_topics([name])[name].result(2)
 
     def _move(self, number: int) -> None:
-        """Move one partition of the stream to a random log directory."""
         topic = m.AlterReplicaLogDirsRequestAlterReplicaLogDirTopic(name=TOPIC, partitions=[number % 3])
         path = str(self._directories[self._rng.randrange(2)])
         asked = m.AlterReplicaLogDirsRequestAlterReplicaLogDir(path=path, topics=[topic])
@@ -91,7 +90,6 @@ class Churn:
         time.sleep(0.5)
 
     def _overwrite(self, number: int) -> None:
-        """Overwrite keys in the compacted topic, and delete the records of the trimmed one."""
         producer = Producer({"bootstrap.servers": self._broker.bootstrap, "log_level": 0})
         for key in range(2000):
             producer.produce("compacted", b"v" * 1000, b"%d" % (key % 50))

@@ -110,14 +110,12 @@ def pair(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Pair]:
 
 
 def features(port: int) -> dict[str, int]:
-    """Finalised feature levels, as ApiVersions reports them."""
     with Wire(port) as wire:
         answer = wire.ask(m.ApiVersionsRequest(client_software_name="t", client_software_version="1"), 4)
     return {one.name: one.max_version_level for one in answer.finalized_features}
 
 
 def upgrade(port: int, **levels: int) -> None:
-    """Upgrade feature levels; underscores in names stand for dots."""
     updates = [
         m.UpdateFeaturesRequestFeatureUpdateKey(
             feature=name.replace("_", "."), max_version_level=level, upgrade_type=1
@@ -130,7 +128,6 @@ def upgrade(port: int, **levels: int) -> None:
 
 
 def secure(broker: ApacheKafka) -> None:
-    """Make a user, an ACL and a quota."""
     admin = cluster_state.admin_of(broker)
     credential = UserScramCredentialUpsertion(
         "bob", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), b"secret"

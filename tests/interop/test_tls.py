@@ -33,7 +33,6 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory, certificates: Certificates) -> Iterator[BarnabasBroker]:
-    """A broker whose only listener uses TLS and requires client certificates."""
     overrides = {
         "listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
         "ssl.client.auth": "required",
@@ -45,7 +44,6 @@ def broker(tmp_path_factory: pytest.TempPathFactory, certificates: Certificates)
 
 @pytest.fixture(scope="module")
 def rdkafka(broker: BarnabasBroker, certificates: Certificates) -> dict[str, object]:
-    """Settings of librdkafka."""
     return {
         "bootstrap.servers": broker.bootstrap,
         "security.protocol": "SSL",
@@ -135,8 +133,6 @@ def test_aiokafka_reads_back_its_records_over_mutual_tls(
 
 
 class TlsJavaClient(JavaClient):
-    """The Java client, with TLS settings added to its producer's."""
-
     def __init__(self, settings: Mapping[str, str]) -> None:
         super().__init__()
         self._tls = settings

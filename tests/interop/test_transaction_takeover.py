@@ -97,7 +97,6 @@ class Producing:
 
 
 def read_committed(broker: Broker, partition: int, until: str) -> list[str]:
-    """Return a partition's committed values, up to and including `until`."""
     reader = Consumer(
         {
             "bootstrap.servers": broker.bootstrap,
@@ -130,7 +129,6 @@ def end_offset(broker: Broker, partition: int, level: IsolationLevel) -> int:
 
 
 def wait_until_nothing_is_open(broker: Broker, partition: int) -> None:
-    """Wait until an abandoned transaction has been aborted and no longer blocks consumers."""
     wait_until(
         lambda: end_offset(broker, partition, IsolationLevel.READ_COMMITTED) >= WITH_MARKER,
         "the abort",

@@ -60,7 +60,6 @@ class Copier:
         self.start()
 
     def start(self) -> None:
-        """Start it and count the events that it prints."""
         with self._log.open("ab") as file:
             self.process = subprocess.Popen(
                 self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=file, text=True,
@@ -102,8 +101,6 @@ class Copier:
 
 
 class Source:
-    """Writes numbered records to the partitions in turn."""
-
     def __init__(self, bootstrap: str, topic: str) -> None:
         self._producer = Producer(
             {"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0}

@@ -141,7 +141,6 @@ def _differences(path: str, kafka: Any, ours: Any) -> Iterator[str]:
 
 
 def differences(jars: Path) -> list[str]:
-    """Return a line for each fact in which the catalogue and the jars of a folder differ."""
     found = definitions(jars)
     if not found:
         return [f"there are no definitions in {jars}"]

@@ -1,8 +1,7 @@
 """Mutations of the durability rules, which show that the simulation detects their violation.
 
-Each entry introduces one plausible bug into the broker's code and leaves the simulation unchanged.
-`test_power_loss.py` runs seeds until one fails. The rule that startup syncs what a killed process wrote is
-not included, because three thousand seeds do not depend on it; test_group_commit.py tests it directly.
+Each patches one bug into the broker. The rule that startup syncs what a killed process wrote is not
+included, because three thousand seeds do not depend on it; test_group_commit.py tests it directly.
 """
 
 from __future__ import annotations
@@ -220,7 +219,6 @@ RULES: dict[str, Callable[[], Patches]] = {
 
 @contextmanager
 def broken(rule: Callable[[], Patches]) -> Iterator[None]:
-    """Apply a mutation for the duration of the block."""
     with ExitStack() as stack:
         for target, name, replacement in rule():
             stack.enter_context(mock.patch.object(target, name, replacement))

@@ -68,8 +68,6 @@ def log_batches(log: Log) -> list[StoredBatch]:
 
 
 class Checker:
-    """Checks the invariants after each crash."""
-
     def __init__(self, world: PowerLossRun) -> None:
         self._world = world
         self._stock = Written({})

@@ -1,7 +1,7 @@
 """Clients of the simulated broker: producers, consumers, committers.
 
 Each client action is a generator: it yields a request and receives the response, or None if a power loss
-broke the connection. Each client records what it sent and received in its histories.
+broke the connection.
 """
 
 from __future__ import annotations
@@ -47,8 +47,6 @@ PASSING = frozenset(
 
 
 class Ask(NamedTuple):
-    """A request that a client yields."""
-
     request: m.Message
     version: int
 
@@ -67,7 +65,6 @@ class Client:
         self.is_busy = False
 
     def action(self) -> Action:
-        """Return the client's next action."""
         raise NotImplementedError
 
     def reconnected(self) -> None:
@@ -77,8 +74,6 @@ class Client:
 
 
 class Producing(Client):
-    """Base class of the producers."""
-
     def __init__(self, world: PowerLossRun, name: str) -> None:
         super().__init__(world, name)
         self._made = 0
@@ -125,7 +120,6 @@ class Producing(Client):
     def produce(
         history: PartitionHistory, raw: bytes, *, acks: int, transactional_id: str | None = None
     ) -> Ask:
-        """Return a Produce request for one batch."""
         partition = m.ProduceRequestPartitionProduceData(index=history.partition, records=raw)
         topic = m.ProduceRequestTopicProduceData(topic_id=history.topic_id, partition_data=[partition])
         return Ask(
@@ -136,7 +130,6 @@ class Producing(Client):
         )
 
     def record_response(self, history: PartitionHistory, attempt: Attempt, answer: Any) -> ErrorCode:
-        """Record a produce response; return its error code."""
         result = answer.responses[0].partition_responses[0]
         code = ErrorCode(result.error_code)
         expect(code is not ErrorCode.UNKNOWN_SERVER_ERROR, f"{history.name}: a fault of the broker")
@@ -373,7 +366,6 @@ class Consumer(Client):
 
 
 def fetch(history: PartitionHistory, offset: int, *, isolation: int, wait_ms: int = 0) -> Ask:
-    """Return a sessionless Fetch request for one partition."""
     partition = m.FetchRequestFetchPartition(
         partition=history.partition, fetch_offset=offset, partition_max_bytes=1_000_000
     )

@@ -27,14 +27,11 @@ class RuleBrokenError(AssertionError):
 
 
 def expect(holds: bool, what: str) -> None:
-    """Raise RuleBrokenError unless `holds`."""
     if not holds:
         raise RuleBrokenError(what)
 
 
 class StoredBatch(NamedTuple):
-    """A batch as stored in a log."""
-
     header: BatchHeader
     raw: bytes
 
@@ -180,7 +177,6 @@ class PartitionHistory:
 
     @property
     def may_be_out_of_range(self) -> bool:
-        """Whether a formerly valid offset may now be below the log start."""
         return self.start_asked > 0 or self.may_expire
 
     @property

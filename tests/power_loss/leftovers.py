@@ -23,7 +23,6 @@ _SNAPSHOT_SUFFIX = ".snapshot"
 
 
 def check_leftovers(disk: MemoryDisk, logs: Any) -> None:
-    """Check every name of the log directory against what the open logs need."""
     open_logs = {log.name: log for log in logs.logs.values()}
     for name in disk.list_dir(ROOT):
         path = f"{ROOT}/{name}"

@@ -60,7 +60,6 @@ class SimulatedLoop:
         self.is_stopping = False
 
     def listen(self, config: Any, handler: Any) -> Any:
-        """Return a fake listener without binding a socket."""
         return SimpleNamespace(port=9092, traffic=SimpleNamespace(tls=None), handler=handler)
 
     def limit_connections(self, limits: Any) -> None:
@@ -78,7 +77,6 @@ class SimulatedLoop:
         return self._timers.add(self._clock.monotonic_ms() + delay_ms, callback)
 
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
-        """Call after this iteration's requests are handled."""
         self._at_turn_end.append(callback)
 
     def add_stopping_hook(self, callback: Callable[[], object]) -> None:
@@ -105,7 +103,6 @@ class SimulatedLoop:
             call()
 
     def begin_stopping(self) -> None:
-        """Run the shutdown hooks, as the reactor does."""
         self.is_stopping = True
         for hook in self._stopping_hooks:
             hook()
@@ -135,7 +132,6 @@ class SimulatedThreads:
         self._queue.append((work, done))
 
     def step(self) -> None:
-        """Run one job and deliver its completion callback to the loop."""
         machine = self._machine
         number = 0 if self._is_ordered else machine.random.randrange(len(self._queue))
         work, done = self._queue.pop(number)
@@ -191,7 +187,6 @@ class SimulatedConnection(SocketlessConnection):
         """Report no reason to copy file slices."""
 
     def respond(self, parts: list[Any], when_sent: Callable[[], None]) -> None:
-        """Decode a response and pass it to the callback."""
         raw = b""
         for part in parts:
             if isinstance(part, FileSlice):
@@ -206,7 +201,6 @@ class SimulatedConnection(SocketlessConnection):
         when_sent()
 
     def complete_without_response(self) -> None:
-        """Pass None to the callback of an acks=0 request."""
         self.requests_in_flight = 0
         self._answered(None)
 
@@ -220,7 +214,6 @@ class SimulatedConnection(SocketlessConnection):
 
 @contextmanager
 def simulated_parts(machine: SimulatedMachine) -> Iterator[None]:
-    """Patch the simulated loop and threads into the broker's modules."""
     threads = partial(SimulatedThreads, machine)
 
     def pool(deliver: Any, name: str = "", **_: Any) -> SimulatedThreads:

@@ -1,8 +1,7 @@
 """The simulation: one machine, one broker, its clients, and crashes.
 
 A seed decides the configuration, every client's actions, the interleaving of worker jobs and event loop
-iterations, when the power fails and what the disk keeps. Between crashes the clients check their responses;
-after each crash `check.py` compares the broker's state with what was guaranteed, and the load continues.
+iterations, when the power fails and what the disk keeps.
 """
 
 from __future__ import annotations
@@ -111,7 +110,6 @@ class PowerLossRun:
     # Used by the clients -----------------------------------------------------------------------------
 
     def any_partition(self, *, compacted: bool = True) -> PartitionHistory | None:
-        """Return a random partition of an existing topic, or None."""
         there = [
             history
             for topic in self.topics
@@ -121,7 +119,6 @@ class PowerLossRun:
         return self.random.choice(there) if there else None
 
     def producer_id_given(self, producer_id: int) -> None:
-        """Record a new producer id, and check that it was not given before."""
         expect(producer_id not in self.producer_ids, f"producer id {producer_id} was given twice")
         self.producer_ids.add(producer_id)
 
@@ -211,7 +208,6 @@ class PowerLossRun:
         self.trace("stopped")
 
     def _crash(self, *, stopped: bool) -> None:
-        """Record the logs' contents, lose power, and break all connections."""
         self._break_connections()
         keep_all = not stopped and not self.random.randrange(4)
         self.trace(f"crash{' of the process only' if keep_all else ''}{' after the stop' if stopped else ''}")
@@ -235,7 +231,6 @@ class PowerLossRun:
                 self._deliver()
 
     def _step(self) -> None:
-        """Run a random client action, worker job or clock advance, then one event loop iteration."""
         choice = self.random.randrange(12)
         if choice < 7:
             self._act_somebody()

@@ -54,7 +54,6 @@ class TopicHistory:
         )
 
     def is_there(self, topic_id: bytes) -> None:
-        """Record that the topic exists with this id."""
         self.state, self.topic_id = "there", topic_id
         self.follow()
 
@@ -119,8 +118,6 @@ class TopicHistory:
 
 
 class Administrator(Client):
-    """A client that changes topics."""
-
     def action(self) -> Action:
         choice = self.random.randrange(10)
         briefs = [topic for topic in self.world.topics if topic.state == "there" and not topic.is_stable]

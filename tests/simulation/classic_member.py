@@ -33,7 +33,6 @@ class ClassicMember(Reader):
         return self._is_member and self.owned == self.positions.keys()
 
     def life(self) -> Life:
-        """Join and stay in the group until `is_leaving` is set."""
         while not self.is_leaving:
             if (yield from self._join()):
                 yield from self._stay()

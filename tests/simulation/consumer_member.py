@@ -15,8 +15,6 @@ NAME_TAKEN_RETRY_MS = 1000
 
 
 class ConsumerMember(Reader):
-    """A member of a consumer group, optionally with a preferred assignor."""
-
     def __init__(
         self, world: SimulatedGroup, name: str, instance_id: str | None, assignor: str | None
     ) -> None:
@@ -32,7 +30,6 @@ class ConsumerMember(Reader):
         return self.generation > 0 and self.owned == self.positions.keys() and not self._tells_owned
 
     def life(self) -> Life:
-        """Heartbeat until `is_leaving` is set."""
         while not self.is_leaving:
             if self.world.random.randrange(2):
                 self.read_on()

@@ -51,8 +51,6 @@ KINDS: dict[str, Make] = {
 
 
 class GroupSimulation:
-    """A seeded simulation with members of one kind, and the failures injected into it."""
-
     def __init__(self, kind: str, seed: int) -> None:
         self.world = SimulatedGroup(seed, TOPICS)
         self._make = KINDS[kind]

@@ -42,17 +42,14 @@ class Reader(SimulatedMember):
         self.heard_ms = max(self.heard_ms, self.session_began_ms)
 
     def lose(self, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Give up these partitions, by default all."""
         for partition in list(self.owned if partitions is None else partitions):
             self.owned.discard(partition)
             self.positions.pop(partition, None)
 
     def sleep(self) -> Sleep:
-        """Return a sleep of between a half and a whole heartbeat interval."""
         return Sleep(HEARTBEAT_MS // 2 + self.world.random.randrange(HEARTBEAT_MS // 2))
 
     def read_on(self) -> None:
-        """Advance each position by a random number of records."""
         for partition in self.positions:
             self.positions[partition] += self.world.random.randrange(10)
 

@@ -1,7 +1,7 @@
 """The simulated environment: time, a network that loses messages, and the invariants.
 
-A member is a generator: it yields a request or a sleep and is resumed with the response, so its code reads
-sequentially although many events happen between two lines. Three invariants are checked after every step.
+A member is a generator: it yields a request or a sleep and is resumed with the response. There are three
+invariants.
 
 No partition is owned by two members at once. A member whose session expired without a response does not
 count: it may still believe that it owns partitions until its next request.
@@ -139,7 +139,6 @@ class SimulatedGroup:
         heapq.heappush(self._events, (self.now_ms + ms, next(self._numbers), act))
 
     def run_ms(self, ms: int) -> None:
-        """Advance time by `ms`, running the events that become due."""
         end_ms = self.now_ms + ms
         while True:
             host_ms = self.host.next_ms()
@@ -160,7 +159,6 @@ class SimulatedGroup:
     # Members -----------------------------------------------------------------------------------------
 
     def add(self, member: SimulatedMember) -> None:
-        """Start a member."""
         self.members.append(member)
         self.trace(f"{member.name} comes")
         life = member.life()
@@ -252,7 +250,6 @@ class SimulatedGroup:
     # Coordinator failures -------------------------------------------------------------------------------
 
     def restart(self, *, compacted: bool) -> None:
-        """Restart the coordinator cleanly."""
         self.trace(f"the coordinator restarts{' on a compacted log' if compacted else ''}")
         self.host.restart(compacted=compacted)
         self._deliver_answers()
@@ -288,7 +285,6 @@ class SimulatedGroup:
                     raise RuleBrokenError(f"{partition} is owned by {other.name} and by {member.name}")
 
     def committed(self, partition: TopicPartition, offset: int) -> None:
-        """Record that a commit was acknowledged."""
         self.acked[partition] = max(self.acked.get(partition, 0), offset)
 
     def fetched(self, partition: TopicPartition, offset: int, acked_before: int) -> None:

@@ -1,7 +1,6 @@
 """Groups under failures, over many seeds: no double ownership, no lost commit, no stuck group.
 
-A failing seed is in the test's id, and the end of its trace is printed with the failure. With --slow there
-are a thousand seeds for each kind of member.
+A failing seed is in the test's id, and the end of its trace is printed with the failure.
 """
 
 import pytest

@@ -1,8 +1,7 @@
 """Record tests/golden/group_log with a real Apache Kafka.
 
-Groups of every kind commit, rebalance, leave and are deleted, within transactions too. Kept are the files of
-`__consumer_offsets` as that Kafka wrote them, and its responses about its groups and their offsets
-(`answers.json`). `tests/golden/test_group_log.py` replays the files and compares.
+It holds the files of `__consumer_offsets` and, in `answers.json`, Kafka's responses about its groups and
+their offsets. `tests/golden/test_group_log.py` replays the files and compares.
 """
 
 import json
@@ -44,7 +43,6 @@ def commit(
 
 
 def wait_for_coordinator(connection: Wire) -> None:
-    """Trigger the creation of the offsets topic, and wait until its coordinators have loaded."""
     for name in ("simple", "a", "b", "c", "d", "e", "f"):
         for _ in range(100):
             found = connection.ask(m.FindCoordinatorRequest(coordinator_keys=[name]), 4)
@@ -128,7 +126,6 @@ def make_groups(connection: Wire, bootstrap: str) -> list[Any]:
 
 
 def answers(connection: Wire) -> dict[str, Any]:
-    """Return Kafka's groups, their committed offsets and the topic ids."""
     listed = connection.ask(m.ListGroupsRequest(), 5).groups
     groups = {
         one.group_id: [one.group_type, one.group_state, one.protocol_type]

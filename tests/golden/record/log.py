@@ -1,9 +1,7 @@
 """Record tests/golden/log with a real Apache Kafka.
 
-Produces a mixed sequence of batches to one partition with small segments and a dense index: plain and
-idempotent producers, timestamps that jump back and ahead, transactions committed and aborted, batches larger
-than the index interval. Stops the broker cleanly and keeps the partition's directory.
-`tests/golden/test_log.py` appends the same batches to our log and compares every file.
+It is one partition's directory after a clean shutdown, with small segments, a dense index and batches of
+every kind. `tests/golden/test_log.py` appends the same batches to our log and compares every file.
 """
 
 import random

@@ -1,7 +1,6 @@
 """Record tests/golden/request_log: send a script of requests to Apache Kafka and keep its request log.
 
-Needs the toolchain of the interop tests. Kept are the frames of each exchange and the line of the log that
-belongs to it; times, ids and ports differ from run to run.
+Each exchange's frames are kept with its log line. Times, ids and ports differ from run to run.
 """
 
 import base64

@@ -12,7 +12,6 @@ TIMEOUT_S = 120
 
 
 def ask(lines: Sequence[str]) -> list[str]:
-    """Return the result for each input line."""
     classes = toolchain.compiled_java(Path(__file__).parent)
     command = [
         toolchain.java_command(),

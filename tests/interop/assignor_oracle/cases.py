@@ -41,7 +41,6 @@ def cases() -> list[tuple[str, str]]:
 
 
 def assignments() -> Iterator[tuple[str, str]]:
-    """Yield each assignment case: the oracle's input line, and our result."""
     draw = random.Random(SEED)
     for number in range(GROUPS):
         assignor = draw.choice(["uniform", "uniform", "range"])
@@ -63,7 +62,6 @@ def assignments() -> Iterator[tuple[str, str]]:
 
 
 def hashes() -> Iterator[tuple[str, str]]:
-    """Yield each hash case: the oracle's input line, and our result."""
     for line in _hash_lines():
         yield line, _hashed(line)
 
@@ -117,7 +115,6 @@ def _topic_id(number: int) -> bytes:
 def _next_members(
     draw: random.Random, group: int, members: Members, counts: Mapping[bytes, int], mixed: bool
 ) -> Members:
-    """Return the next round's members, after random leaves, joins and subscription changes."""
     everything = frozenset(counts)
     stay = {name: spec for name, spec in members.items() if draw.random() < 0.8}
     while not stay or (draw.random() < 0.5 and len(stay) < MEMBERS_MAX):

@@ -146,7 +146,6 @@ class Group:
             self._events.append(event)
 
     def snapshot(self) -> list[Event]:
-        """Return a copy of the events so far."""
         with self._lock:
             return list(self._events)
 

@@ -32,8 +32,6 @@ class Judgement:
 
 
 class _MemberState:
-    """One member's state at a point in the history."""
-
     def __init__(self) -> None:
         self.owned: set[int] = set()
         self.fresh: set[int] = set()

@@ -138,7 +138,6 @@ class Member:
         self._reader.start()
 
     def record_event(self, event: str, **fields: Any) -> None:
-        """Record something done to the member among its events."""
         self._said(Event(member=self.name, event=event, at=time.time(), **fields))
 
     def _read(self) -> None:
@@ -153,13 +152,11 @@ class Member:
         return self._process.poll() is None
 
     def command(self, line: str) -> None:
-        """Send a line to its standard input."""
         assert self._process.stdin is not None
         self._process.stdin.write(line + "\n")
         self._process.stdin.flush()
 
     def kill(self) -> None:
-        """Kill it without leaving the group."""
         self._process.kill()
         self._process.wait()
         self.record_event("killed")
@@ -191,7 +188,6 @@ class Member:
         self._reader.join(CLOSE_TIMEOUT_S)
 
     def clean_up(self) -> None:
-        """Kill the process, without recording an event."""
         with contextlib.suppress(ProcessLookupError):
             self._process.kill()
         with contextlib.suppress(BrokenPipeError):

@@ -43,7 +43,6 @@ def numbers(partitions: list[TopicPartition]) -> list[int]:
 
 
 def take(consumer: Consumer, topic: str, positions: dict[int, int]) -> None:
-    """Consume, report and commit one batch."""
     batch: dict[int, int] = {}
     for message in consumer.consume(500, timeout=POLL_MS / 1000):
         if usable(message):

@@ -80,7 +80,6 @@ class Commands:
         os._exit(3)
 
     def next(self) -> list[str]:
-        """Return the words of the next command, or [] if none is waiting."""
         try:
             return self._lines.get_nowait().split()
         except queue.Empty:

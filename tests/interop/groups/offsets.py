@@ -23,7 +23,6 @@ def commit(broker: Broker, group: str, offsets: dict[str, list[int]]) -> None:
 
 
 def consume(broker: Broker, group: str, count: int, **options: object) -> None:
-    """Join a group, consume `count` records, commit and leave."""
     member = Consumer(
         {
             "bootstrap.servers": broker.bootstrap,

@@ -1,7 +1,4 @@
-"""A cluster's state besides records: topics and their ids, configs, groups and their offsets.
-
-It is read over the wire, the same way from both brokers, and both must return the same.
-"""
+"""A cluster's state besides records: topics and their ids, configs, groups and their offsets."""
 
 from typing import Any, NamedTuple
 
@@ -129,7 +126,6 @@ def set_config(broker: Broker, kind: ResourceType, resource: str, name: str, val
 
 
 def trim(broker: Broker, topic: str, offset: int) -> None:
-    """Delete the records below an offset of partition 0."""
     place = TopicPartition(topic, 0, offset)
     admin = admin_of(broker)
     retried(lambda: admin.delete_records([place])[place].result(30))

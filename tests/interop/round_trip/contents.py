@@ -1,7 +1,6 @@
 """Everything that clients can read of some topics, as a digest of each record at its offset.
 
-A digest covers key, value, headers and timestamp, so equal contents are equal to a consumer. The client is
-librdkafka's, which checks every batch's CRC.
+A digest covers key, value, headers and timestamp. The records are read with librdkafka.
 """
 
 import hashlib
@@ -24,7 +23,6 @@ _LENGTHS = struct.Struct(">qii")
 
 
 def digest(key: bytes | None, value: bytes | None, headers: Headers, timestamp: int) -> bytes:
-    """Return a digest of all of a record's fields except its offset."""
     made = hashlib.blake2b(digest_size=12)
     lengths = [-1 if part is None else len(part) for part in (key, value)]
     made.update(_LENGTHS.pack(timestamp, *lengths))
@@ -84,7 +82,6 @@ def digest_of(message: Message, headers: Headers = None) -> bytes:
 
 
 def difference(found: dict[int, bytes], expected: dict[int, bytes]) -> str:
-    """Describe in one line which offsets are missing, unexpected or different."""
     missing = sorted(expected.keys() - found.keys())
     extra = sorted(found.keys() - expected.keys())
     other = sorted(offset for offset in found.keys() & expected.keys() if found[offset] != expected[offset])

@@ -36,7 +36,6 @@ class Expected:
     committed: Contents = field(default_factory=dict)
 
     def stored(self, place: Place, offset: int, record: bytes, *, committed: bool = True) -> None:
-        """Expect a record that was acknowledged at an offset."""
         assert offset not in self.uncommitted.setdefault(place, {}), f"{place} has two records at {offset}"
         self.uncommitted[place][offset] = record
         self.committed.setdefault(place, {})
@@ -44,7 +43,6 @@ class Expected:
             self.committed[place][offset] = record
 
     def trimmed(self, place: Place, start: int) -> None:
-        """Stop expecting the records below `start`."""
         for contents in (self.uncommitted, self.committed):
             contents[place] = {offset: one for offset, one in contents[place].items() if offset >= start}
 
@@ -123,7 +121,6 @@ class Transaction:
         self._open = {}
 
     def write(self, broker: Broker, count: int) -> None:
-        """Write records within the transaction, each a batch of its own."""
         topic, partition = self._place
         for number in range(count):
             timestamp, value = now_ms(), f"{self.name} {number}".encode()

@@ -21,8 +21,6 @@ DEADLINE_S = 90
 
 
 class Processor:
-    """A stream processor's process and its output lines."""
-
     def __init__(self, command: list[str], log: Path) -> None:
         self._log = log
         self.said: list[str] = []
@@ -52,7 +50,6 @@ class Processor:
         return sum(int(line.split()[1]) for line in self.said if line.startswith("done"))
 
     def close(self) -> None:
-        """Close its standard input, and assert that it exits cleanly."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         assert self.process.wait(DEADLINE_S) == 0, self._log.read_text(errors="replace")[-3000:]

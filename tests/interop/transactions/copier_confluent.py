@@ -46,7 +46,6 @@ class Copier:
         )
 
     def run(self, stopped: threading.Event) -> None:
-        """Copy until stopped."""
         self._producer.init_transactions(TIMEOUT_S)
         self._consumer.subscribe([self._source])
         while not stopped.is_set():
