@@ -22,11 +22,11 @@ _CODE_NAME = re.compile(
 _DEV_COMMAND = re.compile(r"\./dev ([a-z][\w-]*)")
 _DEFINITION = r"^\s*(?:async )?(?:def|class) {0}\b|^\s*{0}\s*(?::[^=\n]+)?="
 
-_PLACES = ("src/barnabas", "", "tests", "src", "docs")
+_PATH_ROOTS = ("src/barnabas", "", "tests", "src", "docs")
 """Folders that a file named in a document may be relative to."""
 
 
-def foreign_words() -> re.Pattern[str]:
+def forbidden_pattern() -> re.Pattern[str]:
     """Return the pattern of text that must not be published: local paths and private registry addresses."""
     # Concatenated so that this file does not match the pattern.
     paths = [
@@ -75,9 +75,9 @@ def _wrong_names(page: Path) -> Iterator[str]:
 
 def find_named(name: str) -> Path | None:
     """Return the file that a document's path or bare file name refers to, or None."""
-    for place in _PLACES:
-        if (ROOT / place / name).is_file():
-            return ROOT / place / name
+    for root in _PATH_ROOTS:
+        if (ROOT / root / name).is_file():
+            return ROOT / root / name
     if "/" in name:
         return None
     named = [path for path in tracked() if path.name == name]
@@ -106,7 +106,7 @@ def check_commands() -> list[str]:
 
 def check_words() -> list[str]:
     """Check that no published file names a local path or a private registry."""
-    forbidden = foreign_words()
+    forbidden = forbidden_pattern()
     faults = []
     for path in tracked():
         try:

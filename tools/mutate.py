@@ -33,7 +33,7 @@ TEST_TIMEOUT_S = 60
 BREAK_TIMEOUT_S = 240
 """The timeout for all tests of a rule, with a margin for a busy machine."""
 
-TAKES_LONGEST_LAST = ("tests/unit", "tests/server", "tests/net", "tests/fuzz")
+FOLDERS_QUICKEST_FIRST = ("tests/unit", "tests/server", "tests/net", "tests/fuzz")
 """The first failure ends a mutation's run, so quick tests go first."""
 
 _TESTS_FAILED = 1  # pytest's exit status; others mean that the tests did not run
@@ -86,7 +86,7 @@ def try_break(rule: Rule, broken: Break) -> tuple[str, bool]:
         path.write_text(broken.applied_to(path.read_text()))
         if path.suffix == ".c":
             compile_extension(path.parent)
-        status, output = run_tests(source, sorted(rule.tests, key=quickness), timeout_s=BREAK_TIMEOUT_S)
+        status, output = run_tests(source, sorted(rule.tests, key=duration_rank), timeout_s=BREAK_TIMEOUT_S)
     seconds = time.monotonic() - started
     if status == _TESTS_FAILED:
         failed = next(
@@ -112,10 +112,10 @@ def compile_extension(folder: Path) -> None:
     subprocess.run([*command, "-o", folder / "_speedups.abi3.so"], check=True)
 
 
-def quickness(test: str) -> int:
+def duration_rank(test: str) -> int:
     """Return a sort key that puts the tests of quicker folders first."""
-    folders = [number for number, folder in enumerate(TAKES_LONGEST_LAST) if test.startswith(folder)]
-    return folders[0] if folders else len(TAKES_LONGEST_LAST)
+    folders = [number for number, folder in enumerate(FOLDERS_QUICKEST_FIRST) if test.startswith(folder)]
+    return folders[0] if folders else len(FOLDERS_QUICKEST_FIRST)
 
 
 def run_tests(source: Path, tests: list[str], *, timeout_s: int) -> tuple[int, str]:

@@ -145,7 +145,7 @@ class BrokerWithClients:
         for session in self.sessions():
             reading = session.reading
             how = reading._isolation
-            for partition in reading._quiet:
+            for partition in reading._unchanged:
                 assert not self.reads_all
                 assert how is not None
                 self.spared += 1
@@ -164,7 +164,7 @@ class BrokerWithClients:
             for readers in partition.log.watch
             for quiet in readers.by_session.values()  # type: ignore[attr-defined]
         }
-        assert entered == {part for session in self.sessions() for part in session.reading._quiet}
+        assert entered == {part for session in self.sessions() for part in session.reading._unchanged}
 
 
 class BrokerPair:

@@ -22,7 +22,7 @@ SHORT = Pace(
     wait_ms=600,
     woken_wait_ms=45_000,
     record_after_ms=200,
-    behind_wait_ms=45_000,
+    pipelined_wait_ms=45_000,
     parked_ms=1500,
     late_ms=LATE_MS,
 )
@@ -39,7 +39,7 @@ def side_of(broker: BarnabasBroker) -> BrokerSide:
 
 @pytest.fixture
 def pace(slow: bool) -> Pace:
-    full = Pace(woken_wait_ms=45_000, behind_wait_ms=45_000, late_ms=LATE_MS)
+    full = Pace(woken_wait_ms=45_000, pipelined_wait_ms=45_000, late_ms=LATE_MS)
     return full if slow else SHORT
 
 
@@ -80,8 +80,8 @@ def test_e1_and_f33_a_request_completes_the_parked_fetch_before_it_unless_the_mo
 ) -> None:
     mute = "mute" in str(broker.directory)
     if mute:
-        pace = replace(pace, behind_wait_ms=pace.wait_ms)
-    experiments.request_behind(broker.port, "e1-behind", pace, mute=mute)
+        pace = replace(pace, pipelined_wait_ms=pace.wait_ms)
+    experiments.pipelined_request(broker.port, "e1-behind", pace, mute=mute)
 
 
 def test_e2_a_parked_fetch_is_one_delayed_operation_and_needs_no_thread(

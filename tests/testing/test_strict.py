@@ -118,7 +118,7 @@ def test_a_transaction_times_out_at_the_next_ten_second_check(kafka):
 
 
 def now_ms(kafka):
-    return kafka.brokers[0]._ask("faults")["now_ms"]
+    return kafka.brokers[0]._admin_command("faults")["now_ms"]
 
 
 def controller_writes(timeout_ms):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from barnabas.net.local_client import ask, socket_path
-from tools.demo.timed_fetch import Answer
+from tools.demo.timed_fetch import TimedResponse
 
 LOG_TIMEOUT_S = 20.0
 
@@ -50,7 +50,7 @@ class BrokerSide:
             staged=sum(listener["staged_bytes"] for listener in listeners),
         )
 
-    def times_of(self, answer: Answer) -> BrokerTimes | None:
+    def times_of(self, response: TimedResponse) -> BrokerTimes | None:
         """Wait for a response's entry in the request log and return its times, or None on timeout."""
         deadline = time.monotonic() + LOG_TIMEOUT_S
         while time.monotonic() < deadline:
@@ -58,7 +58,10 @@ class BrokerSide:
             for line in text.split("\n")[:-1]:  # the last may still be being written
                 entry = json.loads(line)
                 header = entry["requestHeader"]
-                if (header["clientId"], header["correlationId"]) == (answer.client_id, answer.correlation_id):
+                if (header["clientId"], header["correlationId"]) == (
+                    response.client_id,
+                    response.correlation_id,
+                ):
                     return BrokerTimes(local_ms=entry["localTimeMs"], remote_ms=entry["remoteTimeMs"])
             time.sleep(0.01)
         return None

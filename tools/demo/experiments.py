@@ -18,7 +18,7 @@ from barnabas.protocol import messages
 from harness.batches import current_batch
 from harness.process_counters import ProcessCounters, Strace, read_counters
 from tools.demo.broker_side import BrokerSide, BrokerTimes, SentBytes
-from tools.demo.timed_fetch import Answer, FetchClient, fetch_request
+from tools.demo.timed_fetch import FetchClient, TimedResponse, fetch_request
 
 RECORDS = 10
 VALUE_BYTES = 20
@@ -29,7 +29,7 @@ OWN_READS_BYTES_MAX = 128 * 1024
 """Bytes that a Fetch may read besides the records: batch headers, the index after startup, and noise."""
 
 
-THREADS_QUIET_S = 1.5
+THREADS_STABLE_S = 1.5
 THREADS_TIMEOUT_S = 20.0
 
 
@@ -51,7 +51,7 @@ class Pace:
         wait_ms: max.wait.ms of E1 (b), which expires.
         woken_wait_ms: max.wait.ms of E1 (c), which an append ends.
         record_after_ms: the delay of that append.
-        behind_wait_ms: max.wait.ms of a fetch that the next request may end.
+        pipelined_wait_ms: max.wait.ms of a fetch that the next request may end.
         parked_ms: max.wait.ms of E2.
         late_ms: how late a response may be and still count as prompt.
     """
@@ -59,12 +59,12 @@ class Pace:
     wait_ms: int = 3000
     woken_wait_ms: int = 3000
     record_after_ms: int = 1500
-    behind_wait_ms: int = 3000
+    pipelined_wait_ms: int = 3000
     parked_ms: int = 15_000
     late_ms: float = 1000.0
 
 
-TimesOf = Callable[[Answer], BrokerTimes | None]
+TimesOf = Callable[[TimedResponse], BrokerTimes | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,35 +83,35 @@ def expect(condition: bool, what: str) -> None:
         raise ExperimentError(what)
 
 
-def _seen(answer: Answer) -> str:
-    if answer.partitions == 0:
-        return f"no partitions, session {'kept' if answer.session_id else 'id 0'}"
-    return f"{answer.record_count} records, HW {answer.high_watermark}"
+def _seen(response: TimedResponse) -> str:
+    if response.partitions == 0:
+        return f"no partitions, session {'kept' if response.session_id else 'id 0'}"
+    return f"{response.record_count} records, HW {response.high_watermark}"
 
 
 def _step(
-    experiment: str, what: str, answer: Answer, times_of: TimesOf, *, observed: str | None = None
+    experiment: str, what: str, response: TimedResponse, times_of: TimesOf, *, observed: str | None = None
 ) -> Step:
-    expect(answer.error_code == 0, f"{experiment}: error {answer.error_code}")
-    expect(answer.partition_error == 0, f"{experiment}: partition error {answer.partition_error}")
-    times = times_of(answer)
+    expect(response.error_code == 0, f"{experiment}: error {response.error_code}")
+    expect(response.partition_error == 0, f"{experiment}: partition error {response.partition_error}")
+    times = times_of(response)
     return Step(
         experiment=experiment,
         what=what,
-        observed=observed or _seen(answer),
-        took_ms=answer.took_ms,
+        observed=observed or _seen(response),
+        took_ms=response.took_ms,
         times=times,
     )
 
 
-def _expect_prompt(answer: Answer, pace: Pace, what: str) -> None:
-    expect(answer.took_ms < pace.late_ms, f"{what}: {answer.took_ms:.1f} ms is not at once")
+def _expect_prompt(response: TimedResponse, pace: Pace, what: str) -> None:
+    expect(response.took_ms < pace.late_ms, f"{what}: {response.took_ms:.1f} ms is not at once")
 
 
-def _expect_waited(answer: Answer, wait_ms: int, pace: Pace, what: str) -> None:
+def _expect_waited(response: TimedResponse, wait_ms: int, pace: Pace, what: str) -> None:
     # The wheel's tick is 1 ms, and the two clocks are read at different moments.
-    expect(answer.took_ms >= wait_ms - 5, f"{what}: answered after {answer.took_ms:.1f} of {wait_ms} ms")
-    expect(answer.took_ms < wait_ms + pace.late_ms, f"{what}: {answer.took_ms:.1f} ms for {wait_ms} ms")
+    expect(response.took_ms >= wait_ms - 5, f"{what}: answered after {response.took_ms:.1f} of {wait_ms} ms")
+    expect(response.took_ms < wait_ms + pace.late_ms, f"{what}: {response.took_ms:.1f} ms for {wait_ms} ms")
 
 
 def long_poll(port: int, topic: str, pace: Pace, times_of: TimesOf) -> list[Step]:
@@ -132,11 +132,11 @@ def long_poll(port: int, topic: str, pace: Pace, times_of: TimesOf) -> list[Step
 
 def _at_once(target: _Target, pace: Pace, times_of: TimesOf) -> Step:
     with FetchClient(target.port, f"{target.topic}-a") as client:
-        answer = client.timed_fetch(fetch_request(target.topic_id))
-    expect(answer.record_count == RECORDS, f"E1 (a): {answer.record_count} records")
-    _expect_prompt(answer, pace, "E1 (a)")
+        response = client.timed_fetch(fetch_request(target.topic_id))
+    expect(response.record_count == RECORDS, f"E1 (a): {response.record_count} records")
+    _expect_prompt(response, pace, "E1 (a)")
     what = "defaults: min.bytes 1, max.wait 500"
-    return _step("E1 (a)", what, answer, times_of)
+    return _step("E1 (a)", what, response, times_of)
 
 
 def _out_of_reach(target: _Target, pace: Pace, times_of: TimesOf) -> list[Step]:
@@ -176,34 +176,34 @@ def _woken(producer: FetchClient, target: _Target, pace: Pace, times_of: TimesOf
         time.sleep(pace.record_after_ms / 1000)
         producer.append(target.topic, current_batch(1, VALUE_BYTES))
         appended_s = time.perf_counter()
-        answer = client.receive_fetch()
-        behind_ms = (time.perf_counter() - appended_s) * 1000
-    expect(answer.record_count == 1, f"E1 (c): {answer.record_count} records")
-    expect(answer.high_watermark == RECORDS + 1, f"E1 (c): HW {answer.high_watermark}")
-    expect(answer.took_ms >= pace.record_after_ms - 5, "E1 (c): answered before the record came")
-    expect(behind_ms < pace.late_ms, f"E1 (c): {behind_ms:.1f} ms after the append")
+        response = client.receive_fetch()
+        latency_ms = (time.perf_counter() - appended_s) * 1000
+    expect(response.record_count == 1, f"E1 (c): {response.record_count} records")
+    expect(response.high_watermark == RECORDS + 1, f"E1 (c): HW {response.high_watermark}")
+    expect(response.took_ms >= pace.record_after_ms - 5, "E1 (c): answered before the record came")
+    expect(latency_ms < pace.late_ms, f"E1 (c): {latency_ms:.1f} ms after the append")
     return _step(
         "E1 (c)",
         f"waiting at the end; a record comes after {pace.record_after_ms / 1000:g} s",
-        answer,
+        response,
         times_of,
-        observed=f"{_seen(answer)}, {behind_ms:.1f} ms after the produce response",
+        observed=f"{_seen(response)}, {latency_ms:.1f} ms after the produce response",
     )
 
 
-def request_behind(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
+def pipelined_request(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
     """Check that a request sent after a parked fetch ends its wait, or with `mute` does not (F33)."""
     with FetchClient(port, f"{topic}-behind") as client:
         topic_id = client.create_topic(topic)
-        fetch = fetch_request(topic_id, max_wait_ms=pace.behind_wait_ms)
-        ask = messages.ApiVersionsRequest()
-        client.ask(ask, 0)
+        fetch = fetch_request(topic_id, max_wait_ms=pace.pipelined_wait_ms)
+        api_versions = messages.ApiVersionsRequest()
+        client.ask(api_versions, 0)
         client.send_fetch(fetch)
-        client.send(ask, 0)
+        client.send(api_versions, 0)
         took_ms = client.receive_fetch().took_ms
         client.receive()
     if mute:
-        expect(took_ms >= pace.behind_wait_ms - 5, f"muted, but answered after {took_ms:.1f} ms")
+        expect(took_ms >= pace.pipelined_wait_ms - 5, f"muted, but answered after {took_ms:.1f} ms")
     else:
         expect(took_ms < pace.late_ms, f"{took_ms:.1f} ms behind a parked fetch")
     return Step(
@@ -216,12 +216,12 @@ def request_behind(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
 
 def _let_threads_start(pid: int) -> None:
     """Wait for a stable thread count. A new topic's first flush starts a worker thread, for example."""
-    quiet_since, known = time.monotonic(), 0
-    deadline = quiet_since + THREADS_TIMEOUT_S
-    while time.monotonic() < min(quiet_since + THREADS_QUIET_S, deadline):
+    stable_since, known = time.monotonic(), 0
+    deadline = stable_since + THREADS_TIMEOUT_S
+    while time.monotonic() < min(stable_since + THREADS_STABLE_S, deadline):
         threads = read_counters(pid).threads
         if threads != known:
-            quiet_since, known = time.monotonic(), threads
+            stable_since, known = time.monotonic(), threads
         time.sleep(0.05)
 
 
@@ -237,16 +237,16 @@ def parked(port: int, topic: str, pace: Pace, side: BrokerSide) -> Step:
         client.send_fetch(request)
         time.sleep(pace.parked_ms / 2000)
         waiting, during = side.delayed_fetches(), read_counters(pid).since(before)
-        answer = client.receive_fetch()
+        response = client.receive_fetch()
     expect(waiting == 1, f"E2: {waiting} delayed operations")
     expect(side.delayed_fetches() == 0, "E2: a delayed operation is left behind")
     expect(during.threads == before.threads, f"E2: {during.threads - before.threads} more threads")
-    expect(answer.record_count == 0, "E2: records out of nowhere")
-    _expect_waited(answer, pace.parked_ms, pace, "E2")
+    expect(response.record_count == 0, "E2: records out of nowhere")
+    _expect_waited(response, pace.parked_ms, pace, "E2")
     return _step(
         "E2",
         f"a fetch parked for {pace.parked_ms / 1000:g} s",
-        answer,
+        response,
         side.times_of,
         observed=f"1 delayed operation, {during.threads - before.threads} more threads, "
         f"{during.cpu_s * 1000:.0f} ms of CPU in {pace.parked_ms / 2000:g} s, empty",
@@ -307,11 +307,11 @@ def large_read(
     request = fetch_request(topic_id, max_wait_ms=0, max_bytes=54 * MIB, partition_max_bytes=54 * MIB)
     with FetchClient(port, f"e3-{protocol}", tls) as client:
         sent, before = sent_bytes(), read_counters(pid)
-        answer = client.timed_fetch(request)
+        response = client.timed_fetch(request)
         counted, now = read_counters(pid).since(before), sent_bytes()
     written = log_file.read_bytes()
-    expect(len(answer.records) == len(written), f"E3: {len(answer.records)} of {len(written)} bytes came")
-    expect(answer.records == written, "E3: other bytes than the log's")
+    expect(len(response.records) == len(written), f"E3: {len(response.records)} of {len(written)} bytes came")
+    expect(response.records == written, "E3: other bytes than the log's")
     with Strace(pid, strace_output) as strace, FetchClient(port, f"e3-{protocol}-traced", tls) as client:
         traced = client.timed_fetch(request)
     expect(traced.records == written, "E3: other bytes than the log's, traced")
@@ -333,7 +333,7 @@ def large_read(
         f"sendfile {own.zero_copy / 1e6:.1f} MB, read {max(copied, 0) / 1e6:.3f} MB{trace_summary(strace)}"
     )
     step = _step(
-        "E3", f"{slice_bytes / 1e6:.1f} MB over {protocol}", answer, side.times_of, observed=observed
+        "E3", f"{slice_bytes / 1e6:.1f} MB over {protocol}", response, side.times_of, observed=observed
     )
     return LargeRead(slice_bytes=slice_bytes, counted=counted, sent=own, traced=by_call, step=step)
 

@@ -20,7 +20,7 @@ from tools.demo import experiments, on_kafka
 from tools.demo.broker_side import BrokerSide
 from tools.demo.experiments import Pace, Step
 
-QUICK = Pace(wait_ms=600, woken_wait_ms=600, record_after_ms=300, behind_wait_ms=600, parked_ms=1500)
+QUICK = Pace(wait_ms=600, woken_wait_ms=600, record_after_ms=300, pipelined_wait_ms=600, parked_ms=1500)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -39,25 +39,25 @@ def _broker(
         yield broker, BrokerSide(broker.data_dir, request_log, broker.pid)
 
 
-def run(directory: Path, pace: Pace, tell: Callable[[str], None]) -> list[tuple[str, list[Step]]]:
+def run(directory: Path, pace: Pace, report: Callable[[str], None]) -> list[tuple[str, list[Step]]]:
     """Run all experiments on Barnabas; return their result rows, grouped by broker setting."""
     found = []
     for mode in ("mute", "complete"):
-        tell(f"E1 with connections.parked.fetch={mode}")
+        report(f"E1 with connections.parked.fetch={mode}")
         with _broker(directory, mode, {"connections.parked.fetch": mode}) as (broker, side):
             steps = experiments.long_poll(broker.port, "e1", pace, side.times_of)
-            steps.append(experiments.request_behind(broker.port, "e1-behind", pace, mute=mode == "mute"))
+            steps.append(experiments.pipelined_request(broker.port, "e1-behind", pace, mute=mode == "mute"))
             if mode == "complete":
-                tell("E2")
+                report("E2")
                 steps.append(experiments.parked(broker.port, "e2", pace, side))
         found.append((f"connections.parked.fetch={mode}", steps))
-    found.append(("fetch.mode=zero_copy", _large_reads(directory, tell)))
+    found.append(("fetch.mode=zero_copy", _large_reads(directory, report)))
     return found
 
 
-def _large_reads(directory: Path, tell: Callable[[str], None]) -> list[Step]:
+def _large_reads(directory: Path, report: Callable[[str], None]) -> list[Step]:
     """Run the large Fetch over plaintext and TLS, each on a freshly restarted broker."""
-    tell("E3 over plaintext")
+    report("E3 over plaintext")
     overrides = {"fetch.mode": "zero_copy"}
     with _broker(directory, "e3", overrides) as (broker, _):
         topic_id = experiments.fill(broker.port, "e3")
@@ -67,7 +67,7 @@ def _large_reads(directory: Path, tell: Callable[[str], None]) -> list[Step]:
         plaintext = experiments.large_read(
             broker.port, topic_id, side.log_file("e3"), side, strace_output=trace
         )
-    tell("E3 over TLS")
+    report("E3 over TLS")
     certificates = Certificates(directory / "certificates")
     overrides |= {"listeners": "SSL://127.0.0.1:0", **certificates.broker_overrides()}
     with _broker(directory, "e3", overrides) as (broker, side):

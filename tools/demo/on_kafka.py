@@ -28,7 +28,7 @@ def run(directory: Path, pace: Pace) -> Iterator[Step]:
     broker.port, broker.controller_port = port, controller_port
     with broker, FetchClient(port, "plaintext") as plaintext:
         yield from experiments.long_poll(port, "e1", pace, lambda _: None)
-        yield experiments.request_behind(port, "e1-behind", pace, mute=True)
+        yield experiments.pipelined_request(port, "e1-behind", pace, mute=True)
         yield _parked(plaintext, broker.pid, pace)
         topic_id = experiments.fill(port, "e3")
         yield _large_read(plaintext, broker, topic_id)

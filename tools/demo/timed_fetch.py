@@ -13,7 +13,7 @@ FETCH_VERSION = 17
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class TimedResponse:
     """The response to a Fetch of at most one partition.
 
     Attributes:
@@ -43,7 +43,7 @@ class FetchClient(Wire):
         super().__init__(port, 60, client_id=client_id, tls=tls)
         self._fetch_sent = (0, 0.0)
 
-    def timed_fetch(self, request: messages.FetchRequest) -> Answer:
+    def timed_fetch(self, request: messages.FetchRequest) -> TimedResponse:
         self.send_fetch(request)
         return self.receive_fetch()
 
@@ -51,13 +51,13 @@ class FetchClient(Wire):
         since_s = time.perf_counter()
         self._fetch_sent = (self.send(request, FETCH_VERSION), since_s)
 
-    def receive_fetch(self) -> Answer:
+    def receive_fetch(self) -> TimedResponse:
         correlation_id, since_s = self._fetch_sent
         response = self.receive()
         took_ms = (time.perf_counter() - since_s) * 1000
         found = [partition for topic in response.responses for partition in topic.partitions]
         assert len(found) <= 1, "one partition was asked for"
-        return Answer(
+        return TimedResponse(
             client_id=self.client_id,
             correlation_id=correlation_id,
             took_ms=took_ms,

@@ -11,7 +11,7 @@ TARGET = ROOT / "src" / "barnabas" / "protocol" / "start_codecs.py"
 
 # Every client requests Metadata first: current clients in version 12 or 13, and liveness probes in an early
 # version with the old header.
-FIRST_QUESTION = (1, 12, 13)
+METADATA_VERSIONS = (1, 12, 13)
 
 # Records that formatting and registration write, and that the next startup reads.
 WRITTEN_AND_READ = {
@@ -32,9 +32,9 @@ READ = {
     "TopicRecord": (0,),
     "PartitionRecord": (2,),
     "ApiVersionsRequest": (0, 3, 4),
-    "MetadataRequest": FIRST_QUESTION,
+    "MetadataRequest": METADATA_VERSIONS,
 }
-WRITTEN = {"ApiVersionsResponse": (0, 3, 4), "MetadataResponse": FIRST_QUESTION}
+WRITTEN = {"ApiVersionsResponse": (0, 3, 4), "MetadataResponse": METADATA_VERSIONS}
 
 HEADER = '''\
 # ruff: noqa

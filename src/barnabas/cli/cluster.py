@@ -96,8 +96,10 @@ def up(
         if controller == "embedded":
             print_notice("the embedded controller is for tests and development, not for production")
         program = _kafka_controller() if controller == "kafka" else EMBEDDED_CONTROLLER
-        place = nullcontext(data_dir) if data_dir else tempfile.TemporaryDirectory(prefix="barnabas-cluster-")
-        with suppress(KeyboardInterrupt), place as directory, LocalCluster() as cluster:
+        directory_context = (
+            nullcontext(data_dir) if data_dir else tempfile.TemporaryDirectory(prefix="barnabas-cluster-")
+        )
+        with suppress(KeyboardInterrupt), directory_context as directory, LocalCluster() as cluster:
             print_notice(f"starting a controller and {counted(brokers, 'broker')} in {directory}")
             cluster.start(Path(directory).absolute(), program, brokers, port, dict(overrides))
             _watch(cluster)

@@ -140,7 +140,7 @@ def reset_offsets(
             if info is not None and info.is_active:
                 raise CommandFailed(f"group {group} is {info.state}: it has members, stop them first")
             store = share_groups.reset_share_offsets if share else groups.commit_offsets
-            store(cluster, group, {place: new for place, (_, new) in changes.items()})
+            store(cluster, group, {partition: new for partition, (_, new) in changes.items()})
     _print_changes(group, changes, is_done=execute, output=output)
 
 
@@ -296,7 +296,7 @@ def delete_offsets(
         raise CommandFailed(
             f"group {group} has no committed offsets for {', '.join(name for name, _ in topics)}"
         )
-    failed = {place: code for place, code in results.items() if code}
+    failed = {partition: code for partition, code in results.items() if code}
     if output == "json":
         print_json(
             [

@@ -60,7 +60,7 @@ def _is_in_foreground() -> bool:
 
 
 @contextmanager
-def _guarding(group: int) -> Iterator[None]:
+def _kill_group_if_orphaned(group: int) -> Iterator[None]:
     """Kill a process group if this process dies within the block, even by SIGKILL."""
     command = ["/bin/sh", "-c", f"read -r _; kill -s KILL -- -{group}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True) as guard:
@@ -94,7 +94,7 @@ def run_unattended(
         except OSError as error:
             return f"cannot run {arguments[0]}: {error.strerror}", ""
         try:
-            with _guarding(child.pid):
+            with _kill_group_if_orphaned(child.pid):
                 code = _shell_code(child.wait(timeout_s))
             failure = f"exit code {code}" if code else None
         except subprocess.TimeoutExpired:

@@ -141,12 +141,12 @@ def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | Control
 
 
 def _load_seed(settings: "Settings", options: ServeOptions) -> "Seed | None":
-    is_asked = bool(options.topics) or options.seed is not None
-    if not (is_asked or os.environ.get("KAFKA_CREATE_TOPICS")):
+    is_requested = bool(options.topics) or options.seed is not None
+    if not (is_requested or os.environ.get("KAFKA_CREATE_TOPICS")):
         return None
     if settings.is_controller_only or settings.is_clustered:
         why = "needs a standalone broker; in a cluster, use `barnabas topics create`"
-        if is_asked:
+        if is_requested:
             raise UsageError(f"{'--topic' if options.topics else '--seed'} {why}")
         _warn(f"KAFKA_CREATE_TOPICS is ignored: it {why}")
         return None

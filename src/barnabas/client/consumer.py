@@ -166,14 +166,14 @@ class Consumer:
         except BrokerError as error:
             self._retry_later(error)
             return
-        asked = self._in_flight.pop(leader)
+        requested = self._in_flight.pop(leader)
         if response.error_code:
             self._retry_later(BrokerError(response.error_code, f"fetch of {self._topic}"))
             return
         failure = None
         for topic in response.responses:
             for result in topic.partitions:
-                if result.partition_index not in asked or result.partition_index not in self.positions:
+                if result.partition_index not in requested or result.partition_index not in self.positions:
                     continue
                 if result.error_code:
                     failure = self._failure(result)

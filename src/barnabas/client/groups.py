@@ -100,7 +100,7 @@ def list_groups(cluster: Cluster, states: Iterable[str] = (), kinds: Iterable[st
     wanted_kinds = {kind.lower() for kind in kinds}
     found: dict[str, ListedGroup] = {}
 
-    def ask(broker: int) -> None:
+    def send_request(broker: int) -> None:
         version = cluster.connection(broker).version_of(LIST_GROUPS)
         request = messages.ListGroupsRequest()
         if version >= _FIRST_WITH_STATES:
@@ -125,7 +125,7 @@ def list_groups(cluster: Cluster, states: Iterable[str] = (), kinds: Iterable[st
                 found[listed.group_id] = listed
 
     for broker in cluster.broker_ids():
-        cluster.retry.run(lambda broker=broker: ask(broker), lambda: None)  # type: ignore[misc]
+        cluster.retry.run(lambda broker=broker: send_request(broker), lambda: None)  # type: ignore[misc]
     return [found[group_id] for group_id in sorted(found)]
 
 
@@ -147,7 +147,7 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupInfo:
 
 
 def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, int]:
-    def ask(broker: int) -> dict[TopicPartition, int]:
+    def send_request(broker: int) -> dict[TopicPartition, int]:
         version = cluster.connection(broker).version_of(OFFSET_FETCH)
         request = messages.OffsetFetchRequest()
         if version >= _FIRST_BATCHED_FETCH:
@@ -157,11 +157,11 @@ def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, i
         else:
             request.group_id, request.topics = group_id, None
         response = cluster.request_broker(broker, OFFSET_FETCH, request)
-        answer = response.groups[0] if version >= _FIRST_BATCHED_FETCH else response
-        _check(answer.error_code, group_id)
-        return _offsets_of(cluster, group_id, answer)
+        group_response = response.groups[0] if version >= _FIRST_BATCHED_FETCH else response
+        _check(group_response.error_code, group_id)
+        return _offsets_of(cluster, group_id, group_response)
 
-    return ask_coordinator(cluster, group_id, ask)
+    return ask_coordinator(cluster, group_id, send_request)
 
 
 def commit_offsets(
@@ -178,7 +178,7 @@ def commit_offsets(
         BrokerError: UNKNOWN_MEMBER_ID when the group has members, UNKNOWN_TOPIC_OR_PARTITION ...
     """
 
-    def ask(broker: int) -> None:
+    def send_request(broker: int) -> None:
         topics = []
         for name, numbers in _by_topic(offsets).items():
             topic = messages.OffsetCommitRequestOffsetCommitRequestTopic(
@@ -196,11 +196,11 @@ def commit_offsets(
             group_id=group_id, generation_id_or_member_epoch=generation, member_id=member_id, topics=topics
         )
         response = cluster.request_broker(broker, OFFSET_COMMIT, request)
-        for answered in response.topics:
-            for partition in answered.partitions:
+        for topic_response in response.topics:
+            for partition in topic_response.partitions:
                 _check(partition.error_code, group_id)
 
-    ask_coordinator(cluster, group_id, ask)
+    ask_coordinator(cluster, group_id, send_request)
 
 
 def delete_group(cluster: Cluster, group_id: str) -> None:
@@ -210,12 +210,12 @@ def delete_group(cluster: Cluster, group_id: str) -> None:
         BrokerError: NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND ...
     """
 
-    def ask(broker: int) -> None:
+    def send_request(broker: int) -> None:
         request = messages.DeleteGroupsRequest(groups_names=[group_id])
         for result in cluster.request_broker(broker, DELETE_GROUPS, request).results:
             _check(result.error_code, group_id)
 
-    ask_coordinator(cluster, group_id, ask)
+    ask_coordinator(cluster, group_id, send_request)
 
 
 def delete_offsets(
@@ -228,7 +228,7 @@ def delete_offsets(
     """
     wanted = _by_topic(dict.fromkeys(partitions, 0))
 
-    def ask(broker: int) -> dict[TopicPartition, int]:
+    def send_request(broker: int) -> dict[TopicPartition, int]:
         request = messages.OffsetDeleteRequest(
             group_id=group_id,
             topics=[
@@ -250,7 +250,7 @@ def delete_offsets(
             for partition in topic.partitions
         }
 
-    return ask_coordinator(cluster, group_id, ask)
+    return ask_coordinator(cluster, group_id, send_request)
 
 
 # Requests and responses
@@ -345,23 +345,25 @@ def decode_assignment(protocol_type: str, data: bytes) -> tuple[TopicPartition, 
         return None
     version = min(int.from_bytes(data[:2], "big"), _ASSIGNMENT_VERSIONS[-1])
     try:
-        told = messages.ConsumerProtocolAssignment.decode(data, version, 2)
+        assignment = messages.ConsumerProtocolAssignment.decode(data, version, 2)
     except DecodeError:
         return None
-    return tuple(sorted((topic.topic, n) for topic in told.assigned_partitions for n in topic.partitions))
+    return tuple(
+        sorted((topic.topic, n) for topic in assignment.assigned_partitions for n in topic.partitions)
+    )
 
 
 def _partitions(topics: Iterable[Any]) -> tuple[TopicPartition, ...]:
     return tuple(sorted((topic.topic_name, number) for topic in topics for number in topic.partitions))
 
 
-def _offsets_of(cluster: Cluster, group_id: str, answer: Any) -> dict[TopicPartition, int]:
+def _offsets_of(cluster: Cluster, group_id: str, group_response: Any) -> dict[TopicPartition, int]:
     """Return the offsets in an OffsetFetch response, which identifies topics by id since version 10."""
     names: dict[bytes, str] = {}
-    if any(not getattr(topic, "name", "") for topic in answer.topics):
+    if any(not getattr(topic, "name", "") for topic in group_response.topics):
         names = {bytes(topic.topic_id): topic.name for topic in cluster.topics()}
     offsets = {}
-    for topic in answer.topics:
+    for topic in group_response.topics:
         name = topic.name or names.get(bytes(topic.topic_id))
         if name is None:
             raise ClientError(f"group {group_id}: unknown topic id")

@@ -211,9 +211,9 @@ class Recovery:
         stuck = [one for one, problem in status.problems.items() if problem == "stuck"]
         if leader >= 0 and not (stuck and leader in status.log_ends):
             return None
-        asked = _Logs(self._cluster, status)
-        logs = {broker: asked.describe(broker) for broker in status.log_ends}
-        shared = {frozenset(pair): asked.shared_end(pair) for pair in combinations(logs, 2)}
+        replica_logs = _Logs(self._cluster, status)
+        logs = {broker: replica_logs.describe(broker) for broker in status.log_ends}
+        shared = {frozenset(pair): replica_logs.shared_end(pair) for pair in combinations(logs, 2)}
         if leader >= 0 and not any(
             max(logs[one].start_offset, shared[frozenset((one, leader))]) < logs[one].high_watermark
             for one in stuck
@@ -265,10 +265,10 @@ class Recovery:
 
         Returns the partitions that had a leader before the recovery and had none when checked.
         """
-        asked = self._handing_over.values()
-        keys = ((one.topic_id, one.partition) for one in asked)
+        handovers = self._handing_over.values()
+        keys = ((one.topic_id, one.partition) for one in handovers)
         _store(self._cluster, {config_name(CHOSEN_REPLICA, key): None for key in keys})
-        had_leader = {(one.topic, one.partition) for one in asked if one.leader >= 0}
+        had_leader = {(one.topic, one.partition) for one in handovers if one.leader >= 0}
         topics = self._cluster.topics(sorted({topic for topic, _ in had_leader}))
         offline = [
             one

@@ -85,10 +85,12 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
         )
 
     def lag(one: PartitionInfo, replica: int) -> int | None:
-        ahead, behind = (ends.get((node, one.topic, one.partition)) for node in (one.leader, replica))
-        if ahead is None or behind is None or min(ahead.offset, behind.offset) < 0:
+        leader_end, replica_end = (
+            ends.get((node, one.topic, one.partition)) for node in (one.leader, replica)
+        )
+        if leader_end is None or replica_end is None or min(leader_end.offset, replica_end.offset) < 0:
             return None
-        return max(0, int(ahead.offset - behind.offset))
+        return max(0, int(leader_end.offset - replica_end.offset))
 
     def problems(one: PartitionInfo) -> dict[int, str]:
         found = {replica: ends.get((replica, one.topic, one.partition)) for replica in one.replicas}

@@ -27,7 +27,7 @@ def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, Share
     entry = messages.DescribeShareGroupOffsetsRequestDescribeShareGroupOffsetsRequestGroup
     request = messages.DescribeShareGroupOffsetsRequest(groups=[entry(group_id=group_id, topics=None)])
 
-    def ask(broker: int) -> dict[TopicPartition, ShareOffset]:
+    def send_request(broker: int) -> dict[TopicPartition, ShareOffset]:
         group = cluster.request_broker(broker, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request).groups[0]
         found = {
             (topic.topic_name, one.partition_index): one for topic in group.topics for one in topic.partitions
@@ -38,7 +38,7 @@ def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, Share
             for key, one in sorted(found.items())
         }
 
-    return ask_coordinator(cluster, group_id, ask)
+    return ask_coordinator(cluster, group_id, send_request)
 
 
 def reset_share_offsets(cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition, int]) -> None:
@@ -59,11 +59,11 @@ def reset_share_offsets(cluster: Cluster, group_id: str, offsets: Mapping[TopicP
         group_id=group_id, topics=[entry(topic_name=name, partitions=found) for name, found in topics.items()]
     )
 
-    def ask(broker: int) -> None:
+    def send_request(broker: int) -> None:
         response = cluster.request_broker(broker, ApiKey.ALTER_SHARE_GROUP_OFFSETS, request)
         _check(group_id, response, *(one for topic in response.responses for one in topic.partitions))
 
-    ask_coordinator(cluster, group_id, ask)
+    ask_coordinator(cluster, group_id, send_request)
 
 
 def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str]) -> dict[str, int]:
@@ -77,12 +77,12 @@ def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str])
         group_id=group_id, topics=[entry(topic_name=name) for name in topics]
     )
 
-    def ask(broker: int) -> dict[str, int]:
+    def send_request(broker: int) -> dict[str, int]:
         response = cluster.request_broker(broker, ApiKey.DELETE_SHARE_GROUP_OFFSETS, request)
         _check(group_id, response)
         return {topic.topic_name: topic.error_code for topic in response.responses}
 
-    return ask_coordinator(cluster, group_id, ask)
+    return ask_coordinator(cluster, group_id, send_request)
 
 
 def _check(group_id: str, *results: Any) -> None:

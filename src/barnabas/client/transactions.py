@@ -69,7 +69,7 @@ def list_transactions(
     """Return the transactional ids of all brokers, optionally filtered by state and producer id."""
     found: list[ListedTransaction] = []
 
-    def ask(broker: int) -> None:
+    def send_request(broker: int) -> None:
         request = messages.ListTransactionsRequest(
             state_filters=list(states), producer_id_filters=list(producer_ids)
         )
@@ -87,7 +87,7 @@ def list_transactions(
         )
 
     for broker in cluster.broker_ids():
-        cluster.retry.run(lambda broker=broker: ask(broker), lambda: None)  # type: ignore[misc]
+        cluster.retry.run(lambda broker=broker: send_request(broker), lambda: None)  # type: ignore[misc]
     return sorted(found, key=lambda one: one.transactional_id)
 
 
@@ -98,7 +98,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
         BrokerError: TRANSACTIONAL_ID_NOT_FOUND ...
     """
 
-    def ask() -> TransactionInfo:
+    def send_request() -> TransactionInfo:
         broker = _coordinator_of(cluster, transactional_id)
         request = messages.DescribeTransactionsRequest(transactional_ids=[transactional_id])
         (found,) = cluster.request_broker(broker, DESCRIBE_TRANSACTIONS, request).transaction_states
@@ -114,7 +114,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
             partitions=tuple((topic.topic, number) for topic in found.topics for number in topic.partitions),
         )
 
-    return cluster.retry.run(ask, lambda: None)
+    return cluster.retry.run(send_request, lambda: None)
 
 
 def open_transactions(cluster: Cluster, partitions: Iterable[TopicPartition]) -> Iterator[OpenTransaction]:
@@ -123,14 +123,16 @@ def open_transactions(cluster: Cluster, partitions: Iterable[TopicPartition]) ->
             topics=[messages.DescribeProducersRequestTopicRequest(name=topic, partition_indexes=[number])]
         )
 
-        def ask(leader: PartitionInfo, request: messages.DescribeProducersRequest = request) -> object:
+        def send_request(
+            leader: PartitionInfo, request: messages.DescribeProducersRequest = request
+        ) -> object:
             response = cluster.request_broker(leader.leader, DESCRIBE_PRODUCERS, request)
             (described,) = response.topics[0].partitions
             if described.error_code:
                 raise BrokerError(described.error_code, f"{leader.topic}-{leader.partition}")
             return described.active_producers
 
-        for state in _ask_leader(cluster, topic, number, ask):  # type: ignore[attr-defined]
+        for state in _request_from_leader(cluster, topic, number, send_request):  # type: ignore[attr-defined]
             if state.current_txn_start_offset >= 0:
                 yield OpenTransaction(
                     topic=topic,
@@ -184,14 +186,14 @@ def abort_transaction(cluster: Cluster, transaction: OpenTransaction) -> None:
         ],
     )
 
-    def ask(leader: PartitionInfo) -> None:
+    def send_request(leader: PartitionInfo) -> None:
         request = messages.WriteTxnMarkersRequest(markers=[marker])
         response = cluster.request_broker(leader.leader, WRITE_TXN_MARKERS, request)
         for result in response.markers[0].topics[0].partitions:
             if result.error_code:
                 raise BrokerError(result.error_code, f"{topic}-{number}")
 
-    _ask_leader(cluster, topic, number, ask)
+    _request_from_leader(cluster, topic, number, send_request)
 
 
 def _is_coordinated(cluster: Cluster, transaction: OpenTransaction, transactional_id: str | None) -> bool:
@@ -209,9 +211,11 @@ def _is_coordinated(cluster: Cluster, transaction: OpenTransaction, transactiona
     )
 
 
-def _ask_leader(cluster: Cluster, topic: str, number: int, ask: Callable[[PartitionInfo], Result]) -> Result:
+def _request_from_leader(
+    cluster: Cluster, topic: str, number: int, send_request: Callable[[PartitionInfo], Result]
+) -> Result:
     return cluster.retry.run(
-        lambda: ask(cluster.leader_of(topic, number)), lambda: cluster.forget_topic(topic)
+        lambda: send_request(cluster.leader_of(topic, number)), lambda: cluster.forget_topic(topic)
     )
 
 

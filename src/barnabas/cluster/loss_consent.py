@@ -72,8 +72,8 @@ class LossConsent:
 
     def _query_controller(self) -> None:
         """Ask the controller which topics allow unclean elections; only it knows its static config."""
-        asked = {one: _all_replicas(one) for one in self._to_query}
-        self._to_query, self._is_querying = {}, bool(asked)
+        queried = {one: _all_replicas(one) for one in self._to_query}
+        self._to_query, self._is_querying = {}, bool(queried)
 
         def received(response: Any) -> None:
             allowed = {
@@ -81,7 +81,7 @@ class LossConsent:
                 for result in (response.results if response else ())
                 if any((one.name, one.value) == (_UNCLEAN_ELECTIONS, "true") for one in result.configs)
             }
-            for partition, loss in asked.items():
+            for partition, loss in queried.items():
                 if partition.topic in allowed:
                     self._elections.accept((partition.topic_id, partition.partition), loss)
             self._quorum.connector.call_later(_PAUSE_MS, self._query_controller)
@@ -92,7 +92,7 @@ class LossConsent:
                 resource_name=topic,
                 configuration_keys=[_UNCLEAN_ELECTIONS],
             )
-            for topic in sorted({one.topic for one in asked})
+            for topic in sorted({one.topic for one in queried})
         ]
         if resources:
             self._quorum.send("consent", m.DescribeConfigsRequest(resources=resources), received)

@@ -204,7 +204,7 @@ class MetadataObserver:
             self._fetch_snapshot(data.snapshot_id.end_offset, data.snapshot_id.epoch, bytearray())
             return
         if data.diverging_epoch.end_offset < 0:
-            self._take(data)
+            self._apply_fetched(data)
         elif self._uncommitted:
             self._uncommitted.clear()
         else:
@@ -223,7 +223,7 @@ class MetadataObserver:
         else:
             self._try_another("not the active controller", self._fetch)
 
-    def _take(self, data: Any) -> None:
+    def _apply_fetched(self, data: Any) -> None:
         uncommitted = self._uncommitted
         start = uncommitted[-1].offset + 1 if uncommitted else self.end_offset
         uncommitted += read_records(data.records or b"", where=TOPIC, from_offset=start, is_fetched=True)

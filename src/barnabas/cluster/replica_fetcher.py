@@ -208,7 +208,7 @@ class ReplicaFetcher:
             self._call_later(wait_ms, partial(self._resume, [one]))
         return one.is_paused
 
-    def _longer(self, backoff_ms: int) -> int:
+    def _next_backoff_ms(self, backoff_ms: int) -> int:
         return min(2 * backoff_ms or _FIRST_BACKOFF_MS, self._settings.integer("replica.fetch.backoff.ms"))
 
     # Responses
@@ -227,7 +227,7 @@ class ReplicaFetcher:
                     "%d partitions cannot be replicated from broker %d: %s", len(stuck), self._leader_id, why
                 )
             request.session_epoch = INITIAL_EPOCH
-            self._backoff_ms = self._longer(self._backoff_ms)
+            self._backoff_ms = self._next_backoff_ms(self._backoff_ms)
             self._call_later(self._backoff_ms, self._fetch)
             return
         self._backoff_ms = 0
@@ -335,7 +335,7 @@ class ReplicaFetcher:
             topic=one.partition.topic, partitions=[partition]
         )
         request = m.OffsetForLeaderEpochRequest(replica_id=self._replicas.local_id, topics=[topic])
-        return bool((yield from self._ask_leader(one, request)).end_offset >= consent.end_offset)
+        return bool((yield from self._request_from_leader(one, request)).end_offset >= consent.end_offset)
 
     def _restart(self, one: Following, offset: int) -> Steps[None]:
         def is_wanted() -> bool:
@@ -389,9 +389,9 @@ class ReplicaFetcher:
         )
         topic = m.ListOffsetsRequestListOffsetsTopic(name=one.partition.topic, partitions=[partition])
         request = m.ListOffsetsRequest(replica_id=self._replicas.local_id, topics=[topic])
-        return int((yield from self._ask_leader(one, request)).offset)
+        return int((yield from self._request_from_leader(one, request)).offset)
 
-    def _ask_leader(self, one: Following, request: m.Message) -> Steps[Any]:
+    def _request_from_leader(self, one: Following, request: m.Message) -> Steps[Any]:
         """Send the leader a request about one partition; return that partition's result or raise ApiError."""
         response = yield from wait_for(partial(self._send, request))
         if response is None or self.following.get(one.key) is not one:
@@ -409,7 +409,7 @@ class ReplicaFetcher:
         return now_ms - one.failing_since_ms > self._lag_max_ms
 
     def _pause(self, one: Following, error: Exception) -> None:
-        one.is_paused, one.requested, one.backoff_ms = True, -1, self._longer(one.backoff_ms)
+        one.is_paused, one.requested, one.backoff_ms = True, -1, self._next_backoff_ms(one.backoff_ms)
         self._changed[one.key] = None
         code = error.code if isinstance(error, ApiError) else None
         is_normal = code in _METADATA_IN_TRANSIT or one.is_restoring

@@ -32,7 +32,7 @@ class Replication:
         self.leader_throttle = ReplicationThrottle("leader", controller, settings, clock)
         throttle = ReplicationThrottle("follower", controller, settings, clock)
         self._consent = LossConsent(controller, replicas.partitions, replicas.local_id)
-        self._stepped_aside = self._find_stepped_aside()
+        self._awaiting_election = self._find_awaiting_election()
         self.fetchers = ReplicaFetchers(
             peers, replicas, settings, controller.broker_epoch, throttle,
             accepts_loss=self._accepts_loss, accepted_loss=self._consent.accepted_loss,
@@ -66,17 +66,17 @@ class Replication:
         """
         self.isr_changes.metadata_changed(delta)
         self._consent.store()
-        before, self._stepped_aside = self._stepped_aside, self._find_stepped_aside()
-        return before ^ self._stepped_aside
+        before, self._awaiting_election = self._awaiting_election, self._find_awaiting_election()
+        return before ^ self._awaiting_election
 
-    def _find_stepped_aside(self) -> set[PartitionId]:
+    def _find_awaiting_election(self) -> set[PartitionId]:
         """Return the partitions for which `cluster recover` waits to elect another broker."""
         image, own = self.controller.image, self._replicas.local_id
         return {key for _, key in stored_decisions(image) if chosen_replica(image, key) not in (None, own)}
 
     def _is_offline(self, name: tuple[str, int]) -> bool:
         topic_id = self.controller.image.topics[name[0]].topic_id
-        return self._replicas.partitions.is_offline(name) or (topic_id, name[1]) in self._stepped_aside
+        return self._replicas.partitions.is_offline(name) or (topic_id, name[1]) in self._awaiting_election
 
     def _accepts_loss(self, partition: Partition) -> bool:
         return self._consent.accepts_any_loss(partition)

@@ -24,7 +24,7 @@ class UncleanElections:
 
     def __init__(self) -> None:
         self.latest: dict[PartitionId, AcceptedLoss] = {}
-        self._distrusted: set[tuple[int, int]] = set()
+        self._registration_changes: set[tuple[int, int]] = set()
 
     def accept(self, partition: PartitionId, loss: AcceptedLoss) -> None:
         """Record an accepted data loss that the metadata log does not show, unless a later one is known."""
@@ -37,7 +37,7 @@ class UncleanElections:
 
         Such a record can come after the election that it caused.
         """
-        self._distrusted = set(_registrations(entries))
+        self._registration_changes = set(_registrations(entries))
 
     def note(self, entry: LogRecord, image: MetadataImage) -> None:
         """Before a record is applied, add or drop its partition's entry in `latest`.
@@ -73,7 +73,7 @@ class UncleanElections:
                 self.latest.pop(key, None)
             return
         if change.leader in before.last_known_elr and all(
-            (timestamp, one) in self._distrusted for one in eligible
+            (timestamp, one) in self._registration_changes for one in eligible
         ):
             return
         covered = after.replicas

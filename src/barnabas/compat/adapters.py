@@ -77,5 +77,5 @@ def fetch_params(context: Any, request: Any, *, selects_replicas: bool) -> Fetch
 
 def ask_once(group_ids: Any, ask: Any, failed: Any, done: Any, size_of: Any) -> None:  # noqa: ARG001
     """The size of a response is now limited in `handlers/chunks.py`."""
-    places = {group_id: place for place, group_id in enumerate(dict.fromkeys(group_ids))}
-    ask_all(list(places), ask, failed, lambda parts: done([parts[places[one]] for one in group_ids]))
+    positions = {group_id: position for position, group_id in enumerate(dict.fromkeys(group_ids))}
+    ask_all(list(positions), ask, failed, lambda parts: done([parts[positions[one]] for one in group_ids]))

@@ -149,7 +149,10 @@ NAMES: dict[str, dict[str, str]] = {
     "controller.config_changes": {".compat.config_tables": "LOCAL_RETENTION_UNSET"},
     "config.topic_table": {".compat.config_tables": "CLIENT_METRICS_ROWS GROUP_ROWS TOPIC_ROWS"},
     "metadata.config_docs_more": {".compat.config_tables": "MORE_BROKER_DOCS=BROKER_DOCS"},
-    "handlers.pipeline": {".net.pipeline": "BYTES_MAX Pipeline REQUESTS_MAX"},
+    "handlers.pipeline": {
+        ".net.pipeline": "BYTES_MAX Pipeline REQUESTS_MAX",
+        "": "survive_failover=retries_survive_failover",
+    },
     "net.bare_socket": {".compat.tls": "socket"},
     "net.bare_ssl": {".compat.tls": "TlsSession socket ssl wrap_socket", "ssl": "TlsSocket=SSLSocket"},
     "net.creation_rate": {".compat.pacing": "CreationRate NEVER_MS=UNLIMITED UNLIMITED"},
@@ -219,6 +222,7 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.offsets.fetches": {"": "AnswerRoom=ResponseBudget"},
     "coordinator.runtime.append_errors": {"": "told_error=client_error"},
     "coordinator.runtime.runtime": {"": "TELL_LOAD_FROM_US=LOAD_LOG_INTERVAL_US"},
+    "coordinator.transactions.changes": {"": "is_end_due=should_end_transaction"},
     "coordinator.transactions.state": {"": "LAST_EPOCH_GIVEN=ISSUED_EPOCH_MAX"},
     "handlers.api.transaction_requests": {"": "told_error=client_error"},
     "cli.explain.output": {"": "answer_lines=response_lines"},
@@ -233,7 +237,9 @@ NAMES: dict[str, dict[str, str]] = {
         "": "TopicAnswer=TopicResponse PartitionAnswer=PartitionResponse"
     },
     "handlers.api.api_47_offset_delete": {"": "TopicAnswer=TopicResponse"},
-    "offline.doctor.directory": {"": "look_at_root=examine_root"},
+    "offline.doctor.directory": {
+        "": "look_at_root=examine_root questions=partitions_to_examine twins=find_duplicate_partitions"
+    },
     "offline.doctor.examination": {"": "Tell=OnProgress"},
     "offline.doctor.partition": {"": "PartitionQuestion=PartitionToExamine"},
     "offline.doctor.rewriting": {"": "SegmentMending=SegmentRewrite", ".compat.adapters": "mend_segment"},
@@ -246,6 +252,7 @@ NAMES: dict[str, dict[str, str]] = {
     "server.worker_threads": {"": "HelperThreads=WorkerThreads"},
     "storage.compaction.task_json": {"": "decode_answer=decode_reply"},
     "storage.log_cleaner.trouble": {"": "NO_ROOM=DISK_FULL NOT_THE_DISK=RESOURCE_SHORTAGES"},
+    "storage.segment_age": {"": "SegmentAge=MaxTimestamp read_age=read_max_timestamp"},
     "storage.slice_check": {"": "SliceQuestion=SliceToCheck"},
     "system.child_process": {"": "be_humble=lower_priority"},
     "web.metrics_process": {"": "TEND_INTERVAL_MS=CHECK_INTERVAL_MS SETTLED_MS=STABLE_AFTER_MS"},
@@ -261,6 +268,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "compat.adapters": {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
+    "registry.changes": {"Candidate": {"": "means=is_equivalent_to"}},
+    "registry.state": {"State": {"": "grows_by=counts_against_limit"}},
     "registry.formats.json_keywords": {"Node": {".compat.registry": "children"}},
     "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
     "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
@@ -276,6 +285,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     },
     "net.idle_connections": {"Idler": {"": "request_in_hand=is_busy"}},
     "net.listener_traffic": {"ListenerTraffic": {".compat.net": "whole_bytes_max"}},
+    "net.output": {"OutputQueue": {"": "doubt=forget_cached"}},
     "net.reactor": {"Reactor": {".compat.net": "hold_back let_go"}},
     "net.request_budget": {"Sender": {"": "let_go=resume"}, "RequestBudget": {".compat.net": "is_waiting"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
@@ -300,6 +310,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         }
     },
     "coordinator.classic.rebalance": {"ClassicRebalances": {"": "answer_syncs=respond_to_syncs"}},
+    "coordinator.consumer.core": {"ConsumerGroupCore": {"": "start_rebalance=start_rebalance_timeout"}},
     "coordinator.consumer.member": {"ConsumerGroupMember": {"": "away=temporarily_left"}},
     "coordinator.consumer.update": {"ConsumerGroupUpdate": {"": "wishes_other_assignor=changes_assignor"}},
     "coordinator.runtime.log_loader": {"LogLoader": {"": "bring_in=prefetch"}},

@@ -83,13 +83,13 @@ class Placement:
         if len(usable) == 1:
             return [tuple(usable)] * partitions
         fenced = [node for node, one in usable.items() if not one.is_active]
-        placed = []
+        assignments = []
         for _ in range(partitions):
             step = next(self.rotation)
             columns = [_rotated(rack, step // len(racks)) for rack in _rotated(list(racks.values()), step)]
             striped = [node for row in zip_longest(*columns) for node in row if node is not None]
-            placed.append((*striped, *_rotated(fenced, step))[:factor])
-        return placed
+            assignments.append((*striped, *_rotated(fenced, step))[:factor])
+        return assignments
 
 
 def _rotated(items: Sequence[T], steps: int) -> list[T]:

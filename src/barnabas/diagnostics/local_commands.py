@@ -153,12 +153,12 @@ def _encoded(value: object) -> bytes:
 
 def _parse(frame: bytes) -> tuple[str, Mapping[str, Any]]:
     try:
-        question = json.loads(frame)
+        request = json.loads(frame)
     except (ValueError, RecursionError) as error:  # RecursionError: deeply nested JSON
         raise ProtocolError(f"the request is not JSON: {error}") from None
-    if not isinstance(question, dict):
+    if not isinstance(request, dict):
         raise ProtocolError("the request is not a JSON object")
-    name, arguments = question.get("command"), question.get("arguments", {})
+    name, arguments = request.get("command"), request.get("arguments", {})
     if not isinstance(name, str) or not isinstance(arguments, dict):
         raise ProtocolError("the request has no command, or its arguments are not an object")
     return name, arguments

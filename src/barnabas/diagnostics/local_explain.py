@@ -32,23 +32,23 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
     Raises:
         ValueError: the arguments do not describe a valid Fetch.
     """
-    asked = arguments.get("fetch")
-    if not isinstance(asked, dict) or arguments.keys() - {"fetch", "layout", "transactional_ids"}:
+    parameters = arguments.get("fetch")
+    if not isinstance(parameters, dict) or arguments.keys() - {"fetch", "layout", "transactional_ids"}:
         raise ValueError("explain needs the request under `fetch`")
-    question = parse_query(asked)
+    query = parse_query(parameters)
     broker = _broker(local)
     if not arguments.get("transactional_ids", True):
         broker = replace(broker, holder_of=None)
-    yield from _warm_up(local, broker, question)
-    result = explain_fetch.explain(broker, question)
+    yield from _warm_up(local, broker, query)
+    result = explain_fetch.explain(broker, query)
     if arguments.get("layout"):
-        result["layout"] = _layout(broker, question)
+        result["layout"] = _layout(broker, query)
     yield json.dumps(result, separators=(",", ":")).encode()
 
 
-def _layout(broker: ExplainedBroker, question: FetchQuery) -> dict[str, object] | None:
+def _layout(broker: ExplainedBroker, query: FetchQuery) -> dict[str, object] | None:
     """Return a partition's segments, log start, LSO, high watermark and log end; None if not online."""
-    partition = broker.partitions.by_name.get((question.topic, question.partition))
+    partition = broker.partitions.by_name.get((query.topic, query.partition))
     if partition is None or partition.state is not PartitionState.ONLINE:
         return None
     offsets = partition.offset_snapshot()
@@ -61,12 +61,12 @@ def _layout(broker: ExplainedBroker, question: FetchQuery) -> dict[str, object] 
     }
 
 
-def _warm_up(local: LocalServices, broker: ExplainedBroker, question: FetchQuery) -> Iterator[bytes]:
+def _warm_up(local: LocalServices, broker: ExplainedBroker, query: FetchQuery) -> Iterator[bytes]:
     """Load the pages that the explanation needs into the page cache, in worker threads."""
     if local.cold_reads is None:
         return
     for _ in range(COLD_READ_TRIES_MAX):
-        cold = explain_fetch.cold_pages(broker, question)
+        cold = explain_fetch.cold_pages(broker, query)
         if cold is None:
             return
         arrived: list[bool] = []

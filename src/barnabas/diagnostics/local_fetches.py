@@ -152,7 +152,7 @@ def _cause(partition: Partition, offset: int, isolation: FetchIsolation) -> str:
 
 def _describe(services: Services, fetch: DelayedOperation, wait: _Wait, topic: str) -> dict[str, Any]:
     """Describe a parked fetch as a dict. Its most lagging partition gives the reason for the wait."""
-    params, shown, cause, behind = wait.params, None, "records", -1
+    params, shown, cause, largest_lag = wait.params, None, "records", -1
     for request in wait.requested:
         partition = services.replicas.partitions.by_name.get((request.topic, request.partition))
         if (
@@ -161,8 +161,12 @@ def _describe(services: Services, fetch: DelayedOperation, wait: _Wait, topic: s
             and topic in ("", request.topic)
         ):
             lag = partition.log.log_end_offset - request.fetch_offset
-            if lag > behind:
-                shown, cause, behind = request, _cause(partition, request.fetch_offset, params.isolation), lag
+            if lag > largest_lag:
+                shown, cause, largest_lag = (
+                    request,
+                    _cause(partition, request.fetch_offset, params.isolation),
+                    lag,
+                )
     return {
         "client": wait.client,
         "origin": wait.origin,

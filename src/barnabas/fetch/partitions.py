@@ -31,11 +31,11 @@ def asked_partitions(
         make: FetchPartition, or the subclass that a session keeps.
         with_ids: whether topics are given by id; their names are then "" until `sort_out` resolves them.
     """
-    asked: dict[PartitionKey, P] = {}
+    requested: dict[PartitionKey, P] = {}
     for topic in topics:
         name = topic.topic_id if with_ids else topic.topic
         for part in topic.partitions:
-            asked[name, part.partition] = make(
+            requested[name, part.partition] = make(
                 topic.topic,
                 topic.topic_id,
                 part.partition,
@@ -45,7 +45,7 @@ def asked_partitions(
                 part.last_fetched_epoch if part.last_fetched_epoch >= 0 else NO_LEADER_EPOCH,
                 part.log_start_offset,
             )
-    return [*asked.values()]
+    return [*requested.values()]
 
 
 def change_partition(partition: FetchPartition, part: messages.FetchRequestFetchPartition) -> None:

@@ -174,8 +174,8 @@ class FetchService:
         if reason is None:
             if self.reader.remote_wait_ms and not fetch.records_bytes:
                 self.reader.wait_for_downloads(params, fetch.results)
-            asked = len(fetch.requests if fetch.session is None else fetch.session)
-            reason = reason_to_respond_now(params, asked, fetch.records_bytes, fetch.urgent)
+            partition_count = len(fetch.requests if fetch.session is None else fetch.session)
+            reason = reason_to_respond_now(params, partition_count, fetch.records_bytes, fetch.urgent)
             if reason is None and self._partitions.removals == fetch.removals:
                 self._park_after_read(fetch)
                 return

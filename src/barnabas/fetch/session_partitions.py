@@ -140,9 +140,9 @@ class SessionPartitions:
         "_isolation",
         "_marked",
         "_next_order",
-        "_quiet",
         "_reads",
         "_replica_id",
+        "_unchanged",
         "fetches",
         "marks",
         "wake",
@@ -151,7 +151,7 @@ class SessionPartitions:
     def __init__(self) -> None:
         self._changes: QuietChanges | None = None
         self._marked: dict[SessionPartition, None] = {}
-        self._quiet: dict[SessionPartition, None] = {}
+        self._unchanged: dict[SessionPartition, None] = {}
         self._next_order = 0
         self._reads = 0
         self._isolation: FetchIsolation | None = None
@@ -163,7 +163,7 @@ class SessionPartitions:
 
     def __len__(self) -> int:
         """The number of partitions, including those that are skipped as unchanged."""
-        return len(self._marked) + len(self._quiet)
+        return len(self._marked) + len(self._unchanged)
 
     def __iter__(self) -> Iterator[SessionPartition]:
         marked = self._marked
@@ -201,12 +201,12 @@ class SessionPartitions:
 
     def mark(self, partition: SessionPartition) -> None:
         """Make the next fetch read a partition."""
-        if partition in self._quiet:
+        if partition in self._unchanged:
             del partition.readers.by_session[self]
             self._changed(partition)
 
     def mark_all(self) -> None:
-        for partition in list(self._quiet):
+        for partition in list(self._unchanged):
             self.mark(partition)
 
     def read_as(self, isolation: FetchIsolation | None, replica_id: int = -1) -> None:
@@ -282,12 +282,12 @@ class SessionPartitions:
         partition.position = position
         partition._reads = self._reads
         del self._marked[partition]
-        self._quiet[partition] = None
+        self._unchanged[partition] = None
         partition.readers = changes.readers_of(hosted)
         partition.readers.by_session[self] = partition
 
     def _changed(self, partition: SessionPartition) -> None:
-        del self._quiet[partition]
+        del self._unchanged[partition]
         self._marked[partition] = None
         assert partition.hosted is not None
         partition.hosted.traffic.fetches += partition.reads_spared

@@ -128,14 +128,14 @@ class FetchVerifier:
         )
         if params.may_wait:
             length = min(length, max(CHECKED_AT_ONCE_BYTES_MAX, _first_batch_bytes(records)))
-        question = _check_request(partition, segment, request, records, length)
+        to_check = _check_request(partition, segment, request, records, length)
         self.statistics.checked_bytes += length
         if on_loop:
-            return check_slice(records.leased.file, question)
+            return check_slice(records.leased.file, to_check)
         self.statistics.on_helper_bytes += length
         if params.checked is None:
             params.checked = {}
-        work = partial(_check_for, params.checked, key, question)
+        work = partial(_check_for, params.checked, key, to_check)
         raise ColdReadError(records.leased, records.position, length, work)
 
     def _follows_corruption(
@@ -208,7 +208,7 @@ def _first_batch_bytes(records: FileSlice) -> int:
 
 
 def _check_for(
-    checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], question: SliceToCheck
+    checked: dict[tuple[LeasedFile, int], CheckedSlice], key: tuple[LeasedFile, int], to_check: SliceToCheck
 ) -> None:
     """Verify a slice on a worker thread, and store the result in `checked` for the fetch's next read."""
-    checked[key] = check_slice(key[0].file, question)
+    checked[key] = check_slice(key[0].file, to_check)

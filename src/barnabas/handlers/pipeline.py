@@ -15,7 +15,9 @@ if TYPE_CHECKING:
     from barnabas.replica.produce import AppendPartition
 
 
-def survive_failover(context: "RequestContext", batches: "Sequence[AppendPartition | Partition]") -> bool:
+def retries_survive_failover(
+    context: "RequestContext", batches: "Sequence[AppendPartition | Partition]"
+) -> bool:
     """Return whether all other replicas of the batches' partitions would detect retries as duplicates.
 
     Their brokers must advertise the features that keep old batches' sequences across restarts.

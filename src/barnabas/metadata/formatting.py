@@ -139,9 +139,9 @@ def inspect_log_dirs(
     stored = {path: properties.directory_id for path, properties in known.items()}
     named = [directory_id for directory_id in stored.values() if directory_id is not None]
     if len(set(named)) != len(named):
-        twins = [path for path, one in stored.items() if one is not None and named.count(one) > 1]
+        copies = [path for path, one in stored.items() if one is not None and named.count(one) > 1]
         raise MetadataError(
-            f"{' and '.join(twins)} have the same directory.id: one is a copy of the other; take the copy "
+            f"{' and '.join(copies)} have the same directory.id: one is a copy of the other; take the copy "
             "out of log.dirs"
         )
     if holds_metadata and existing is not None and metadata_dir not in known:

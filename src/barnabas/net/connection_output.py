@@ -180,7 +180,7 @@ class ConnectionOutput:
     def _flush_queue(self, queue: OutputQueue, active_ms: int) -> int:
         now_ms = self._loop.now_ms
         if now_ms - active_ms > WARM_MS_MAX:
-            queue.doubt()
+            queue.forget_cached()
         is_shared = now_ms - self._loop.small_answer_ms <= SMALL_RESPONSES_MS
         self._progress, sent = queue.flush(SHARED_TURN_BYTES if is_shared else BULK_TURN_BYTES)
         if self._progress is Progress.DONE:

@@ -35,7 +35,7 @@ class IdleConnections(Generic[IdlerT]):
         self._buckets: dict[int, set[IdlerT]] = {}
 
     def add(self, connection: IdlerT) -> None:
-        self._place(connection, connection.active_ms)
+        self._add_to_bucket(connection, connection.active_ms)
 
     def discard(self, connection: IdlerT) -> None:
         bucket = self._buckets.get(connection.idle_bucket)
@@ -55,15 +55,15 @@ class IdleConnections(Generic[IdlerT]):
         for number in due:
             for connection in self._buckets.pop(number):
                 if connection.is_busy:
-                    self._place(connection, now_ms)
+                    self._add_to_bucket(connection, now_ms)
                 elif connection.active_ms + self._max_idle_ms <= now_ms:
                     idle.append(connection)
                 else:
-                    self._place(connection, connection.active_ms)
+                    self._add_to_bucket(connection, connection.active_ms)
         idle.sort(key=lambda connection: connection.active_ms)
         return idle
 
-    def _place(self, connection: IdlerT, active_ms: int) -> None:
+    def _add_to_bucket(self, connection: IdlerT, active_ms: int) -> None:
         number = (active_ms + self._max_idle_ms) // self._width_ms
         connection.idle_bucket = number
         self._buckets.setdefault(number, set()).add(connection)

@@ -213,7 +213,7 @@ class OutputQueue:
         self._offset = self.heap_bytes = 0
         self._reading = self._resume = None
 
-    def doubt(self) -> None:
+    def forget_cached(self) -> None:
         """Forget that the slice being sent was in the page cache, since it may have been evicted."""
         self._warm_end = 0
 
@@ -430,9 +430,9 @@ class OutputQueue:
         assert self._cold_reads is not None
         self._reading = part
         self._warm_end = offset + length
-        self._cold_reads.read(part.leased, part.position + offset, length, self._is_read)
+        self._cold_reads.read(part.leased, part.position + offset, length, self._on_slice_loaded)
 
-    def _is_read(self, error: OSError | None) -> None:
+    def _on_slice_loaded(self, error: OSError | None) -> None:
         """Resume sending after a slice was loaded from disk, unless the queue was discarded meanwhile."""
         if self._reading is None:
             return

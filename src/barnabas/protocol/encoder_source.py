@@ -186,16 +186,16 @@ class EncoderSource:
             )
             for field, condition in zip(known, conditions, strict=True):
                 with writer.field(field.attribute), writer.block(f"if {condition}:"):
-                    place = writer.fresh("i")
+                    index = writer.fresh("i")
                     writer.emit(
                         f"{written} = write_unknown_tags(parts.append, {unknown}, {written}, {field.tag})",
                         f"{count} += 1",
-                        f"{place} = len(parts)",
+                        f"{index} = len(parts)",
                         "parts.append(b'')",
                     )
                     self._value(field, f"{source}.{field.attribute}")
                     self._flush()
-                    writer.emit(f"parts[{place}] = tag_head({field.tag}, parts, {place})")
+                    writer.emit(f"parts[{index}] = tag_head({field.tag}, parts, {index})")
             writer.emit(
                 f"write_unknown_tags(parts.append, {unknown}, {written}, NO_TAG)",
                 f"parts[{head}] = write_varint({count})",

@@ -119,10 +119,10 @@ def _decode_bytes(data: bytes, position: int, end: int) -> tuple[bytes | None, i
         size, position = decode_varint(data, position, end)
     if size < 0:
         return None, position
-    behind = position + size
-    if behind > end:
+    field_end = position + size
+    if field_end > end:
         raise DecodeError(f"{size} bytes at byte {position}, {end - position} are left")
-    return data[position:behind], behind
+    return data[position:field_end], field_end
 
 
 def _decode_headers(data: bytes, position: int, end: int) -> tuple[list[RecordHeader], int]:

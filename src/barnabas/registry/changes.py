@@ -106,11 +106,11 @@ class Candidate:
         inlined = [one for one in similar if one.schema.references and not references and mine.type == AVRO]
         return (
             next((one for one in alike if one.schema.text in texts), None)
-            or next((one for one in alike + inlined if self.means(one.schema)), None)
+            or next((one for one in alike + inlined if self.is_equivalent_to(one.schema)), None)
             or {one.schema.text: one for one in reversed(alike)}.get(self.stored().text)
         )
 
-    def means(self, other: Schema) -> bool:
+    def is_equivalent_to(self, other: Schema) -> bool:
         """Whether this schema is equivalent to `other`, which another registry may have formatted."""
         context, mine = self._context, self.given
         if other.text == mine.text and other.references == mine.references:
@@ -224,7 +224,7 @@ def _import(context: Context, subject: str, candidate: Candidate, schema_id: int
         schema = candidate.given
     known, retired = state.schemas.get(schema_id), state.retired.get(schema_id)
     if known is not None:
-        is_same = replace(known, text="") == replace(schema, text="") and candidate.means(known)
+        is_same = replace(known, text="") == replace(schema, text="") and candidate.is_equivalent_to(known)
     else:
         is_same = retired is None or retired.guid == state.bundle(schema).guid
     if not is_same:

@@ -147,7 +147,7 @@ class State:
                 self.retired_ids[change.guid] = change.id
                 self.id_max = max(self.id_max, change.id)
 
-    def grows_by(self, change: Change) -> bool:
+    def counts_against_limit(self, change: Change) -> bool:
         """Whether a change counts against the memory limit. Those that a deletion may need do not."""
         match change:
             case Version():

@@ -206,7 +206,7 @@ def _holding(lock: threading.Lock, wait_s: float) -> Iterator[None]:
 def _check_room(state: State, changes: Sequence[Change]) -> None:
     """Reject changes that exceed the memory limit, except those that deletions require."""
     if state.size_bytes + sum(map(size_bytes, changes)) > STATE_BYTES_MAX and any(
-        state.grows_by(one) for one in changes
+        state.counts_against_limit(one) for one in changes
     ):
         raise RegistryError(
             Code.NOT_PERMITTED,

@@ -118,7 +118,7 @@ class _Parser:
     def _check_quotes(self, module: LoginModule) -> None:
         syntax = _JAVA_SETTING_TEXT if self._properties is None else _JAVA_FILE_TEXT
         if (found := _TOKEN.match(self._text, self._position)) and not re.fullmatch(syntax, found[0]):
-            module.needs_quotes.append(f"{self._place()} of {self._source}")
+            module.needs_quotes.append(f"{self._line_and_column()} of {self._source}")
 
     def _expanded(self) -> str:
         if self._properties is None or not self.value:
@@ -136,9 +136,9 @@ class _Parser:
         return value
 
     def error(self, what: str) -> SecurityConfigError:
-        return SecurityConfigError(f"{self._source}: {what} at {self._place()}")
+        return SecurityConfigError(f"{self._source}: {what} at {self._line_and_column()}")
 
-    def _place(self) -> str:
+    def _line_and_column(self) -> str:
         lines = re.split("\r\n?|\n", self._text[: self._position])
         return f"line {len(lines)}, column {len(lines[-1]) + 1}"
 

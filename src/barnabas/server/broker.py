@@ -561,10 +561,10 @@ class Broker:
         self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
         self._run_log_tasks()
 
-    def _every(self, interval_ms: int, chore: Callable[[], None]) -> None:
+    def _every(self, interval_ms: int, task: Callable[[], None]) -> None:
         def run() -> None:
             self._reactor.call_later(interval_ms, run)
-            chore()
+            task()
 
         self._reactor.call_later(interval_ms, run)
 

@@ -136,16 +136,16 @@ class LogMoves:
             self._reactor.call_soon(lambda: self._send_assignments(which))
 
     def _send_assignments(self, partitions: list[tuple[bytes, int]]) -> None:
-        placed = {}
+        assignments = {}
         for topic_id, number in partitions:
             topic = self._controller.image.topics_by_id.get(topic_id)
             log = None if topic is None else self._logs.registry.get(topic.name, number)
             if log is not None:
-                placed[topic_id, number] = self._directory_ids[log.directory.path]
+                assignments[topic_id, number] = self._directory_ids[log.directory.path]
             elif topic is not None and self._is_clustered:
-                placed[topic_id, number] = DIRECTORY_LOST
+                assignments[topic_id, number] = DIRECTORY_LOST
         try:
-            self._controller.assign_directories(placed)
+            self._controller.assign_directories(assignments)
         except ApiError as error:
             _log.error("cannot record log directory assignments: %s", error)
 
@@ -165,8 +165,8 @@ class LogMoves:
         topic = self._controller.image.topics.get(log.topic)
         if topic is None:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{log.name} was deleted")
-        place = {(topic.topic_id, log.partition): self._directory_ids[directory.path]}
-        self._controller.assign_directories(place)
+        assignment = {(topic.topic_id, log.partition): self._directory_ids[directory.path]}
+        self._controller.assign_directories(assignment)
 
     def _assigned(self, key: TopicPartition) -> str | None:
         partition = self._controller.image.partition(*key)

@@ -87,8 +87,8 @@ class MechanismSettings:
         for module in reversed(modules):  # the first module that has an option wins
             if module.name == _MODULES[self.mechanism.partition("-")[0]]:
                 options |= module.options
-        if places := [place for module in modules for place in module.needs_quotes]:
-            self.warn_of_departure(f"JAAS options need double quotes at {'; '.join(places)}")
+        if positions := [position for module in modules for position in module.needs_quotes]:
+            self.warn_of_departure(f"JAAS options need double quotes at {'; '.join(positions)}")
         uses_https = self.mechanism == OAUTHBEARER and any(
             (self[f"sasl.oauthbearer.{kind}.endpoint.url"] or "").startswith("https:")
             for kind in (("jwks", "token") if self.settings.is_clustered else ("jwks",))

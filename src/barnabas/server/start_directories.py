@@ -29,7 +29,7 @@ _log = logging.getLogger(__name__)
 class StartDirectories:
     """Inspects, checks and prepares the locked log directories. Those that fail go offline."""
 
-    __slots__ = ("_clock", "_disk", "_entropy", "_logs", "_settings", "_twins")
+    __slots__ = ("_clock", "_disk", "_duplicates", "_entropy", "_logs", "_settings")
 
     def __init__(
         self, settings: Settings, *, disk: Disk, clock: Clock, entropy: Entropy, logs: LogManager
@@ -39,7 +39,7 @@ class StartDirectories:
         self._clock = clock
         self._entropy = entropy
         self._logs = logs
-        self._twins: list[tuple[str, TopicPartition]] = []
+        self._duplicates: list[tuple[str, TopicPartition]] = []
 
     def inspect(self, metadata_dir: str) -> LogDirsPlan:
         """Check the directories' node and cluster ids and plan their formatting, without writing anything.
@@ -77,14 +77,14 @@ class StartDirectories:
         if not self._settings.boolean("remote.log.storage.system.enable"):
             check_not_tiered(image)
         roots = [directory.path for directory in self._logs.directories if directory.online]
-        places = {directory_id: path for path, directory_id in plan.log_dirs.directory_ids.items()}
+        paths_by_id = {directory_id: path for path, directory_id in plan.log_dirs.directory_ids.items()}
 
         def assigned(key: TopicPartition) -> str | None:
             partition = image.partition(*key)
             directory = None if partition is None else directory_of(partition, self._settings.node_id)
-            return None if directory is None else places.get(directory)
+            return None if directory is None else paths_by_id.get(directory)
 
-        self._twins = directory_check.find_twins(self._disk, roots, assigned)
+        self._duplicates = directory_check.find_twins(self._disk, roots, assigned)
         known = image.brokers.get(self._settings.node_id)
         if self._settings.is_clustered:
             directory_check.check_formats(self._disk, roots)
@@ -108,4 +108,4 @@ class StartDirectories:
             else configs.controller_endpoint(self._settings),
             now_ms=self._clock.wall_ms(),
         )
-        directory_check.set_aside(self._disk, self._twins, self._entropy)
+        directory_check.set_aside(self._disk, self._duplicates, self._entropy)

@@ -253,8 +253,10 @@ class Log:
             raise self._out_of_range(start_offset)
         segment: LogSegment | None = None
         if start_offset >= bound.message_offset:
-            place = bound if start_offset == bound.message_offset else self.offset_metadata(start_offset)
-            data = FetchDataInfo(place)
+            start_metadata = (
+                bound if start_offset == bound.message_offset else self.offset_metadata(start_offset)
+            )
+            data = FetchDataInfo(start_metadata)
         else:
             try:
                 found = self._find(start_offset, may_wait)

@@ -52,8 +52,8 @@ def aborted_transactions(
         ColdReadError: an index is not cached and `may_wait` is false (F44).
     """
     found: list[AbortedTransaction] = []
-    place = data.offset_metadata
-    end = place.position_in_segment + data.size
+    offset_metadata = data.offset_metadata
+    end = offset_metadata.position_in_segment + data.size
     upper = segment.index_at_position(end, may_wait).offset_at_or_after(end)
     if upper is None:
         higher = segments.higher(segment.base_offset)
@@ -62,7 +62,7 @@ def aborted_transactions(
     while current is not None:
         if not may_wait:
             current.require_transaction_index()
-        if current.transaction_index.collect(place.message_offset, upper, found):
+        if current.transaction_index.collect(offset_metadata.message_offset, upper, found):
             break
         current = segments.higher(current.base_offset)
     return found

@@ -18,7 +18,7 @@ from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.storage.log import Log
 from barnabas.storage.segment import LogSegment
-from barnabas.storage.segment_age import SegmentAge, read_age
+from barnabas.storage.segment_age import MaxTimestamp, read_max_timestamp
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking, run_inline
@@ -243,8 +243,8 @@ class Retention:
         return dropped
 
     def _read_ages(self, unknown: list[tuple[TopicPartition, Log, list[LogSegment]]]) -> None:
-        disk, ages = self._disk, dict[LogSegment, SegmentAge]()
-        places = [
+        disk, ages = self._disk, dict[LogSegment, MaxTimestamp]()
+        segment_files = [
             (segment, segment.directory, segment.base_offset, segment.size)
             for _, _, segments in unknown
             for segment in segments
@@ -252,9 +252,9 @@ class Retention:
         failures: list[tuple[LogSegment, OSError]] = []
 
         def work() -> None:
-            for segment, directory, base_offset, size in places:
+            for segment, directory, base_offset, size in segment_files:
                 try:
-                    ages[segment] = read_age(disk, directory, base_offset, size)
+                    ages[segment] = read_max_timestamp(disk, directory, base_offset, size)
                 except OSError as error:
                     failures.append((segment, error))
 
@@ -277,7 +277,7 @@ class Retention:
         key: TopicPartition,
         known: Log,
         segments: list[LogSegment],
-        ages: Mapping[LogSegment, SegmentAge],
+        ages: Mapping[LogSegment, MaxTimestamp],
         failed: Mapping[LogSegment, OSError],
     ) -> None:
         for segment in segments:

@@ -346,7 +346,7 @@ class LogSegment:
         return self._max_timestamp is not None
 
     def learn_age(self, max_timestamp: int, max_timestamp_offset: int) -> None:
-        """Set a sealed segment's largest timestamp from `read_age`, unless it is already known."""
+        """Set a sealed segment's largest timestamp from `read_max_timestamp`, unless it is already known."""
         if self.sealed and self._max_timestamp is None:
             self._max_timestamp, self._max_timestamp_offset = max_timestamp, max_timestamp_offset
 
@@ -449,22 +449,22 @@ class LogSegment:
         _, start = self.index_at_offset(offset, may_wait).lookup(offset)
         file, read_at = self.leased.file, self._reader(may_wait)
         try:
-            place = batch_scan.find_offset(file, start, self.size, offset, read_at)
-            if start and self._leads_past(start, offset, place):
+            found = batch_scan.find_offset(file, start, self.size, offset, read_at)
+            if start and self._leads_past(start, offset, found):
                 raise batch_scan.corrupt(file, start, f"the index leads past offset {offset}")
         except ApiError:
             if start == 0 or self.indexes_rebuilt:
                 raise
             self.rebuild_indexes()
             _, start = self.offset_index.lookup(offset)
-            place = batch_scan.find_offset(file, start, self.size, offset)
-        return None if place is None else (place.position, place.size)
+            found = batch_scan.find_offset(file, start, self.size, offset)
+        return None if found is None else (found.position, found.size)
 
-    def _leads_past(self, start: int, offset: int, place: batch_scan.BatchPlace | None) -> bool:
+    def _leads_past(self, start: int, offset: int, found: batch_scan.BatchPlace | None) -> bool:
         """Whether the index entry at position `start` is wrong, so that a scan from it may skip `offset`."""
-        if place is None:
+        if found is None:
             return start + HEADER_BYTES > self.size
-        return place.position == start and place.base_offset > offset
+        return found.position == start and found.base_offset > offset
 
     def require_indexes(self) -> None:
         """Raise ColdReadError when loading the offset and time index would wait for the disk (F44)."""

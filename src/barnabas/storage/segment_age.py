@@ -15,14 +15,14 @@ from barnabas.storage.segment import LOG_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from barnabas.system.disk import Disk
 
 
-class SegmentAge(NamedTuple):
+class MaxTimestamp(NamedTuple):
     """The largest record timestamp of a segment, -1 for none, and the last offset of its batch."""
 
     max_timestamp: int
     max_timestamp_offset: int
 
 
-def read_age(disk: Disk, directory: str, base_offset: int, size: int) -> SegmentAge:
+def read_max_timestamp(disk: Disk, directory: str, base_offset: int, size: int) -> MaxTimestamp:
     """Return a sealed segment's largest timestamp and its offset, for retention. Raises OSError.
 
     They come from the time index, or else from the batches, which end at position `size`.
@@ -50,16 +50,16 @@ def _first_timestamp(disk: Disk, path: str, size: int) -> int:
     return head.max_timestamp if head is not None else NO_TIMESTAMP
 
 
-def _last_entry(disk: Disk, path: str, base_offset: int) -> SegmentAge | None:
+def _last_entry(disk: Disk, path: str, base_offset: int) -> MaxTimestamp | None:
     entry = TimeIndex.load_last(disk, path, base_offset)
-    return None if entry is None else SegmentAge(*entry)
+    return None if entry is None else MaxTimestamp(*entry)
 
 
-def _whole_index(disk: Disk, path: str, base_offset: int) -> SegmentAge:
-    return SegmentAge(*TimeIndex.load(disk, path, base_offset).last_entry())
+def _whole_index(disk: Disk, path: str, base_offset: int) -> MaxTimestamp:
+    return MaxTimestamp(*TimeIndex.load(disk, path, base_offset).last_entry())
 
 
-def _all_batches(disk: Disk, path: str, base_offset: int, size: int) -> SegmentAge:
+def _all_batches(disk: Disk, path: str, base_offset: int, size: int) -> MaxTimestamp:
     timestamp, offset = NO_TIMESTAMP, base_offset
     file = disk.open_readonly(path)
     try:
@@ -68,7 +68,7 @@ def _all_batches(disk: Disk, path: str, base_offset: int, size: int) -> SegmentA
                 timestamp, offset = head.max_timestamp, head.last_offset
     except ApiError:
         # Newer records may follow the corruption. Fall back to the mtime, which is no older than any of them.
-        return SegmentAge(NO_TIMESTAMP, base_offset)
+        return MaxTimestamp(NO_TIMESTAMP, base_offset)
     finally:
         file.close()
-    return SegmentAge(timestamp, offset)
+    return MaxTimestamp(timestamp, offset)

@@ -80,7 +80,7 @@ class CheckedSlice:
     guard: SliceGuard
 
 
-class _Order:
+class _OffsetOrderCheck:
     """Where the next batch's offsets must start, given the batches verified so far."""
 
     __slots__ = ("anchored", "contiguous", "damage", "limit", "next_offset", "start")
@@ -126,32 +126,32 @@ def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
     return CheckedSlice(good_end=good_end, damage=order.damage, misled=misled, guard=guard)
 
 
-def _batches_before(file: DiskFile, question: SliceToCheck) -> tuple[_Order, bool]:
+def _batches_before(file: DiskFile, to_check: SliceToCheck) -> tuple[_OffsetOrderCheck, bool]:
     """Walk the headers before the slice; return the expected offsets, and whether it starts too late."""
-    order = _Order(question.base_offset, question.position == 0, question.offset_limit)
-    walked_to = question.walk_from
+    order = _OffsetOrderCheck(to_check.base_offset, to_check.position == 0, to_check.offset_limit)
+    walked_to = to_check.walk_from
     head = None
     try:
-        for head in read_heads(file, question.walk_from, question.position):
+        for head in read_heads(file, to_check.walk_from, to_check.position):
             order.contiguous = head.base_offset == order.next_offset
             order.next_offset = head.last_offset + 1
             walked_to = head.position + head.size
     except ApiError:
         walked_to = _NO_POSITION
-    if walked_to != question.position or (head is None and question.position != 0):
+    if walked_to != to_check.position or (head is None and to_check.position != 0):
         # No valid chain of headers leads to the slice, so verify it alone.
-        order = _Order(question.base_offset, False, question.offset_limit)
+        order = _OffsetOrderCheck(to_check.base_offset, False, to_check.offset_limit)
         order.anchored = False
         return order, False
     if head is None:
         return order, False
-    if order.next_offset <= question.fetch_offset and not _crc_is_valid(file, head.position, head.size):
+    if order.next_offset <= to_check.fetch_offset and not _crc_is_valid(file, head.position, head.size):
         # The batch may contain the fetch offset, because its last offset delta may be the corrupt field.
-        first = file.read_at(question.position, _OFFSET_BYTES)
-        if int.from_bytes(first, "big") > question.fetch_offset:
+        first = file.read_at(to_check.position, _OFFSET_BYTES)
+        if int.from_bytes(first, "big") > to_check.fetch_offset:
             order.damage = f"the CRC of the batch at byte {head.position}, before the slice, is wrong"
-            order.start = question.position
-    return order, order.next_offset > question.fetch_offset
+            order.start = to_check.position
+    return order, order.next_offset > to_check.fetch_offset
 
 
 def ends_soundly(file: DiskFile, walk_from: int, end: int) -> bool:
@@ -188,10 +188,10 @@ class _Walk:
 
     __slots__ = ("_carried", "_crc", "_left", "_order", "_request", "_size", "_stored", "position")
 
-    def __init__(self, question: SliceToCheck, order: _Order) -> None:
-        self._request = question
+    def __init__(self, to_check: SliceToCheck, order: _OffsetOrderCheck) -> None:
+        self._request = to_check
         self._order = order
-        self.position = question.position
+        self.position = to_check.position
         self._carried = b""  # the start of a header that spans two pieces
         self._left = self._size = self._crc = self._stored = 0  # of a batch that spans two pieces
 
@@ -257,14 +257,14 @@ class _Walk:
 
     def _begin(self, header: bytes) -> None:
         """Check a header, then record the corruption or make it the current batch."""
-        order, question, position = self._order, self._request, self.position
+        order, to_check, position = self._order, self._request, self.position
         base, length, epoch, magic, stored, _, delta = _unpack_head(header, 0)
         size = length + LOG_OVERHEAD_BYTES
         what = None
         start = position
         if magic != MAGIC or size < HEADER_BYTES or delta < 0:
             what = f"there is no batch header at byte {position}"
-        elif size > question.segment_size - position:
+        elif size > to_check.segment_size - position:
             what = f"the batch at byte {position} reaches beyond the end of its segment"
         elif base < order.next_offset:
             start = order.overlapped(position)
@@ -273,7 +273,7 @@ class _Walk:
             )
         elif base + delta >= order.limit:
             what = f"the batch at byte {position} reaches offset {base + delta}, beyond {order.limit - 1}"
-        elif question.epochs and epoch != _epoch_at(question.epochs, base)[0]:
+        elif to_check.epochs and epoch != _epoch_at(to_check.epochs, base)[0]:
             what = f"the batch at byte {position} has leader epoch {epoch}, not that of its offset {base}"
         if what is not None:
             order.damage, order.start = what, start
@@ -294,16 +294,16 @@ class _Walk:
         self.position += self._size
 
 
-def _check_successor(file: DiskFile, question: SliceToCheck, order: _Order, good_end: int) -> int:
+def _check_successor(file: DiskFile, to_check: SliceToCheck, order: _OffsetOrderCheck, good_end: int) -> int:
     """Check the slice's last whole batch against the next one; return where the valid batches end."""
     if order.start == _NO_POSITION or order.contiguous:
         return good_end
     if order.start >= good_end:
         return good_end  # the successor is the slice's partial last batch, which was already compared
-    if good_end == question.segment_size and order.anchored and not question.may_skip:
+    if good_end == to_check.segment_size and order.anchored and not to_check.may_skip:
         order.damage = f"the batch at byte {order.start} does not follow the one before, and none follows it"
         return order.start
-    if good_end + HEADER_BYTES > question.segment_size:
+    if good_end + HEADER_BYTES > to_check.segment_size:
         return good_end
     header = file.read_at(good_end, HEADER_BYTES)
     if len(header) < HEADER_BYTES:

@@ -207,7 +207,7 @@ class ColdReads:
         ranges = list(cold.ranges)
         left = len(ranges)
 
-        def one_is_there(_: OSError | None) -> None:
+        def on_range_loaded(_: OSError | None) -> None:
             nonlocal left
             left -= 1
             if left == 0:
@@ -215,7 +215,7 @@ class ColdReads:
 
         assert ranges, "nothing to wait for"
         for leased, position, length, work in ranges:
-            self._wait_for(leased, position, length, one_is_there, work)
+            self._wait_for(leased, position, length, on_range_loaded, work)
         cold.release()
 
     def close(self) -> None:
@@ -249,7 +249,7 @@ class ColdReads:
         self._waiting += 1
         ticket = _PendingRead(leased, position, length, work)
         begun_us = self._clock.monotonic_us()
-        self._start(ticket, partial(self._is_read, ticket, ready, begun_us))
+        self._start(ticket, partial(self._on_read_done, ticket, ready, begun_us))
 
     def _start(self, ticket: _PendingRead, done: Done) -> None:
         ticket.leased.acquire()
@@ -266,7 +266,7 @@ class ColdReads:
             self._failures += 1
         return True
 
-    def _is_read(self, ticket: _PendingRead, ready: Ready, begun_us: int, error: OSError | None) -> None:
+    def _on_read_done(self, ticket: _PendingRead, ready: Ready, begun_us: int, error: OSError | None) -> None:
         if not self._release_finished(ticket, error):
             return
         waited_us = self._clock.monotonic_us() - begun_us
@@ -277,7 +277,7 @@ class ColdReads:
         self._read_bytes += ticket.got
         ready(error)
 
-    def _is_read_ahead(self, ticket: _PendingRead, stream: _Stream, error: OSError | None) -> None:
+    def _on_read_ahead_done(self, ticket: _PendingRead, stream: _Stream, error: OSError | None) -> None:
         self._ahead_now -= 1
         stream.is_ahead = False
         if not self._release_finished(ticket, error):
@@ -306,7 +306,7 @@ class ColdReads:
         stream.ahead_end += stream.step
         stream.is_ahead = True
         self._ahead_now += 1
-        self._start(ticket, partial(self._is_read_ahead, ticket, stream))
+        self._start(ticket, partial(self._on_read_ahead_done, ticket, stream))
 
     def _find_stream(self, leased: LeasedFile, position: int, length: int) -> _Stream | None:
         """Return the state of the sequential reader that a range continues, or None."""

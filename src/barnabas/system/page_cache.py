@@ -69,9 +69,9 @@ class PageCache:
             return _holds_stretches(fd, position, length)
         start = position & ~_PAGE_MASK
         span = ((position + length + _PAGE_MASK) & ~_PAGE_MASK) - start
-        question = self._range
-        question[0] = start
-        question[1] = span
+        byte_range = self._range
+        byte_range[0] = start
+        byte_range[1] = span
         if call(_CACHESTAT_CALL, fd, self._range_address, self._result_address, 0):
             self._call = None
             return _holds_stretches(fd, position, length)

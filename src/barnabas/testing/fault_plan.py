@@ -39,7 +39,7 @@ _POLLING: Final = ("Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat",
 _TO_ANY_BROKER: Final = ("InitProducerId", "FindCoordinator")
 
 _ARGUMENT_COUNTS: Final = {"drop_request": 1, "drop_response": 1, "restart": 1, "error": 2, "rebalance": 0}
-_PLACE: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+")
+_QUALIFIER: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +66,8 @@ class Fault:
     @property
     def option(self) -> str:
         """The text that `parse` reads, for `barnabas run --fault` and `pytest --kafka-fault`."""
-        places = {"after": self.after or None, "broker": self.broker, "fixture": self.fixture or None}
-        given = (f"{key}={value}" for key, value in places.items() if value is not None)
+        qualifiers = {"after": self.after or None, "broker": self.broker, "fixture": self.fixture or None}
+        given = (f"{key}={value}" for key, value in qualifiers.items() if value is not None)
         return ",".join([":".join([self.method, *self.arguments]), *given])
 
     @classmethod
@@ -75,14 +75,14 @@ class Fault:
         """Read METHOD[:API[:ERROR]][,after=N][,broker=N][,fixture=NAME], or raise ValueError."""
         from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
 
-        call, *places = text.split(",")
+        call, *qualifiers = text.split(",")
         method, *arguments = call.replace("-", "_").split(":")
-        if len(arguments) != _ARGUMENT_COUNTS.get(method) or not all(map(_PLACE.fullmatch, places)):
+        if len(arguments) != _ARGUMENT_COUNTS.get(method) or not all(map(_QUALIFIER.fullmatch, qualifiers)):
             raise ValueError(
                 f"{text!r} is not a fault; use drop_request:API, drop_response:API, restart:API, "
                 "error:API:ERROR or rebalance, and optionally ,after=N and ,broker=N"
             )
-        get = dict(place.split("=") for place in places).get
+        get = dict(qualifier.split("=") for qualifier in qualifiers).get
         if method == "rebalance" and get("after"):
             raise ValueError("rebalance takes no after")
         FaultRule(action=method, **dict(zip(("api", "error"), arguments, strict=False)))  # type: ignore[arg-type]

@@ -143,7 +143,7 @@ def _fetch_lines(node: Node, fetches: Sequence[Mapping[str, Any]], used: Mapping
             if fetch["is_deleted"]:
                 why = "the topic has been deleted since"
             elif node.is_running:
-                why = _explain_position(fetch, node._ask("explain", fetch=query))
+                why = _explain_position(fetch, node._admin_command("explain", fetch=query))
             else:
                 why = fetch["problem"] or "the broker is not running"
             position = "offset {offset} of {topic}-{partition}".format_map(query)
@@ -202,7 +202,7 @@ def describe_rule(rule: Mapping[str, Any]) -> str:
 
 
 def _rule_lines(node: Node) -> Iterator[str]:
-    for rule in node._ask("faults")["rules"] if node.is_running else list(node._rules.values()):
+    for rule in node._admin_command("faults")["rules"] if node.is_running else list(node._rules.values()):
         yield f"{describe_rule(rule)}: {rule['hits']} hit(s)"
     for rule in reversed(node._ended_rules.copy()):
         yield f"{describe_rule(rule)}: {rule['hits']} hit(s), ended"

@@ -464,7 +464,7 @@ class _Kafka:
         return self._used.note("topic", arguments.topic_name(argument, name))
 
     def _write(self, topic: str, records: list[Record]) -> None:
-        now_ms = self._running()[0]._ask("faults")["now_ms"]
+        now_ms = self._running()[0]._admin_command("faults")["now_ms"]
         may_create = not self._is_set("auto.create.topics.enable", "false")
         with self._client() as client:
             known = client.topic(topic, create=may_create)
@@ -522,7 +522,9 @@ class _Kafka:
         """Run the retention and compaction that are due and wait for them, or raise TimeoutError."""
         wait_while(
             lambda: [
-                line for node in self._running() for line in node._ask("faults", clean_logs=True)["pending"]
+                line
+                for node in self._running()
+                for line in node._admin_command("faults", clean_logs=True)["pending"]
             ],
             arguments.seconds("timeout", timeout),
         )
@@ -600,12 +602,12 @@ class KafkaCluster(_Kafka):
             "broker.heartbeat.interval.ms": 100,
             "replica.fetch.backoff.ms": 50,
         }
-        ignored = self._start_brokers(root, cleanup, shared, self._settle)
-        self._settle(*self._nodes)
+        ignored = self._start_brokers(root, cleanup, shared, self._wait_for_metadata)
+        self._wait_for_metadata(*self._nodes)
         unused = set(not_applied).union(*self._own_configs.values())
         return {key: reason for key, reason in ignored.items() if key in unused}
 
-    def _settle(self, *changed: Node) -> None:
+    def _wait_for_metadata(self, *changed: Node) -> None:
         """Wait until every running broker's metadata shows that these nodes have started or stopped."""
         assert self._controller._process is not None
         for node in changed:
@@ -632,7 +634,7 @@ class KafkaCluster(_Kafka):
         """Wait until the ISR of every partition is its running replicas, or raise TimeoutError."""
         running = {node.node_id for node in self._running()}
 
-        def behind(client: Cluster) -> list[str]:
+        def under_replicated(client: Cluster) -> list[str]:
             partitions = (one for topic in client.topics() for one in topic.partitions)
             return [
                 f"{one.topic}-{one.partition} has ISR {one.isr}"
@@ -640,4 +642,4 @@ class KafkaCluster(_Kafka):
                 if set(one.isr) != running.intersection(one.replicas)
             ]
 
-        self._wait_on_each(behind, arguments.seconds("timeout", timeout))
+        self._wait_on_each(under_replicated, arguments.seconds("timeout", timeout))

@@ -195,7 +195,7 @@ class Node:
                 fetch["is_open"] = False
             self._process, self._is_paused, self._rules, self._requests = None, False, {}, None
 
-    def _ask(self, command: str, **arguments: object) -> Any:
+    def _admin_command(self, command: str, **arguments: object) -> Any:
         if not self.is_running:
             raise RuntimeError(f"broker {self.node_id} is not running")
         path, deadline_s = socket_path(str(self.data_dir)), now_s() + TIMEOUT_S
@@ -211,20 +211,20 @@ class Node:
 
     def _count_requests(self) -> dict[str, int]:
         """Reset the request counts; return a dict of them by API, which `_sync_rules` keeps updating."""
-        self._ask("faults", reset_counts=True)
+        self._admin_command("faults", reset_counts=True)
         self._requests = {}
         return self._requests
 
     def _add_rule(self, fields: Mapping[str, object]) -> dict[str, Any]:
         with self._lock:
-            state = self._ask("faults", add=fields)["rules"][-1]
+            state = self._admin_command("faults", add=fields)["rules"][-1]
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
         """Send pending removals of fault rules, and copy hit and request counts to outlive the process."""
         with self._lock:
             if self._requests is not None and self.is_running:
-                self._requests.update(self._ask("faults")["requests"])
+                self._requests.update(self._admin_command("faults")["requests"])
             if not self._rules or not self.is_running:
                 return
             known = dict(self._rules)
@@ -232,7 +232,7 @@ class Node:
             self._ended_rules += removed
             for arguments in [{"remove": state["id"]} for state in removed] or [{}]:
                 with suppress(ValueError):  # `barnabas faults clear` has removed it already
-                    for state in self._ask("faults", **arguments)["rules"]:
+                    for state in self._admin_command("faults", **arguments)["rules"]:
                         known.get(state["id"], {}).update(state)
 
     def _traffic(self) -> dict[str, Any] | None:
@@ -241,7 +241,7 @@ class Node:
         If the broker is down, return the last result, or None.
         """
         with self._lock, suppress(NoBrokerError, RuntimeError):
-            self._recent = self._ask("faults", traffic=True)
+            self._recent = self._admin_command("faults", traffic=True)
         return self._recent
 
     def _clear_report(self) -> None:
@@ -249,11 +249,11 @@ class Node:
             self._recent, self._reported_log_start = None, self._log_path.stat().st_size
             self._ended_rules.clear()
             if self.is_running:
-                self._ask("faults", clear_traffic=True)
+                self._admin_command("faults", clear_traffic=True)
 
     def _advance_clock(self, seconds: float) -> None:
         if self._process is not None:
-            self._ask("faults", advance_clock=seconds)
+            self._admin_command("faults", advance_clock=seconds)
         elif seconds < 0:
             raise ValueError("seconds must not be negative")
         self._clock_shift_ms += round(seconds * 1000)

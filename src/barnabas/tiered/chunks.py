@@ -85,8 +85,8 @@ class CachedChunk:
         """Return (position, size) of the first batch that reaches `offset`, or (the chunk's size, 0)."""
         start = self._positions[bisect_right(self._offsets, offset) - 1]
         read_at = None if may_wait else partial(cold_lookup.try_read_at, self.leased, self.size)
-        place = batch_scan.find_offset(self.leased.file, start, self.size, offset, read_at)
-        return (self.size, 0) if place is None else (place.position, place.size)
+        found = batch_scan.find_offset(self.leased.file, start, self.size, offset, read_at)
+        return (self.size, 0) if found is None else (found.position, found.size)
 
     def close(self) -> None:
         """Free the file once the responses that use it are sent."""

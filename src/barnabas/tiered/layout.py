@@ -87,11 +87,11 @@ class SegmentIndex:
 
     def encode(self) -> bytes:
         optional = {"last_batch_crc32c": self.last_batch_crc32c} if self.last_batch_crc32c >= 0 else {}
-        return _seal({"chunks": self.chunks, "aborted": self.aborted, **optional})
+        return _encode_with_checksum({"chunks": self.chunks, "aborted": self.aborted, **optional})
 
     @classmethod
     def decode(cls, content: Buffer, key: str) -> Self:
-        with _opened(content, key) as body:
+        with _decode_verified(content, key) as body:
             chunks = tuple(Chunk._make(_integers(row)) for row in body["chunks"])
             if any(first.end_offset > second.base_offset for first, second in pairwise(chunks)):
                 raise ValueError("chunks overlap")
@@ -116,11 +116,11 @@ class Manifest:
     topic: str = ""
 
     def encode(self) -> bytes:
-        return _seal({name: getattr(self, name) for name in self.__dataclass_fields__})
+        return _encode_with_checksum({name: getattr(self, name) for name in self.__dataclass_fields__})
 
     @classmethod
     def decode(cls, content: Buffer, key: str) -> Self:
-        with _opened(content, key) as body:
+        with _decode_verified(content, key) as body:
             sequence, epoch, start = _integers(
                 [body["sequence"], body["leader_epoch"], body["log_start_offset"]]
             )
@@ -131,13 +131,13 @@ class Manifest:
             return cls(sequence, epoch, start, epochs, segments, str(body["topic"]))
 
 
-def _seal(body: dict[str, Any]) -> bytes:
+def _encode_with_checksum(body: dict[str, Any]) -> bytes:
     line = json.dumps(body, separators=(",", ":")).encode() + b"\n"
     return b'{"version":%d,"crc32c":%d}\n%b' % (VERSION, crc32c(line, 0), line)
 
 
 @contextmanager
-def _opened(content: Buffer, key: str) -> Iterator[Any]:
+def _decode_verified(content: Buffer, key: str) -> Iterator[Any]:
     first, _, line = bytes(content).partition(b"\n")
     try:
         header = json.loads(first)

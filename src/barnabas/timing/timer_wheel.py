@@ -187,7 +187,7 @@ class TimerWheel:
         """Schedule a timer that is not pending."""
         assert timer._bucket is None, "the timer is already pending"
         self._waiting += 1
-        self._place(timer)
+        self._insert(timer)
 
     def advance(self, now_ms: int, fires_max: int | None = None) -> int:
         """Fire expired timers by deadline, FIFO among equals, and return their number.
@@ -241,7 +241,7 @@ class TimerWheel:
     def statistics(self) -> TimerWheelStatistics:
         return TimerWheelStatistics(waiting=self._waiting, wheels=len(self._levels), fired=self._fired)
 
-    def _place(self, timer: Timer) -> None:
+    def _insert(self, timer: Timer) -> None:
         deadline_ms = timer.deadline_ms
         if deadline_ms <= self._now_ms:
             self._due.link(timer)
@@ -269,4 +269,4 @@ class TimerWheel:
             taken += level.advance(tick)
         taken.sort(key=_deadline)
         for timer in taken:
-            self._place(timer)
+            self._insert(timer)

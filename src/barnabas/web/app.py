@@ -33,7 +33,7 @@ def make_app(scraper: "Scraper") -> Starlette:
     def live(request: Request) -> Response:
         """Whether the broker's event loop responds in time."""
         del request
-        health, error = _ask(scraper)
+        health, error = _fetch_health(scraper)
         if health is None:
             return JSONResponse({"status": "down", "problems": [error]}, status_code=_UNAVAILABLE)
         return JSONResponse({"status": "up"})
@@ -41,7 +41,7 @@ def make_app(scraper: "Scraper") -> Starlette:
     def ready(request: Request) -> Response:
         """Whether the broker responds and is ready for clients."""
         del request
-        health, error = _ask(scraper)
+        health, error = _fetch_health(scraper)
         if health is None:
             return JSONResponse({"status": "down", "problems": [error]}, status_code=_UNAVAILABLE)
         status = "ready" if health["ready"] else "not ready"
@@ -58,7 +58,7 @@ def make_app(scraper: "Scraper") -> Starlette:
     )
 
 
-def _ask(scraper: "Scraper") -> tuple[dict[str, object] | None, str]:
+def _fetch_health(scraper: "Scraper") -> tuple[dict[str, object] | None, str]:
     try:
         return scraper.health(), ""
     except (NoBrokerError, CommandError) as error:

@@ -78,14 +78,14 @@ class RegistryApp:
                 )
                 effort = Effort.LOOK_UP if len(body) <= _LOOKUP_BYTES_MAX else Effort.PARSE
                 status, content = 200, await self._run(respond, effort, path)
-                self._hold(held, len(content))
+                self._account_buffered(held, len(content))
             except Exception as failure:
                 error = _as_registry_error(failure)
                 status = error.status
                 content = json_text.dump({"error_code": error.code, "message": str(error)}).encode()
             await _send(send, status, content)
         finally:
-            self._hold(held, 0)
+            self._account_buffered(held, 0)
 
     async def _run(self, respond: Callable[[Effort], bytes], effort: Effort, path: str) -> bytes:
         """Run `respond` in the thread pool for its cost, and again in a costlier one if it needs that.
@@ -99,7 +99,7 @@ class RegistryApp:
             except NeedsEffortError as need:
                 effort = need.effort
 
-    def _hold(self, held: list[int], size_bytes: int) -> None:
+    def _account_buffered(self, held: list[int], size_bytes: int) -> None:
         """Record the bytes that a request buffers; raise BUSY for a large one if the total is too high."""
         self._buffered_bytes += size_bytes - held[0]
         held[0] = size_bytes
@@ -130,7 +130,7 @@ class RegistryApp:
                 raise RegistryError(Code.BAD_REQUEST, "The request is incomplete")
             body += message.get("body", b"")
             has_more = message.get("more_body", False) or len(body) > REQUEST_BYTES_MAX
-            self._hold(held, len(body))
+            self._account_buffered(held, len(body))
         return bytes(body)
 
     def _logins(self, header: str) -> list[Credentials]:

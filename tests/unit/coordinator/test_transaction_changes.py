@@ -41,7 +41,7 @@ def next_producer(found: TransactionMetadata, expected: Any = None) -> Transacti
 def end(found: TransactionMetadata, who: tuple[int, int], *, commit: bool, version: int) -> str:
     """Return the result of an EndTxn: an error name, `prepare`, or `done before` for a retry."""
     try:
-        due = changes.is_end_due(found, producer(*who), commit=commit, client_version=version)
+        due = changes.should_end_transaction(found, producer(*who), commit=commit, client_version=version)
     except ApiError as error:
         return error.code.name
     return "prepare" if due else "done before"

@@ -12,7 +12,7 @@ from barnabas.storage import retention
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager, LogManagerConfig
-from barnabas.storage.segment_age import read_age
+from barnabas.storage.segment_age import read_max_timestamp
 from barnabas.system.worker import Done, Work
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
@@ -199,7 +199,7 @@ def test_an_implausible_time_index_is_ignored(damage: str) -> None:
             file.write_at(file.size(), [b"\x00\x00\x00"])
         case "empty":
             file.truncate(0)
-    age = read_age(machine.disk, "/a/t-0", 0, 2 * SIZE)
+    age = read_max_timestamp(machine.disk, "/a/t-0", 0, 2 * SIZE)
     assert age == (FIRST_TIMESTAMP, 0)
     machine.start()
     machine.search()
@@ -212,7 +212,7 @@ def test_a_corrupt_segment_without_a_time_index_has_no_max_timestamp() -> None:
     machine.manager.shutdown()
     machine.disk.unlink(f"/a/t-0/{0:020d}.timeindex")
     machine.disk.open(f"/a/t-0/{0:020d}.log").write_at(SIZE, [bytes(20)])
-    assert read_age(machine.disk, "/a/t-0", 0, 2 * SIZE).max_timestamp == -1
+    assert read_max_timestamp(machine.disk, "/a/t-0", 0, 2 * SIZE).max_timestamp == -1
 
 
 @pytest.mark.parametrize("restarts", [1, 2])

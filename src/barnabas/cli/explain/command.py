@@ -120,7 +120,7 @@ def explain_fetch(
         )
     if config is not None and data_dir is None:
         raise click.UsageError("--config requires --data-dir")
-    question = {
+    query = {
         "topic": topic,
         "partition": partition,
         "offset": offset,
@@ -133,9 +133,9 @@ def explain_fetch(
         options = ServeOptions(config=config, overrides=(f"log.dirs={paths}",))
         if os.path.isdir(data_dir):  # one literal path, as for serve
             options = ServeOptions(config=config, data_dir=data_dir)
-        explanation = explain_directory(options, question)
+        explanation = explain_directory(options, query)
     else:
-        explanation = explain_running(bootstrap_server, question)
+        explanation = explain_running(bootstrap_server, query)
     if output == "json":
         print_json(explanation)
     else:

@@ -58,11 +58,11 @@ def response_lines(answer: dict[str, Any]) -> list[str]:
     elif not answer["error_code"]:
         lines.append("  records  none")
     if answer.get("aborted_transactions"):
-        told = ", ".join(
+        summary = ", ".join(
             f"producer {entry['producer_id']} from {entry['first_offset']}"
             for entry in answer["aborted_transactions"]
         )
-        lines.append(f"  aborted  {told}")
+        lines.append(f"  aborted  {summary}")
     if answer.get("diverging_epoch"):
         epoch, end = answer["diverging_epoch"]
         lines.append(f"  diverges at the end of epoch {epoch}, offset {end}")

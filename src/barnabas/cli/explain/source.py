@@ -33,9 +33,9 @@ def explain_running(bootstrap: list[tuple[str, int]] | None, question: dict[str,
         CommandFailed: no broker can be reached.
         click.UsageError: the parameters are not a valid Fetch.
     """
-    asked = {**question, "session": list(question["session"])}
-    directory, found = _ask_running(
-        bootstrap, "explain", {"fetch": asked}, otherwise="; --data-dir DIR explains from the files"
+    query = {**question, "session": list(question["session"])}
+    directory, found = _query_running(
+        bootstrap, "explain", {"fetch": query}, otherwise="; --data-dir DIR explains from the files"
     )
     return {"source": {"kind": "broker", "path": directory}, "notes": [], **found}
 
@@ -43,16 +43,16 @@ def explain_running(bootstrap: list[tuple[str, int]] | None, question: dict[str,
 def list_sessions(bootstrap: list[tuple[str, int]] | None) -> list[dict[str, Any]]:
     """Ask a broker on this machine for its fetch sessions; arguments and errors as `explain_running`."""
     found: list[dict[str, Any]]
-    _, found = _ask_running(bootstrap, "fetch_sessions", {}, otherwise="")
+    _, found = _query_running(bootstrap, "fetch_sessions", {}, otherwise="")
     return list(found)
 
 
 def share_state(bootstrap: list[tuple[str, int]] | None, key: dict[str, Any]) -> dict[str, Any]:
     """Ask a broker on this machine for the records in flight of a `group`, `topic` and `partition`."""
-    return dict(_ask_running(bootstrap, "explain_share", key, otherwise="")[1])
+    return dict(_query_running(bootstrap, "explain_share", key, otherwise="")[1])
 
 
-def _ask_running(
+def _query_running(
     bootstrap: list[tuple[str, int]] | None, command: str, arguments: dict[str, Any], *, otherwise: str
 ) -> tuple[str, Any]:
     """Send a command to a local broker's admin socket; return its data directory and the result.
@@ -63,7 +63,7 @@ def _ask_running(
     if bootstrap is None:
         directory = default_data_dir(os.environ)
         try:
-            return directory, _ask(directory, command, arguments)
+            return directory, _send_command(directory, command, arguments)
         except NoBrokerError:
             tried = f"no broker runs on {directory}, and "
             bootstrap = DEFAULT_BOOTSTRAP
@@ -77,7 +77,7 @@ def _ask_running(
     for directory in directories:
         if os.path.exists(socket_path(directory)):
             try:
-                return directory, _ask(directory, command, arguments)
+                return directory, _send_command(directory, command, arguments)
             except NoBrokerError as error:
                 raise CommandFailed(f"cannot query the broker: {error}") from error
     raise CommandFailed(
@@ -86,7 +86,7 @@ def _ask_running(
     )
 
 
-def _ask(directory: str, command: str, arguments: dict[str, Any]) -> Any:
+def _send_command(directory: str, command: str, arguments: dict[str, Any]) -> Any:
     try:
         return ask(socket_path(directory), command, arguments, timeout_s=TIMEOUT_S)
     except CommandError as error:

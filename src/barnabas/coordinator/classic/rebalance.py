@@ -133,7 +133,7 @@ class ClassicRebalances:
     def _wait_initial_delay(self, group: ClassicGroup, delay_ms: int, remaining_ms: int) -> None:
         """Schedule the end of the first join phase; new members extend the delay by up to `remaining_ms`."""
 
-        def look(now_ms: int) -> Outcome[None]:
+        def on_delay_expired(now_ms: int) -> Outcome[None]:
             if not group.new_member_added or remaining_ms == 0:
                 return self.complete_join(group, now_ms)
             group.new_member_added = False
@@ -142,7 +142,7 @@ class ClassicRebalances:
             )
             return NOTHING
 
-        self._context.timers.schedule(_join_key(group), delay_ms, look)
+        self._context.timers.schedule(_join_key(group), delay_ms, on_delay_expired)
 
     def _wait_for_joins(self, group: ClassicGroup) -> None:
         self._context.timers.schedule(

@@ -73,7 +73,7 @@ class ConsumerGroupCore:
             timeout_ms = self.config(group_id).consumer_session_timeout_ms
         self.fence_after(SESSION, group_id, member_id, timeout_ms, "its session expired")
 
-    def start_rebalance(self, group_id: str, member: ConsumerGroupMember) -> None:
+    def start_rebalance_timeout(self, group_id: str, member: ConsumerGroupMember) -> None:
         """Start the timer that removes a member unless it revokes partitions within its rebalance timeout."""
         epoch = member.member_epoch
         timeout_ms = member.rebalance_timeout_ms

@@ -160,7 +160,7 @@ class ConsumerGroups:
                     group.group_id, member.member_id, None if classic is None else classic.session_timeout_ms
                 )
                 if member.state is MemberState.UNREVOKED_PARTITIONS:
-                    self._core.start_rebalance(group.group_id, member)
+                    self._core.start_rebalance_timeout(group.group_id, member)
 
     def metadata_changed(self, delta: MetadataDelta, now_ms: int) -> None:  # noqa: ARG002
         """Make groups whose topics changed recheck them at their next heartbeat."""

@@ -212,7 +212,7 @@ class ConsumerGroupUpdate:
         if moved.uses_classic_protocol:
             return
         if moved.state is MemberState.UNREVOKED_PARTITIONS:
-            self._core.start_rebalance(group.group_id, moved)
+            self._core.start_rebalance_timeout(group.group_id, moved)
         else:
             self._core.end_rebalance(group.group_id, moved.member_id)
 

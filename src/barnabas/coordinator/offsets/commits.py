@@ -138,10 +138,10 @@ def commit_transactional_offsets(
         )
         response = messages.TxnOffsetCommitResponse()
         for topic in request.topics:
-            answered = commit.add(topic, _transactional_result)
+            topic_response = commit.add(topic, _transactional_result)
             response.topics.append(
                 messages.TxnOffsetCommitResponseTxnOffsetCommitResponseTopic(
-                    name=topic.name, topic_id=topic.topic_id, partitions=answered
+                    name=topic.name, topic_id=topic.topic_id, partitions=topic_response
                 )
             )
     except ApiError as error:

@@ -161,7 +161,7 @@ class Appender:
         """
         partition = hosted.partition
         follows: list[Committed] = [ended]
-        told: list[ApiError | None] = []
+        errors: list[ApiError | None] = []
 
         def respond(outcome: AppendOutcome) -> None:
             result = outcome.results[0]
@@ -171,7 +171,7 @@ class Appender:
             if hosted.uncommitted and any(waiting is follows for waiting in hosted.uncommitted):
                 _commit(hosted, follows, error)
             else:
-                told.append(error)
+                errors.append(error)
 
         base_offset = partition.log.log_end_offset
         self._replicas.append(
@@ -183,13 +183,13 @@ class Appender:
         )
         if partition.log.log_end_offset == base_offset:
             self.failures += 1
-            assert told
-            ended(told[0])
+            assert errors
+            ended(errors[0])
             return
         self.appends += 1
         replay_error = replay(base_offset)
-        if told:
-            ended(told[0] or replay_error)
+        if errors:
+            ended(errors[0] or replay_error)
         else:
             hosted.uncommitted.append(follows)
 

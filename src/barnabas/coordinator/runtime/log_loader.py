@@ -166,9 +166,9 @@ class LogLoader:
         if found is None:
             return None
         try:
-            place = (found.leased, found.position, found.length)
-            if not may_wait and self._cold_reads is not None and not self._cold_reads.is_ready(*place):
-                self._cold = place
+            byte_range = (found.leased, found.position, found.length)
+            if not may_wait and self._cold_reads is not None and not self._cold_reads.is_ready(*byte_range):
+                self._cold = byte_range
                 return None
             return found.read()
         except OSError as error:

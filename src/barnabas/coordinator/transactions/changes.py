@@ -146,7 +146,7 @@ def with_partitions(
     )
 
 
-def is_end_due(
+def should_end_transaction(
     metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool, client_version: int
 ) -> bool:
     """Validate an EndTxn; return True to end the transaction, False for a retry of a completed one.
@@ -170,19 +170,19 @@ def _needs_end_with_bump(
     check_not_ending(metadata)
     state = metadata.state
     is_same_epoch = producer.producer_epoch == metadata.producer_epoch
-    is_over_new_id = (
+    is_retry_after_new_id = (
         metadata.previous_producer_id == producer.producer_id
         and producer.producer_epoch == ISSUED_EPOCH_MAX
         and metadata.producer_epoch == 0
     )
-    is_asked_again = producer.producer_epoch + 1 == metadata.producer_epoch
-    if metadata.producer_id != producer.producer_id and not is_over_new_id:
+    is_retry = producer.producer_epoch + 1 == metadata.producer_epoch
+    if metadata.producer_id != producer.producer_id and not is_retry_after_new_id:
         raise ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
-    if not (is_same_epoch or (state in COMPLETED and (is_asked_again or is_over_new_id))):
+    if not (is_same_epoch or (state in COMPLETED and (is_retry or is_retry_after_new_id))):
         raise ApiError(ErrorCode.PRODUCER_FENCED)
     if state is TransactionState.ONGOING:
         return True
-    if is_asked_again or is_over_new_id:
+    if is_retry or is_retry_after_new_id:
         _check_same_decision(metadata, commit=commit)
         return False
     if commit:

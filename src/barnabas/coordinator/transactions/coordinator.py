@@ -156,7 +156,7 @@ class TransactionCoordinator:
         Fails with INVALID_REQUEST, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """
 
-        def answer(response: ProducerIdAndEpoch | ErrorCode) -> None:
+        def send_response(response: ProducerIdAndEpoch | ErrorCode) -> None:
             if isinstance(response, ProducerIdAndEpoch):
                 reply(response)
             else:
@@ -165,7 +165,7 @@ class TransactionCoordinator:
         self._runtime.write(
             transactional_id,
             lambda shard, now_ms: shard.init_producer_id(transactional_id, timeout_ms, expected, now_ms),
-            answer,
+            send_response,
             failed,
         )
 
@@ -209,10 +209,10 @@ class TransactionCoordinator:
 
         Responds with NONE or TRANSACTION_ABORTABLE for each. Fails as `add_partitions` does.
         """
-        asked = frozenset(partitions)
+        requested = frozenset(partitions)
         self._read(
             transactional_id,
-            lambda shard: shard.verify_partitions(transactional_id, producer, asked),
+            lambda shard: shard.verify_partitions(transactional_id, producer, requested),
             reply,
             failed,
         )
@@ -232,37 +232,37 @@ class TransactionCoordinator:
         """
         retry_until_ms = self._clock.monotonic_ms() + self._config.add_retry_max_ms
 
-        def told(codes: Codes) -> None:
+        def on_codes(codes: Codes) -> None:
             # EndTxn returns before its markers are replicated, so the next transaction often comes early.
             now_ms = self._clock.monotonic_ms()
             may_retry = (self._send or self._config.marker_delay_ms) and now_ms < retry_until_ms
             if may_retry and ErrorCode.CONCURRENT_TRANSACTIONS in codes.values():
-                self._wheel.add(now_ms + self._config.add_retry_backoff_ms, ask)
+                self._wheel.add(now_ms + self._config.add_retry_backoff_ms, send_request)
             else:
                 done(codes)
 
-        def told_all(code: ErrorCode) -> None:
-            told(dict.fromkeys(partitions, code))
+        def respond_for_all(code: ErrorCode) -> None:
+            on_codes(dict.fromkeys(partitions, code))
 
         def failed(error: ApiError) -> None:
-            told_all(error.code)
+            respond_for_all(error.code)
 
-        def ask() -> None:
+        def send_request() -> None:
             leader, _ = self._replicas.partitions.leader_of(
                 TRANSACTION_TOPIC, self.partition_of(transactional_id)
             )
             if self._send is not None and leader != self._replicas.local_id:
                 request = admission_request(transactional_id, producer, partitions, adds=adds)
-                self._send(leader, request, lambda response: told(admission_codes(partitions, response)))
+                self._send(leader, request, lambda response: on_codes(admission_codes(partitions, response)))
             elif adds:
                 self.add_partitions(
                     transactional_id, producer, partitions,
-                    client_version=FIRST_WITH_EPOCH_BUMPS, reply=told_all, failed=failed,
+                    client_version=FIRST_WITH_EPOCH_BUMPS, reply=respond_for_all, failed=failed,
                 )  # fmt: skip
             else:
-                self.verify_partitions(transactional_id, producer, partitions, told, failed)
+                self.verify_partitions(transactional_id, producer, partitions, on_codes, failed)
 
-        ask()
+        send_request()
 
     def add_offsets(
         self,

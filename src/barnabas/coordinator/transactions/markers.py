@@ -94,7 +94,7 @@ class MarkerWriter:
             done(results)
             return
 
-        def told(found: MarkerResults) -> None:
+        def on_results(found: MarkerResults) -> None:
             nonlocal waiting
             results.update(found)
             waiting -= 1
@@ -105,9 +105,9 @@ class MarkerWriter:
             for start in starts:
                 if start:
                     yield None
-                self._write_to_data(end, data[start : start + _MARKERS_PER_STEP], told)
+                self._write_to_data(end, data[start : start + _MARKERS_PER_STEP], on_results)
             for partition in offsets:
-                self._write_to_offsets(end, partition, told)
+                self._write_to_offsets(end, partition, on_results)
 
         self._replicas.steps.run(write_all())
 
@@ -157,7 +157,7 @@ class MarkerWriter:
             by_leader.setdefault(leader, []).append(partition)
         left, waiting = set(), len(by_leader)
 
-        def told(results: MarkerResults) -> None:
+        def on_results(results: MarkerResults) -> None:
             nonlocal waiting
             for partition, error_code in results.items():
                 if error_code is ErrorCode.TRANSACTION_COORDINATOR_FENCED and self._send is not None:
@@ -175,16 +175,19 @@ class MarkerWriter:
                 done(frozenset(left))
 
         def received(led: list[TopicPartition], response: object) -> None:
-            told(marker_codes(led, response))
+            on_results(marker_codes(led, response))
 
         for leader, led in by_leader.items():
             if self._send is None or leader == local_id:
-                self.write(end, led, told)
+                self.write(end, led, on_results)
             else:
                 self._send(leader, markers_request(end, led, transaction_version), partial(received, led))
 
     def _write_to_data(
-        self, end: TransactionEnd, partitions: list[TopicPartition], told: Callable[[MarkerResults], None]
+        self,
+        end: TransactionEnd,
+        partitions: list[TopicPartition],
+        on_results: Callable[[MarkerResults], None],
     ) -> None:
         batch = build_end_txn_batch(
             control_type=ControlType.COMMIT if end.committed else ControlType.ABORT,
@@ -195,7 +198,7 @@ class MarkerWriter:
         )
 
         def respond(outcome: AppendOutcome) -> None:
-            told(dict(zip(partitions, [result.error_code for result in outcome.results], strict=True)))
+            on_results(dict(zip(partitions, [result.error_code for result in outcome.results], strict=True)))
 
         hosted = self._replicas.partitions.by_name
         self._replicas.append(
@@ -212,9 +215,9 @@ class MarkerWriter:
         )
 
     def _write_to_offsets(
-        self, end: TransactionEnd, partition: TopicPartition, told: Callable[[MarkerResults], None]
+        self, end: TransactionEnd, partition: TopicPartition, on_results: Callable[[MarkerResults], None]
     ) -> None:
         def ended(error: ApiError | None) -> None:
-            told({partition: ErrorCode.NONE if error is None else error.code})
+            on_results({partition: ErrorCode.NONE if error is None else error.code})
 
         self._groups().end_transaction(partition[1], end, ended)

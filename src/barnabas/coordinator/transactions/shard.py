@@ -150,7 +150,9 @@ class TransactionShard:
                 INVALID_TXN_STATE.
         """
         metadata = self._existing(transactional_id)
-        if not changes.is_end_due(metadata, producer, commit=commit, client_version=client_version):
+        if not changes.should_end_transaction(
+            metadata, producer, commit=commit, client_version=client_version
+        ):
             return Outcome(response=metadata.producer)
         decided = changes.prepared(
             metadata,
@@ -270,10 +272,12 @@ class TransactionShard:
             last_producer_epoch=NO_PRODUCER_EPOCH,
         )
         self._context.run(
-            transactional_id, lambda now_ms: self._write_lost(transactional_id, now_ms), lambda: None
+            transactional_id,
+            lambda now_ms: self._store_recovered_epoch(transactional_id, now_ms),
+            lambda: None,
         )
 
-    def _write_lost(self, transactional_id: str, now_ms: int) -> Outcome[None]:
+    def _store_recovered_epoch(self, transactional_id: str, now_ms: int) -> Outcome[None]:
         """Return the outcome that stores an epoch bumped after a crash, and aborts any open transaction.
 
         A later clean restart would not recover that epoch from the logs.

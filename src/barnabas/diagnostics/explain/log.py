@@ -50,34 +50,37 @@ class _BatchLocation(NamedTuple):
 
 def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> tuple[list[LogStep], bool]:
     """Return the steps that explain a log read, and whether they agree with its actual `result`."""
-    steps, place = _find(log, read.offset)
-    if place is None:
+    steps, location = _find(log, read.offset)
+    if location is None:
         return steps, result.records is None
-    segment = place.segment
+    segment = location.segment
     found = result.offset_metadata
-    agrees = (found.segment_base_offset, found.position_in_segment) == (segment.base_offset, place.position)
+    agrees = (found.segment_base_offset, found.position_in_segment) == (
+        segment.base_offset,
+        location.position,
+    )
     end = log_read.end_position(segment, read.bound)
     steps.append(_end_step(segment, read, end))
     if end is None:
         return steps, agrees and result.records is None
-    cut, length = _cut_step(log, place, read, end)
+    cut, length = _cut_step(log, location, read, end)
     steps.append(cut)
-    limit = max(read.max_bytes, place.size) if read.min_one_message else read.max_bytes
+    limit = max(read.max_bytes, location.size) if read.min_one_message else read.max_bytes
     records = result.records
-    if length <= 0 or limit < place.size:
+    if length <= 0 or limit < location.size:
         steps.append(
             ("slice", "F7", "no records: the first batch exceeds the remaining limit", {"length": 0})
         )
         return steps, agrees and records is None
     if records is None:
         return steps, False
-    agrees = agrees and (records.position, records.length) == (place.position, length)
+    agrees = agrees and (records.position, records.length) == (location.position, length)
     steps.append(
         (
             "slice",
             "F22",
-            f"{length} bytes from byte {place.position} of {records.path}, referenced but not read yet",
-            {"file": records.path, "position": place.position, "length": length},
+            f"{length} bytes from byte {location.position} of {records.path}, referenced but not read yet",
+            {"file": records.path, "position": location.position, "length": length},
         )
     )
     steps.append(_residency_step(records))
@@ -157,31 +160,31 @@ def _end_step(segment: LogSegment, read: LogRead, end: int | None) -> LogStep:
     return "end", "F20", text, {"end_position": end}
 
 
-def _cut_step(log: Log, place: _BatchLocation, read: LogRead, end: int) -> tuple[LogStep, int]:
-    available = end - place.position
-    limit = max(read.max_bytes, place.size) if read.min_one_message else read.max_bytes
+def _cut_step(log: Log, location: _BatchLocation, read: LogRead, end: int) -> tuple[LogStep, int]:
+    available = end - location.position
+    limit = max(read.max_bytes, location.size) if read.min_one_message else read.max_bytes
     length = min(available, limit)
     facts: dict[str, object] = {
         "available_bytes": available,
         "max_bytes": read.max_bytes,
-        "first_batch_bytes": place.size,
+        "first_batch_bytes": location.size,
         "length": max(length, 0),
     }
-    if limit < place.size:
+    if limit < location.size:
         cut_by, rule = "nothing fits", "F7"
         text = (
-            f"{read.limit_words} cannot hold the first batch ({place.size} bytes), and an earlier "
+            f"{read.limit_words} cannot hold the first batch ({location.size} bytes), and an earlier "
             "partition already returned records"
         )
     elif available <= limit:
-        later = log.segments.higher(place.segment.base_offset) is not None
-        at_end = end == place.segment.size and later
+        later = log.segments.higher(location.segment.base_offset) is not None
+        at_end = end == location.segment.size and later
         cut_by, rule = ("segment end", "F23") if at_end else ("bound", "F21")
         why = "a fetch never crosses a segment" if at_end else "the bound is a batch boundary"
         text = f"{available} bytes are available, within {read.limit_words}: {why}"
     elif limit > read.max_bytes:
         cut_by, rule = "first batch", "F7"
-        text = f"the first batch is sent whole, {place.size} bytes, even above {read.limit_words}"
+        text = f"the first batch is sent whole, {location.size} bytes, even above {read.limit_words}"
     else:
         cut_by, rule = "limit", "F21"
         text = f"{read.limit_words} cuts {available} bytes to {length}; it may split the last batch"

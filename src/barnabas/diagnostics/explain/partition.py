@@ -123,7 +123,7 @@ def explain_fetch(
         share = _RemainingLimit(max(0, params.max_bytes - spent), spent == 0)
         steps = _partition_steps(partitions, params, request, result, share)
         records = result.records
-        place = None if records is None else (records.path, records.position, records.length)
+        byte_range = None if records is None else (records.path, records.position, records.length)
         if not records_bytes:
             reader.wait_for_downloads(params, results)
         reason = reason_to_respond_now(params, len(requests), records_bytes, notable)
@@ -139,7 +139,7 @@ def explain_fetch(
     return FetchExplanation(
         steps=steps,
         result=result,
-        slice_place=place,
+        slice_place=byte_range,
         records_bytes=records_bytes,
         reason=reason,
         error_code=result.error_code,

@@ -97,8 +97,8 @@ def parse_query(arguments: Mapping[str, Any]) -> FetchQuery:
     if not all(isinstance(value, int) for value in values.get("session", ())):
         raise ValueError("session is a list of id and epoch")
     try:
-        question = FetchQuery(**values)
+        query = FetchQuery(**values)
     except TypeError as error:
         raise ValueError(str(error)) from None
-    question.check()
-    return question
+    query.check()
+    return query

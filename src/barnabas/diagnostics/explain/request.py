@@ -138,63 +138,63 @@ def cold_pages(broker: ExplainedBroker, question: FetchQuery) -> ColdReadError |
 
 
 class _ExplanationBuilder:
-    def __init__(self, broker: ExplainedBroker, question: FetchQuery) -> None:
+    def __init__(self, broker: ExplainedBroker, query: FetchQuery) -> None:
         self.broker = broker
-        self.question = question
+        self.query = query
         self.steps: list[ExplainStep] = []
         self.answer: dict[str, Any] = {}
-        self.with_ids = question.version >= FIRST_WITH_TOPIC_IDS
-        topic = broker.image.topics.get(question.topic)
+        self.with_ids = query.version >= FIRST_WITH_TOPIC_IDS
+        topic = broker.image.topics.get(query.topic)
         self.topic_id = topic.topic_id if topic is not None else NULL_UUID
         self.request = self._as_sent()
 
     def described(self) -> dict[str, Any]:
-        question = self.question
+        query = self.query
         return {
-            "topic": question.topic,
-            "partition": question.partition,
-            "offset": question.offset,
-            "version": question.version,
-            "isolation": "read_committed" if question.read_committed else "read_uncommitted",
-            "max_bytes": question.max_bytes,
-            "partition_max_bytes": question.partition_max_bytes,
-            "min_bytes": question.min_bytes,
-            "max_wait_ms": question.max_wait_ms,
-            "leader_epoch": question.leader_epoch,
-            "last_fetched_epoch": question.last_fetched_epoch,
-            "replica_id": question.replica_id,
-            "session": list(question.session),
+            "topic": query.topic,
+            "partition": query.partition,
+            "offset": query.offset,
+            "version": query.version,
+            "isolation": "read_committed" if query.read_committed else "read_uncommitted",
+            "max_bytes": query.max_bytes,
+            "partition_max_bytes": query.partition_max_bytes,
+            "min_bytes": query.min_bytes,
+            "max_wait_ms": query.max_wait_ms,
+            "leader_epoch": query.leader_epoch,
+            "last_fetched_epoch": query.last_fetched_epoch,
+            "replica_id": query.replica_id,
+            "session": list(query.session),
         }
 
     def _as_sent(self) -> messages.FetchRequest:
         """Return the request after encoding and decoding it, which drops fields that its version lacks."""
-        question = self.question
+        query = self.query
         partition = messages.FetchRequestFetchPartition(
-            partition=question.partition,
-            current_leader_epoch=question.leader_epoch,
-            fetch_offset=question.offset,
-            last_fetched_epoch=question.last_fetched_epoch,
-            partition_max_bytes=question.partition_max_bytes,
+            partition=query.partition,
+            current_leader_epoch=query.leader_epoch,
+            fetch_offset=query.offset,
+            last_fetched_epoch=query.last_fetched_epoch,
+            partition_max_bytes=query.partition_max_bytes,
         )
         topic = messages.FetchRequestFetchTopic(partitions=[partition])
         if self.with_ids:
             topic.topic_id = self.topic_id
         else:
-            topic.topic = question.topic
+            topic.topic = query.topic
         request = messages.FetchRequest(
-            max_wait_ms=question.max_wait_ms,
-            min_bytes=question.min_bytes,
-            max_bytes=question.max_bytes,
-            isolation_level=int(question.read_committed),
-            session_id=question.session[0],
-            session_epoch=question.session[1],
+            max_wait_ms=query.max_wait_ms,
+            min_bytes=query.min_bytes,
+            max_bytes=query.max_bytes,
+            isolation_level=int(query.read_committed),
+            session_id=query.session[0],
+            session_epoch=query.session[1],
             topics=[topic],
         )
-        if question.version >= FIRST_WITH_REPLICA_STATE:
-            request.replica_state.replica_id = question.replica_id
+        if query.version >= FIRST_WITH_REPLICA_STATE:
+            request.replica_state.replica_id = query.replica_id
         else:
-            request.replica_id = question.replica_id
-        return messages.FetchRequest.decode(request.encode(question.version), question.version)
+            request.replica_id = query.replica_id
+        return messages.FetchRequest.decode(request.encode(query.version), query.version)
 
     def step(self, name: str, rule: str, text: str, **facts: object) -> None:
         self.steps.append(ExplainStep(name=name, rule=rule, text=text, facts=facts))
@@ -202,12 +202,12 @@ class _ExplanationBuilder:
     # The steps of a request
 
     def run(self) -> None:
-        request, version = self.request, self.question.version
+        request, version = self.request, self.query.version
         listener = self.broker.listeners[0].name if self.broker.listeners else ""
         client = ClientMetadata(client_id="explain", listener_name=listener)
         quotas, bucket, permitted = self.broker.quotas, None, None
-        if quotas is not None and self.question.replica_id < 0:
-            bucket = quotas.of(self.question.principal, self.question.client_id).get(FETCH)
+        if quotas is not None and self.query.replica_id < 0:
+            bucket = quotas.of(self.query.principal, self.query.client_id).get(FETCH)
         quota_bytes = quotas.fetch_bytes_max(bucket) if quotas and bucket else None
         params = fetch_params(request, version, self.broker.settings.fetch_max_bytes, client, quota_bytes)
         self._explain_reader(params)
@@ -216,13 +216,13 @@ class _ExplanationBuilder:
             return
         self._explain_limits(params)
         if self.broker.authorizer is not None:
-            permitted, step = authorization(self.broker.authorizer, self.question)
+            permitted, step = authorization(self.broker.authorizer, self.query)
             self.steps.append(step)
         if session is None:
-            asked = asked_partitions(request.topics, FetchPartition, with_ids=self.with_ids)
+            requested = asked_partitions(request.topics, FetchPartition, with_ids=self.with_ids)
             readable: Sequence[FetchPartition]
             readable, failed = sort_out(
-                asked,
+                requested,
                 self.broker.image,
                 with_ids=self.with_ids,
                 in_order=params.is_from_follower,
@@ -253,12 +253,12 @@ class _ExplanationBuilder:
         self._respond(explained, session, readable[focus])
 
     def _is_requested(self, partition: FetchPartition) -> bool:
-        name = self.topic_id if self.with_ids else self.question.topic
+        name = self.topic_id if self.with_ids else self.query.topic
         theirs = partition.topic_id if self.with_ids else partition.topic
-        return (theirs, partition.partition) == (name, self.question.partition)
+        return (theirs, partition.partition) == (name, self.query.partition)
 
     def _explain_reader(self, params: FetchParams) -> None:
-        version, replica_id = self.question.version, params.replica_id
+        version, replica_id = self.query.version, params.replica_id
         if params.is_from_follower:
             who = f"the follower on node {replica_id}"
         else:
@@ -319,28 +319,28 @@ class _ExplanationBuilder:
         self.step(
             "limits", "F4",
             f"max.bytes {params.max_bytes}{capped}, min.bytes {params.min_bytes}, "
-            f"max.wait {params.max_wait_ms} ms, this partition at most {self.question.partition_max_bytes}",
+            f"max.wait {params.max_wait_ms} ms, this partition at most {self.query.partition_max_bytes}",
             max_bytes=params.max_bytes, min_bytes=params.min_bytes, max_wait_ms=params.max_wait_ms,
-            partition_max_bytes=self.question.partition_max_bytes, broker_max_bytes=ours,
+            partition_max_bytes=self.query.partition_max_bytes, broker_max_bytes=ours,
         )  # fmt: skip
 
     def _explain_topic(self, codes: Sequence[ErrorCode]) -> None:
-        question = self.question
-        facts: dict[str, object] = {"topic": question.topic, "topic_id": uuid_text(self.topic_id)}
+        query = self.query
+        facts: dict[str, object] = {"topic": query.topic, "topic_id": uuid_text(self.topic_id)}
         if codes:
-            what = question.topic if self.topic_id == NULL_UUID else f"{question.topic}-{question.partition}"
+            what = query.topic if self.topic_id == NULL_UUID else f"{query.topic}-{query.partition}"
             why = "not authorized" if codes[0] is DENIED else f"the metadata has no {what}"
             text = f"{why}: {codes[0].name} ({int(codes[0])})"
             facts["error_code"] = int(codes[0])
         elif self.with_ids:
-            text = f"topic id {uuid_text(self.topic_id)} is {question.topic}"
+            text = f"topic id {uuid_text(self.topic_id)} is {query.topic}"
         else:
-            text = f"topic {question.topic} is in the metadata"
+            text = f"topic {query.topic} is in the metadata"
         self.step("topic", "F9", text, **facts)
 
-    def _explain_transaction(self, asked: FetchPartition) -> None:
-        partition = self.broker.partitions.by_name.get((asked.topic, asked.partition))
-        if self.question.read_committed and partition is not None:
+    def _explain_transaction(self, requested: FetchPartition) -> None:
+        partition = self.broker.partitions.by_name.get((requested.topic, requested.partition))
+        if self.query.read_committed and partition is not None:
             step = held_back(partition, self.broker.holder_of)
             if step is not None:
                 self.steps.append(step)
@@ -367,7 +367,7 @@ class _ExplanationBuilder:
     def _respond(
         self, explained: FetchExplanation, session: FetchSession | None, partition: FetchPartition
     ) -> None:
-        result, place = explained.result, explained.slice_place
+        result, byte_range = explained.result, explained.slice_place
         code = result.error_code
         aborted = result.aborted_transactions
         self.answer = {
@@ -383,14 +383,14 @@ class _ExplanationBuilder:
             ],
             "diverging_epoch": None if result.diverging_epoch is None else list(result.diverging_epoch),
             "preferred_read_replica": result.preferred_read_replica,
-            "records": None if place is None else
-            {"file": place[0], "position": place[1], "length": place[2]},
+            "records": None if byte_range is None else
+            {"file": byte_range[0], "position": byte_range[1], "length": byte_range[2]},
         }  # fmt: skip
         if session is not None:
             assert isinstance(partition, CachedPartition)
             self._explain_incremental(explained, partition)
-        if explained.reason is not None and place is not None:
-            self._explain_sending(place[2])
+        if explained.reason is not None and byte_range is not None:
+            self._explain_sending(byte_range[2])
 
     def _explain_incremental(self, explained: FetchExplanation, partition: CachedPartition) -> None:
         """Add the step that says whether an incremental response includes the partition (F37)."""

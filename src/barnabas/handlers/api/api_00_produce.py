@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.brokers import NamedLeaders
-from barnabas.handlers.pipeline import survive_failover
+from barnabas.handlers.pipeline import retries_survive_failover
 from barnabas.handlers.request import RequestContext
 from barnabas.native import extension
 from barnabas.protocol import messages
@@ -182,15 +182,15 @@ class _PendingProduce:
         """The results of batches that failed the transaction check, by their index in `known`."""
         image, known = context.services.image, self.known
         with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
-        for position, asked in enumerate(request.topic_data):
+        for position, topic_data in enumerate(request.topic_data):
             if with_ids:
-                topic = image.topics_by_id.get(asked.topic_id)
+                topic = image.topics_by_id.get(topic_data.topic_id)
                 if topic is None:
                     self.unknown[position] = ErrorCode.UNKNOWN_TOPIC_ID
                     continue
-                name, topic_id = topic.name, asked.topic_id
+                name, topic_id = topic.name, topic_data.topic_id
             else:
-                name, topic_id = asked.name, NULL_UUID
+                name, topic_id = topic_data.name, NULL_UUID
             if context.services.authorizer is not None and not context.allows(
                 Operation.WRITE, Resource.TOPIC, name
             ):
@@ -199,7 +199,7 @@ class _PendingProduce:
             if not with_ids and name not in image.topics:
                 self.unknown[position] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 continue
-            for partition in asked.partition_data:
+            for partition in topic_data.partition_data:
                 records: Buffer | None = partition.records  # type: ignore[assignment] # no FileSlice: of a frame
                 if (
                     records is not None
@@ -229,7 +229,7 @@ class _PendingProduce:
         if self.transactional:  # it may have waited for the coordinator
             context.drop_if_disconnected()
         idempotent = [one for one in partitions if _has_producer_id(one.records)]
-        if not context.is_whole or survive_failover(context, idempotent):
+        if not context.is_whole or retries_survive_failover(context, idempotent):
             context.allow_pipelining(is_idempotent=bool(idempotent))
 
     def respond(self, outcome: AppendOutcome) -> None:
@@ -271,11 +271,11 @@ class _PendingProduce:
     def _response(self, outcome: AppendOutcome) -> messages.ProduceResponse:
         response = messages.ProduceResponse()
         results = iter(outcome.results)
-        for position, asked in enumerate(self.request.topic_data):
+        for position, topic_data in enumerate(self.request.topic_data):
             topic = messages.ProduceResponseTopicProduceResponse()
-            topic.name, topic.topic_id = asked.name, asked.topic_id
+            topic.name, topic.topic_id = topic_data.name, topic_data.topic_id
             error = self.unknown.get(position)
-            for part in asked.partition_data:
+            for part in topic_data.partition_data:
                 topic.partition_responses.append(
                     _failed(part.index, error)
                     if error

@@ -56,19 +56,19 @@ def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
 
 def _respond(context: RequestContext, request: messages.MetadataRequest) -> Steps[None]:
     services = context.services
-    topics_asked = request.topics
+    requested_topics = request.topics
     ids: dict[bytes, None] = {}
     distinct: dict[str, None] = {}
-    for number, asked in enumerate(topics_asked or (), 1):
-        _check(context, asked)
-        if asked.topic_id != NULL_UUID:
-            ids[asked.topic_id] = None
-        elif asked.name is not None:
-            distinct[asked.name] = None
+    for number, requested in enumerate(requested_topics or (), 1):
+        _check(context, requested)
+        if requested.topic_id != NULL_UUID:
+            ids[requested.topic_id] = None
+        elif requested.name is not None:
+            distinct[requested.name] = None
         if not number % _CHECKS_PER_STEP:
             yield None
     found: list[TopicImage | bytes]
-    if topics_asked is None or (not topics_asked and context.api_version < _FIRST_WITH_NULL_FOR_ALL):
+    if requested_topics is None or (not requested_topics and context.api_version < _FIRST_WITH_NULL_FOR_ALL):
         known = list(services.image.topics.values())
         if services.authorizer is not None:
             visible = yield from map_in_steps(
@@ -110,20 +110,20 @@ def error_response(
         error_code=error.code,
         topics=[
             messages.MetadataResponseMetadataResponseTopic(
-                error_code=error.code, name=asked.name or "", topic_id=asked.topic_id
+                error_code=error.code, name=requested.name or "", topic_id=requested.topic_id
             )
-            for asked in request.topics or ()
+            for requested in request.topics or ()
         ],
     )
 
 
-def _check(context: RequestContext, asked: messages.MetadataRequestMetadataRequestTopic) -> None:
+def _check(context: RequestContext, requested: messages.MetadataRequestMetadataRequestTopic) -> None:
     if context.api_version >= _FIRST_WITH_LOOKUP_BY_ID:
-        if asked.name is None and asked.topic_id == NULL_UUID:
+        if requested.name is None and requested.topic_id == NULL_UUID:
             raise ApiError(ErrorCode.INVALID_REQUEST, "a topic needs a name or an id")
-    elif asked.name is None:
+    elif requested.name is None:
         raise ApiError(ErrorCode.INVALID_REQUEST, "a topic name may not be null in this version")
-    elif asked.topic_id != NULL_UUID:
+    elif requested.topic_id != NULL_UUID:
         raise ApiError(ErrorCode.INVALID_REQUEST, "topic ids cannot be requested in this version")
 
 

@@ -33,14 +33,14 @@ def handle(
         return messages.OffsetCommitResponse(topics=failed)
     version = context.api_version
 
-    def answer(response: messages.OffsetCommitResponse) -> messages.OffsetCommitResponse:
+    def with_failures(response: messages.OffsetCommitResponse) -> messages.OffsetCommitResponse:
         return _merged(failed, response, by_id=version >= _FIRST_WITH_TOPIC_IDS) if failed else response
 
     context.services.groups.write(
         request.group_id,
         lambda shard, now_ms: commit_offsets(shard.offsets, request, version, now_ms),
-        context.respond if not failed else lambda response: context.respond(answer(response)),
-        lambda error: context.respond(answer(error_response(request, error, version))),
+        context.respond if not failed else lambda response: context.respond(with_failures(response)),
+        lambda error: context.respond(with_failures(error_response(request, error, version))),
     )
     return None
 

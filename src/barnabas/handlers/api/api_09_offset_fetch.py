@@ -38,15 +38,15 @@ def handle(
     context: RequestContext, request: messages.OffsetFetchRequest
 ) -> messages.OffsetFetchResponse | None:
     version = context.api_version
-    asked = request.groups if version >= _FIRST_WITH_GROUPS else [_only_group(request)]
-    if not asked:
+    requested = request.groups if version >= _FIRST_WITH_GROUPS else [_only_group(request)]
+    if not requested:
         return messages.OffsetFetchResponse()
-    answers: dict[int, GroupResponse] = {}
+    responses: dict[int, GroupResponse] = {}
 
-    def answered(place: int, answer: GroupResponse) -> None:
-        answers[place] = answer
-        if len(answers) == len(asked):
-            in_order = [answers[index] for index in range(len(asked))]
+    def on_group_response(position: int, response: GroupResponse) -> None:
+        responses[position] = response
+        if len(responses) == len(requested):
+            in_order = [responses[index] for index in range(len(requested))]
             context.respond(
                 messages.OffsetFetchResponse(groups=in_order)
                 if version >= _FIRST_WITH_GROUPS
@@ -54,8 +54,8 @@ def handle(
             )
 
     room = ResponseBudget()
-    for place, group in enumerate(asked):
-        _fetch_group(context, group, request.require_stable, room, partial(answered, place))
+    for position, group in enumerate(requested):
+        _fetch_group(context, group, request.require_stable, room, partial(on_group_response, position))
     return None
 
 
@@ -74,24 +74,24 @@ def _fetch_group(
     group: Group,
     require_stable: bool,
     room: ResponseBudget,
-    answered: Callable[[GroupResponse], None],
+    on_group_response: Callable[[GroupResponse], None],
 ) -> None:
     image = context.services.image
     version = context.api_version
     unknown = _resolve_topics(image, group, by_id=version >= _FIRST_WITH_TOPIC_IDS)
-    asks_for_all = group.topics is None
+    wants_all_topics = group.topics is None
 
-    def complete(answer: GroupResponse) -> None:
-        if asks_for_all and version >= _FIRST_WITH_TOPIC_IDS:
-            answer.topics = _with_ids(image, answer.topics)
-        answer.topics += unknown
-        answered(answer)
+    def complete(response: GroupResponse) -> None:
+        if wants_all_topics and version >= _FIRST_WITH_TOPIC_IDS:
+            response.topics = _with_ids(image, response.topics)
+        response.topics += unknown
+        on_group_response(response)
 
     context.services.groups.read(
         group.group_id,
         lambda shard, _: fetch_offsets(shard.offsets, group, require_stable=require_stable, room=room),
         complete,
-        lambda error: answered(_group_error(group, error, version)),
+        lambda error: on_group_response(_group_error(group, error, version)),
     )
 
 

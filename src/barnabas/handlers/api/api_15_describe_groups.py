@@ -37,8 +37,8 @@ def handle(context: RequestContext, request: messages.DescribeGroupsRequest) -> 
 
     ask_all(
         request.groups,
-        lambda group_id, answer, failed: groups.read(
-            group_id, lambda shard, _: describe_classic_group(shard, group_id), answer, failed
+        lambda group_id, respond, failed: groups.read(
+            group_id, lambda shard, _: describe_classic_group(shard, group_id), respond, failed
         ),
         lambda group_id, error: _failed(group_id, error, context.api_version),
         done,

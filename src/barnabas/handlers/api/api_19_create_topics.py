@@ -71,11 +71,11 @@ def error_response(
 
 def _duplicate_assignment(topic: messages.CreateTopicsRequestCreatableTopic) -> int | None:
     """Return the first partition that the manual replica assignment lists twice, or None."""
-    placed: set[int] = set()
+    seen: set[int] = set()
     for part in topic.assignments:
-        if part.partition_index in placed:
+        if part.partition_index in seen:
             return part.partition_index
-        placed.add(part.partition_index)
+        seen.add(part.partition_index)
     return None
 
 

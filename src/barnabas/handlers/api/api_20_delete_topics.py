@@ -37,8 +37,8 @@ def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> No
             else ErrorCode.INVALID_REQUEST
         )
         raise ApiError(code, "Topics cannot be deleted while delete.topic.enable is false.")
-    asked = _requested(request, context.api_version)
-    counts = Counter(asked)
+    requested = _requested(request, context.api_version)
+    counts = Counter(requested)
     response = messages.DeleteTopicsResponse()
     names: list[str] = []
     ids: list[bytes] = []

@@ -74,26 +74,31 @@ def _handle_batch(context: RequestContext, request: messages.AddPartitionsToTxnR
         context.respond(response)
         return
 
-    def done(asked: messages.AddPartitionsToTxnRequestAddPartitionsToTxnTransaction, codes: Codes) -> None:
+    def done(
+        transaction: messages.AddPartitionsToTxnRequestAddPartitionsToTxnTransaction, codes: Codes
+    ) -> None:
         nonlocal waiting
         response.results_by_transaction.append(
             messages.AddPartitionsToTxnResponseAddPartitionsToTxnResult(
-                transactional_id=asked.transactional_id, topic_results=_results(asked.topics, codes)
+                transactional_id=transaction.transactional_id,
+                topic_results=_results(transaction.topics, codes),
             )
         )
         waiting -= 1
         if not waiting:
             context.respond(response)
 
-    for asked in request.transactions:
-        producer = ProducerIdAndEpoch(producer_id=asked.producer_id, producer_epoch=asked.producer_epoch)
-        work = _verify if asked.verify_only else _add
+    for transaction in request.transactions:
+        producer = ProducerIdAndEpoch(
+            producer_id=transaction.producer_id, producer_epoch=transaction.producer_epoch
+        )
+        work = _verify if transaction.verify_only else _add
         work(
             context,
-            asked.transactional_id,
+            transaction.transactional_id,
             producer,
-            asked.topics,
-            lambda codes, asked=asked: done(asked, codes),  # type: ignore[misc]
+            transaction.topics,
+            lambda codes, transaction=transaction: done(transaction, codes),  # type: ignore[misc]
         )
 
 

@@ -32,20 +32,20 @@ _NOT_HOSTED = (
 
 
 def handle(context: RequestContext, request: messages.WriteTxnMarkersRequest) -> None:
-    answers: list[messages.WriteTxnMarkersResponseWritableTxnMarkerResult | None] = [None] * len(
+    marker_results: list[messages.WriteTxnMarkersResponseWritableTxnMarkerResult | None] = [None] * len(
         request.markers
     )
-    waiting = len(answers)
+    waiting = len(marker_results)
     if not waiting:
         context.respond(messages.WriteTxnMarkersResponse())
         return
 
     def done(position: int, results: MarkerResults) -> None:
         nonlocal waiting
-        answers[position] = _result(request.markers[position], results)
+        marker_results[position] = _result(request.markers[position], results)
         waiting -= 1
         if not waiting:
-            context.respond(messages.WriteTxnMarkersResponse(markers=[one for one in answers if one]))
+            context.respond(messages.WriteTxnMarkersResponse(markers=[one for one in marker_results if one]))
 
     for position, marker in enumerate(request.markers):
         _write(context, marker, lambda results, position=position: done(position, results))  # type: ignore[misc]
@@ -70,9 +70,9 @@ def error_response(
 
 
 def _write(context: RequestContext, marker: Marker, done: Callable[[MarkerResults], None]) -> None:
-    asked = [(topic.name, number) for topic in marker.topics for number in topic.partition_indexes]
+    requested = [(topic.name, number) for topic in marker.topics for number in topic.partition_indexes]
 
-    def told(results: MarkerResults) -> None:
+    def on_results(results: MarkerResults) -> None:
         done(
             {
                 partition: ErrorCode.NOT_LEADER_OR_FOLLOWER if code in _NOT_HOSTED else code
@@ -87,9 +87,9 @@ def _write(context: RequestContext, marker: Marker, done: Callable[[MarkerResult
             coordinator_epoch=marker.coordinator_epoch,
             committed=marker.transaction_result,
         ),
-        asked,
+        requested,
         marker.transaction_version,
-        told,
+        on_results,
     )
 
 

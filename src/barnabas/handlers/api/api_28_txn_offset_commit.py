@@ -50,18 +50,18 @@ def handle(
         return messages.TxnOffsetCommitResponse(topics=failed)
     version = context.api_version
 
-    def answer(response: messages.TxnOffsetCommitResponse) -> None:
+    def respond(response: messages.TxnOffsetCommitResponse) -> None:
         by_id = version >= _FIRST_WITH_TOPIC_IDS
         context.respond(_merged(failed, response, by_id=by_id) if failed else response)
 
     def fail(error: ApiError) -> None:
-        answer(error_response(request, error, version))
+        respond(error_response(request, error, version))
 
     def commit() -> None:
         context.services.groups.write(
             request.group_id,
             lambda shard, now_ms: commit_transactional_offsets(shard.offsets, request, version, now_ms),
-            answer,
+            respond,
             fail,
         )
 
@@ -117,7 +117,7 @@ class _Admission:
             else None
         )
 
-        def told(codes: dict[tuple[str, int], ErrorCode]) -> None:
+        def on_codes(codes: dict[tuple[str, int], ErrorCode]) -> None:
             code = codes[self._partition]
             if producers and not producers.end_verification(request.producer_id, guard) and not code:
                 code = (
@@ -128,7 +128,9 @@ class _Admission:
             else:
                 refused(ApiError(_client_error(code, context.api_version)))
 
-        services.transactions.admit(request.transactional_id, producer, [self._partition], told, adds=adds)
+        services.transactions.admit(
+            request.transactional_id, producer, [self._partition], on_codes, adds=adds
+        )
 
 
 def _client_error(code: ErrorCode, version: int) -> ErrorCode:

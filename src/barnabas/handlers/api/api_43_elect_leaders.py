@@ -27,8 +27,8 @@ def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> me
     if request.election_type not in _KINDS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
     topics = request.topic_partitions
-    asked = None if topics is None else [(topic.topic, n) for topic in topics for n in topic.partitions]
-    results = context.services.controller.elect_leaders(request.election_type, asked)
+    requested = None if topics is None else [(topic.topic, n) for topic in topics for n in topic.partitions]
+    results = context.services.controller.elect_leaders(request.election_type, requested)
     names = [topic.topic for topic in topics] if topics is not None else list(context.services.image.topics)
     return _response(names, results)
 

@@ -63,8 +63,8 @@ def _requested(
             for partition in topic.partitions.values():
                 yield topic.name, partition
         return
-    for asked in request.topics:
-        for number in asked.partition_indexes:
-            found = image.partition(asked.name, number)
+    for requested in request.topics:
+        for number in requested.partition_indexes:
+            found = image.partition(requested.name, number)
             if found is not None:
-                yield asked.name, found
+                yield requested.name, found

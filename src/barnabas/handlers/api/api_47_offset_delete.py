@@ -55,12 +55,12 @@ def _remove_unknown(context: RequestContext, request: messages.OffsetDeleteReque
         missing = [one for one in topic.partitions if one.partition_index not in partitions]
         if missing:
             topic.partitions = [one for one in topic.partitions if one.partition_index in partitions]
-            answers = [
+            partition_responses = [
                 messages.OffsetDeleteResponseOffsetDeleteResponsePartition(
                     partition_index=one.partition_index, error_code=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 )
                 for one in missing
             ]
-            failed.append(TopicResponse(name=topic.name, partitions=answers))
+            failed.append(TopicResponse(name=topic.name, partitions=partition_responses))
     request.topics = [topic for topic in request.topics if topic.partitions]
     return failed

@@ -28,10 +28,10 @@ def handle(
 ) -> messages.DescribeQuorumResponse:
     if not request.topics:
         return messages.DescribeQuorumResponse()
-    asked = [
+    requested = [
         (topic.topic_name, part.partition_index) for topic in request.topics for part in topic.partitions
     ]
-    if asked != [(TOPIC, 0)]:
+    if requested != [(TOPIC, 0)]:
         why = "This server does not host this topic-partition."
         return _failed(request, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, why))
     services = context.services

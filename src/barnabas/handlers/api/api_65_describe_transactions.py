@@ -19,23 +19,23 @@ _State = messages.DescribeTransactionsResponseTransactionState
 
 
 def handle(context: RequestContext, request: messages.DescribeTransactionsRequest) -> None:
-    answers: dict[str, _State] = {}
-    asked = list(dict.fromkeys(request.transactional_ids))
+    states: dict[str, _State] = {}
+    requested = list(dict.fromkeys(request.transactional_ids))
 
-    def answered(transactional_id: str, answer: _State) -> None:
-        answers[transactional_id] = answer
-        if len(answers) == len(asked):
+    def on_state(transactional_id: str, state: _State) -> None:
+        states[transactional_id] = state
+        if len(states) == len(requested):
             context.respond(
-                messages.DescribeTransactionsResponse(transaction_states=[answers[one] for one in asked])
+                messages.DescribeTransactionsResponse(transaction_states=[states[one] for one in requested])
             )
 
-    if not asked:
+    if not requested:
         context.respond(messages.DescribeTransactionsResponse())
-    for one in asked:
+    for one in requested:
         context.services.transactions.describe(
             one,
-            lambda metadata, one=one: answered(one, _described(metadata)),  # type: ignore[misc]
-            lambda error, one=one: answered(one, _failed(one, error)),  # type: ignore[misc]
+            lambda metadata, one=one: on_state(one, _described(metadata)),  # type: ignore[misc]
+            lambda error, one=one: on_state(one, _failed(one, error)),  # type: ignore[misc]
         )
 
 

@@ -29,8 +29,8 @@ _Partition = messages.DescribeShareGroupOffsetsResponseDescribeShareGroupOffsets
 
 def handle(context: RequestContext, request: messages.DescribeShareGroupOffsetsRequest) -> None:
     share_groups(context)
-    for asked in request.groups:
-        check_key_size(asked.group_id, sum(len(topic.partitions) for topic in asked.topics or ()))
+    for requested in request.groups:
+        check_key_size(requested.group_id, sum(len(topic.partitions) for topic in requested.topics or ()))
 
     def respond() -> Steps[None]:
         response = messages.DescribeShareGroupOffsetsResponse()

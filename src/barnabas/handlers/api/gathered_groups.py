@@ -29,7 +29,7 @@ def ask_all(
     parts: list[Part | None] = [None] * len(group_ids)
     left = len(group_ids)
 
-    def answered(number: int, part: Part) -> None:
+    def on_part(number: int, part: Part) -> None:
         nonlocal left
         assert parts[number] is None, f"{group_ids[number]} is answered twice"
         parts[number] = part
@@ -42,6 +42,6 @@ def ask_all(
     for number, group_id in enumerate(group_ids):
         ask(
             group_id,
-            lambda part, number=number: answered(number, part),  # type: ignore[misc]
-            lambda error, number=number, group_id=group_id: answered(number, failed(group_id, error)),  # type: ignore[misc]
+            lambda part, number=number: on_part(number, part),  # type: ignore[misc]
+            lambda error, number=number, group_id=group_id: on_part(number, failed(group_id, error)),  # type: ignore[misc]
         )

@@ -147,15 +147,15 @@ class Admission:
         """
         refused = {}
         for position in transactional:
-            asked = partitions[position]
-            key = asked.topic, asked.partition
+            requested = partitions[position]
+            key = requested.topic, requested.partition
             if (refusal := self._refusal_of(key)) is not None:
                 refused[position] = refusal
             elif key in self._guards:
                 verified = VerifiedAppendPartition(
-                    asked.topic, asked.topic_id, asked.partition, asked.records
+                    requested.topic, requested.topic_id, requested.partition, requested.records
                 )
-                verified.validated, verified.verification = asked.validated, self._guards[key]
+                verified.validated, verified.verification = requested.validated, self._guards[key]
                 partitions[position] = verified
         return refused
 

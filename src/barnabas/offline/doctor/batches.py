@@ -247,12 +247,14 @@ class SegmentScan:
             return
         header = batch.header
         due, count = self.next_offset, header.last_offset_delta + 1
-        behind = following if following is not None else self._place.limit
-        if self._corrupt is None and behind == due + count and header.base_offset != due:
+        next_base_offset = following if following is not None else self._place.limit
+        if self._corrupt is None and next_base_offset == due + count and header.base_offset != due:
             yield self._renumbered(batch, due)
-        elif header.base_offset >= due and (behind is None or header.next_offset <= behind):
+        elif header.base_offset >= due and (
+            next_base_offset is None or header.next_offset <= next_base_offset
+        ):
             yield self._accept(batch)
-        elif self._corrupt is None and behind is None and not self._place.gaps:
+        elif self._corrupt is None and next_base_offset is None and not self._place.gaps:
             yield self._renumbered(batch, due)
         else:
             self._mark_corrupt(

@@ -109,7 +109,7 @@ def _check_marker(disk: Disk, path: str, report: RootReport) -> None:
         )
 
 
-def questions(
+def partitions_to_examine(
     disk: Disk, report: RootReport, cluster: Cluster, *, live: bool
 ) -> Iterator[PartitionToExamine]:
     """Yield the partitions to examine, and record findings for the other subdirectories."""
@@ -250,7 +250,7 @@ def _checkpoint_mismatch(
     return None
 
 
-def twins(paths: Sequence[tuple[TopicPartition, str]]) -> Iterator[Finding]:
+def find_duplicate_partitions(paths: Sequence[tuple[TopicPartition, str]]) -> Iterator[Finding]:
     """Yield a finding for each partition that exists in two log directories."""
     seen: dict[TopicPartition, str] = {}
     for key, path in paths:

@@ -16,8 +16,8 @@ from barnabas.offline.doctor.directory import (
     compare_checkpoints,
     compare_marker,
     examine_root,
-    questions,
-    twins,
+    find_duplicate_partitions,
+    partitions_to_examine,
 )
 from barnabas.offline.doctor.findings import Finding, PartitionReport, Severity
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
@@ -122,56 +122,56 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
             root.lock = lock
         check_formats(disk, roots)  # or valid old messages would be reported as corrupt batches
         found.cluster = read_cluster(disk, roots)
-        asked: list[PartitionToExamine] = []
+        targets: list[PartitionToExamine] = []
         for root in found.roots:
             compare_marker(root, found.cluster)
-            asked += questions(disk, root, found.cluster, live=live)
-        found.findings += twins(
-            [(TopicPartition(q.topic, q.partition), q.path) for q in asked if not _is_future(q)]
+            targets += partitions_to_examine(disk, root, found.cluster, live=live)
+        found.findings += find_duplicate_partitions(
+            [(TopicPartition(q.topic, q.partition), q.path) for q in targets if not _is_future(q)]
         )
-        _examine_all(asked, found, jobs, tell)
+        _examine_all(targets, found, jobs, tell)
     except (OSError, UnsupportedLogError) as error:
         for lock in filter(None, locks):
             lock.close()
         raise CannotExamineError(str(error)) from error
     for root in found.roots:
         logs = {
-            TopicPartition(question.topic, question.partition): report
-            for question, report in found.partitions
-            if question.path.rpartition("/")[0] == root.path and not _is_future(question)
+            TopicPartition(target.topic, target.partition): report
+            for target, report in found.partitions
+            if target.path.rpartition("/")[0] == root.path and not _is_future(target)
         }
         compare_checkpoints(root, logs, live=live, cluster=found.cluster)
     return found
 
 
-def _is_future(question: PartitionToExamine) -> bool:
-    return not question.path.endswith(f"/{question.name}")
+def _is_future(target: PartitionToExamine) -> bool:
+    return not target.path.endswith(f"/{target.name}")
 
 
 def _examine_all(
-    asked: Sequence[PartitionToExamine], found: Examination, jobs: int, tell: OnProgress
+    targets: Sequence[PartitionToExamine], found: Examination, jobs: int, on_progress: OnProgress
 ) -> None:
-    def done(question: PartitionToExamine, report: PartitionReport) -> None:
-        found.partitions.append((question, report))
-        tell(report, len(found.partitions), len(asked))
+    def done(target: PartitionToExamine, report: PartitionReport) -> None:
+        found.partitions.append((target, report))
+        on_progress(report, len(found.partitions), len(targets))
 
-    if jobs <= 1 or len(asked) <= 1:
-        for question in asked:
-            done(question, _examine_one(question))
+    if jobs <= 1 or len(targets) <= 1:
+        for target in targets:
+            done(target, _examine_one(target))
         return
-    with ProcessPoolExecutor(min(jobs, len(asked))) as pool:
-        for question, report in zip(asked, pool.map(_examine_one, asked), strict=True):
-            done(question, report)
+    with ProcessPoolExecutor(min(jobs, len(targets))) as pool:
+        for target, report in zip(targets, pool.map(_examine_one, targets), strict=True):
+            done(target, report)
 
 
-def _examine_one(question: PartitionToExamine) -> PartitionReport:
+def _examine_one(target: PartitionToExamine) -> PartitionReport:
     """Examine one partition. An I/O error becomes a finding, so that the others are still examined."""
     try:
-        _require_regular_files(question.path)
-        return examine_partition(OsDisk(), question)
+        _require_regular_files(target.path)
+        return examine_partition(OsDisk(), target)
     except OSError as error:
-        report = PartitionReport(path=question.path, name=question.name, readable=False)
-        where = error.filename or question.path
+        report = PartitionReport(path=target.path, name=target.name, readable=False)
+        where = error.filename or target.path
         report.add(
             Finding(
                 severity=Severity.DAMAGE,

@@ -88,9 +88,9 @@ def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionRepo
     return report
 
 
-def _classify_files(disk: Disk, question: PartitionToExamine, report: PartitionReport) -> _Files:
+def _classify_files(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> _Files:
     files = _Files()
-    names = disk.list_dir(question.path)
+    names = disk.list_dir(target.path)
     files.names = set(names)
     left = 0
     for name in names:
@@ -102,52 +102,52 @@ def _classify_files(disk: Disk, question: PartitionToExamine, report: PartitionR
             files.snapshots.append(int(stem))
         elif suffix in SEGMENT_SUFFIXES and is_offset(stem):
             if stem + LOG_SUFFIX not in files.names:
-                report.add(_leftover(question, name, "belongs to no segment; startup deletes it"))
+                report.add(_leftover(target, name, "belongs to no segment; startup deletes it"))
         elif name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX) or (
-            question.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name)
+            target.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name)
         ):
             continue
         elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
             left += 1
         elif is_left_by_restore(name):
-            report.add(_leftover(question, name, "is left from an interrupted write; startup deletes it"))
+            report.add(_leftover(target, name, "is left from an interrupted write; startup deletes it"))
         elif suffix in SEGMENT_SUFFIXES:
             report.add(
                 Finding(
                     severity=Severity.START,
                     kind="unknown-name",
-                    file=f"{question.path}/{name}",
+                    file=f"{target.path}/{name}",
                     cause="is named like a segment, but without 20 digits: Apache Kafka cannot load this log",
                     fix=Fix.SET_ASIDE,
                 )
             )
         else:
-            report.add(_leftover(question, name, "is not a partition file; brokers ignore it"))
+            report.add(_leftover(target, name, "is not a partition file; brokers ignore it"))
     if left:
         cause = f"{left} files are left over from deletion or compaction; startup cleans them up"
-        report.add(Finding(severity=Severity.NOTE, kind="leftover", file=question.path, cause=cause))
+        report.add(Finding(severity=Severity.NOTE, kind="leftover", file=target.path, cause=cause))
     files.bases.sort()
     return files
 
 
-def _leftover(question: PartitionToExamine, name: str, cause: str) -> Finding:
-    return Finding(severity=Severity.NOTE, kind="leftover", file=f"{question.path}/{name}", cause=cause)
+def _leftover(target: PartitionToExamine, name: str, cause: str) -> Finding:
+    return Finding(severity=Severity.NOTE, kind="leftover", file=f"{target.path}/{name}", cause=cause)
 
 
-def _check_topic_id(disk: Disk, question: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
-    path = f"{question.path}/{PARTITION_METADATA_FILE}"
+def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
+    path = f"{target.path}/{PARTITION_METADATA_FILE}"
     wrong = None
     try:
-        report.topic_id = read_topic_id(disk, question.path)
+        report.topic_id = read_topic_id(disk, target.path)
     except PartitionMetadataError as error:
         wrong = str(error)
     if wrong is None and report.topic_id is not None and not _is_as_written(disk, path, report.topic_id):
         wrong = "has an invalid format: Apache Kafka would not load the log"
-    if wrong is None and report.topic_id is None and question.topic != METADATA_TOPIC:
+    if wrong is None and report.topic_id is None and target.topic != METADATA_TOPIC:
         wrong = "is empty" if PARTITION_METADATA_FILE in files.names else "is missing"
         if not report.batches:
             return  # it is written before the first record
-    known = question.topic_id
+    known = target.topic_id
     if wrong is None and None not in (known, report.topic_id) and known != report.topic_id:
         wrong = "has a different topic id than the metadata: a broker marks the partition as stray"
     if wrong is not None:
@@ -170,23 +170,23 @@ class _Examination:
     """Checks a partition's segments, indexes, producer snapshots and leader epochs in one pass."""
 
     def __init__(
-        self, disk: Disk, question: PartitionToExamine, report: PartitionReport, files: _Files
+        self, disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files
     ) -> None:
         self._disk = disk
-        self._question = question
+        self._target = target
         self._report = report
         self._files = files
         self._next_offset = files.bases[0] if files.bases else 0
         self._producers = ProducerTracker(
             disk,
-            question.path,
+            target.path,
             knows_all=self._next_offset == 0 and bool(files.bases),
-            gaps=question.compacted,
+            gaps=target.compacted,
         )
         self._snapshots = sorted(files.snapshots)
         self._epochs = EpochRuns()
         self._epoch = -1  # of the last valid batch
-        self._decode = decoder_for(question.topic)
+        self._decode = decoder_for(target.topic)
         self._first_damage: Finding | None = None
 
     def run(self) -> None:
@@ -203,8 +203,8 @@ class _Examination:
         report.cut_loss = self._cut_loss()
 
     def _segment(self, base: int, limit: int | None) -> None:
-        question, report = self._question, self._report
-        stem = f"{question.path}/{base:020d}"
+        target, report = self._target, self._report
+        stem = f"{target.path}/{base:020d}"
         path = stem + LOG_SUFFIX
         if base != self._next_offset:
             self._between_segments(path, base)
@@ -214,11 +214,11 @@ class _Examination:
                 path=path,
                 base_offset=base,
                 limit=limit,
-                gaps=question.compacted,
+                gaps=target.compacted,
                 synced_to=self._synced_to(),
             )
             scan = SegmentScan(file, place, max(base, self._next_offset))
-            finished = question.clean and not question.live
+            finished = target.clean and not target.live
             offsets = OffsetIndexCheck(self._disk, stem + INDEX_SUFFIX, base, clean=finished)
             times = TimeIndexCheck(
                 self._disk, stem + TIME_INDEX_SUFFIX, base, clean=finished, sealed=limit is not None
@@ -238,9 +238,9 @@ class _Examination:
         offsets.finish()
         times.finish()
         unfinished = limit is None and not finished
-        transactions.finish(self._producers.aborted, may_lack=unfinished, may_keep=question.compacted)
+        transactions.finish(self._producers.aborted, may_lack=unfinished, may_keep=target.compacted)
         self._producers.aborted.clear()
-        if limit is None and question.live:
+        if limit is None and target.live:
             return  # the active segment's indexes are written when it rolls
         for index in (offsets, times):
             if not index.exists:
@@ -252,7 +252,7 @@ class _Examination:
         due = self._next_offset
         if base < due:
             cause = f"begins with offset {base}, the previous segment ends at {due - 1}"
-        elif self._question.compacted:
+        elif self._target.compacted:
             return
         else:
             cause = f"offsets {due} to {base - 1} are missing before it, and the topic is not compacted"
@@ -262,10 +262,10 @@ class _Examination:
         )
 
     def _synced_to(self) -> int:
-        question = self._question
-        if question.live:
+        target = self._target
+        if target.live:
             return 0
-        return EVERYTHING if question.clean else max(question.recovery_point or 0, 0)
+        return EVERYTHING if target.clean else max(target.recovery_point or 0, 0)
 
     def _collect_findings(self, scan: SegmentScan) -> None:
         """Move the scan's findings into the report."""
@@ -284,7 +284,7 @@ class _Examination:
         """
         if finding.fix is not Fix.CUT or finding.severity is not Severity.DAMAGE:
             return finding
-        ends = [self._question.recovery_point or 0, *(self._files.snapshots if self._question.clean else ())]
+        ends = [self._target.recovery_point or 0, *(self._files.snapshots if self._target.clean else ())]
         end = max((one for one in ends if one - self._files.bases[-1] <= RELATIVE_OFFSET_MAX), default=0)
         if (records := end - finding.loss.first_offset) <= 0:
             return finding
@@ -308,7 +308,7 @@ class _Examination:
         end = self._next_offset if next_base is None else next_base
         while self._snapshots and (self._snapshots[0] <= end or next_base is None):
             offset = self._snapshots.pop(0)
-            path = f"{self._question.path}/{offset:020d}{snapshots.SUFFIX}"
+            path = f"{self._target.path}/{offset:020d}{snapshots.SUFFIX}"
             if next_base is None and offset > self._report.log_end_offset:
                 self._report.add(
                     Finding(
@@ -331,7 +331,7 @@ class _Examination:
         for record in records:
             problem = self._decode(record).get("undecodable")
             if problem is not None:
-                is_metadata = self._question.topic == METADATA_TOPIC
+                is_metadata = self._target.topic == METADATA_TOPIC
                 self._report.add(
                     Finding(
                         severity=Severity.START if is_metadata else Severity.NOTE,
@@ -339,37 +339,37 @@ class _Examination:
                         file=path,
                         position=batch.position,
                         offset=record.offset,
-                        cause=f"the record of {self._question.topic} cannot be decoded: {problem}",
+                        cause=f"the record of {self._target.topic} cannot be decoded: {problem}",
                     )
                 )
 
     def _check_end(self) -> None:
-        question, report = self._question, self._report
-        if question.clean and not self._files.snapshots and not self._producers.is_empty:
+        target, report = self._target, self._report
+        if target.clean and not self._files.snapshots and not self._producers.is_empty:
             report.add(
                 Finding(
                     severity=Severity.DERIVED,
                     kind="producer-snapshot",
-                    file=question.path,
+                    file=target.path,
                     fix=Fix.REBUILD,
                     cause="the log has producers and no snapshot: after a clean shutdown none would be known",
                 )
             )
-        if question.live or question.recovery_point is None or self._first_damage is not None:
+        if target.live or target.recovery_point is None or self._first_damage is not None:
             return
-        if report.log_end_offset < question.recovery_point:
-            missing = question.recovery_point - report.log_end_offset
+        if report.log_end_offset < target.recovery_point:
+            missing = target.recovery_point - report.log_end_offset
             report.add(
                 Finding(
                     severity=Severity.DAMAGE,
                     kind="log-end",
-                    file=question.path,
+                    file=target.path,
                     offset=report.log_end_offset,
-                    cause=f"the log ends there, but was synced up to {question.recovery_point}",
+                    cause=f"the log ends there, but was synced up to {target.recovery_point}",
                     leader_epoch=self._epoch,
                     loss=Loss(
                         first_offset=report.log_end_offset,
-                        last_offset=question.recovery_point - 1,
+                        last_offset=target.recovery_point - 1,
                         records=missing,
                     ),
                 )
@@ -377,17 +377,17 @@ class _Examination:
 
     def _epoch_entries(self) -> Sequence[tuple[int, int]] | None:
         """Check leader-epoch-checkpoint and return its entries; None if it is missing or corrupt."""
-        question = self._question
+        target = self._target
         if LEADER_EPOCH_FILE not in self._files.names:
             return None
         entries, finding = check_epoch_file(
             self._disk,
-            f"{question.path}/{LEADER_EPOCH_FILE}",
+            f"{target.path}/{LEADER_EPOCH_FILE}",
             self._epochs.first_offsets(),
             report=self._report,
-            log_start_offset=max(question.log_start_offset, self._report.log_start_offset),
+            log_start_offset=max(target.log_start_offset, self._report.log_start_offset),
             may_lack_from=self._epochs_incomplete_from(),
-            compacted=question.compacted,
+            compacted=target.compacted,
         )
         if finding is not None:
             self._report.add(finding)
@@ -395,8 +395,8 @@ class _Examination:
 
     def _epochs_incomplete_from(self) -> int | None:
         """Return the offset from which leader-epoch-checkpoint may lack epochs; None if it is complete."""
-        question = self._question
-        return None if question.clean and not question.live else max(question.recovery_point or 0, 0)
+        target = self._target
+        return None if target.clean and not target.live else max(target.recovery_point or 0, 0)
 
     def _cut_loss(self) -> Loss:
         """Return what truncating the log at its first corrupt batch would lose."""
@@ -405,7 +405,7 @@ class _Examination:
             return Loss()
         size = 0
         for base in self._files.bases:
-            path = f"{self._question.path}/{base:020d}{LOG_SUFFIX}"
+            path = f"{self._target.path}/{base:020d}{LOG_SUFFIX}"
             if path == first.file:
                 size += self._disk.size(path) - (first.position or 0)
             elif path > first.file:

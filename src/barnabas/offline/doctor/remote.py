@@ -25,20 +25,20 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
     """
     image = found.cluster.image
     tiered = set(tiered_topics(image)) if image else set()
-    for question, report in found.partitions:
-        properties = found.cluster.properties.get(question.path.rpartition("/")[0])
-        is_tiered = question.topic in tiered
+    for target, report in found.partitions:
+        properties = found.cluster.properties.get(target.path.rpartition("/")[0])
+        is_tiered = target.topic in tiered
         if store is None and is_tiered:
             report.add(_note(report, "has a remote tier, which is only checked with --remote-url"))
         # A broker of a cluster has no metadata on its disk, so there the store says which topics are tiered.
         elif store and (is_tiered or image is None) and properties and report.topic_id and report.readable:
-            prefix = f"{topic_prefix(properties.cluster_id, report.topic_id)}{question.partition}/"
+            prefix = f"{topic_prefix(properties.cluster_id, report.topic_id)}{target.partition}/"
             objects = PartitionObjects(store, prefix)
             try:
                 if is_tiered or objects.latest().sequence:
-                    report.add_all(_check_partition(objects, report, question.log_start_offset, jobs))
+                    report.add_all(_check_partition(objects, report, target.log_start_offset, jobs))
             except CorruptObjectError as error:
-                report.add(_damage(prefix, error, question.log_start_offset, report.log_start_offset))
+                report.add(_damage(prefix, error, target.log_start_offset, report.log_start_offset))
 
 
 def _check_partition(

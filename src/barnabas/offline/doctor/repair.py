@@ -71,7 +71,7 @@ class Repaired:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Plan:
-    question: PartitionToExamine
+    target: PartitionToExamine
     report: PartitionReport
     rewrites: Sequence[SegmentRewrite]
     removed: Sequence[str]
@@ -109,9 +109,7 @@ def _repair_root(  # noqa: PLR0917 - called once
     disk: Disk, found: Examination, root: RootReport, backup: Backup, mode: str, done: Repaired
 ) -> None:
     mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
-    plans = [
-        plan for plan in (_plan(question, report, mode) for question, report in mine) if plan is not None
-    ]
+    plans = [plan for plan in (_plan(target, report, mode) for target, report in mine) if plan is not None]
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
     if not plans and not of_root:
         return
@@ -119,8 +117,8 @@ def _repair_root(  # noqa: PLR0917 - called once
         if os.path.isfile(f"{root.path}/{name}"):
             backup.keep(f"{root.path}/{name}")
     for plan in plans:
-        for name in disk.list_dir(plan.question.path):
-            path = f"{plan.question.path}/{name}"
+        for name in disk.list_dir(plan.target.path):
+            path = f"{plan.target.path}/{name}"
             if not path.endswith(TEMPORARY_SUFFIX):
                 backup.keep(path)
     if backup.used:
@@ -145,9 +143,9 @@ def _drop_invalid_log_starts(
     starts = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
     wrong = {
         key
-        for question, report in mine
-        if (key := TopicPartition(question.topic, question.partition)) in starts
-        and question.path == f"{root.path}/{question.name}"
+        for target, report in mine
+        if (key := TopicPartition(target.topic, target.partition)) in starts
+        and target.path == f"{root.path}/{target.name}"
         and root.start_is_wrong(key, report)
     }
     if wrong:
@@ -167,21 +165,21 @@ def _force_recovery(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> Non
     root.clean = False
     points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
     for plan in plans:
-        points.pop(TopicPartition(plan.question.topic, plan.question.partition), None)
+        points.pop(TopicPartition(plan.target.topic, plan.target.partition), None)
     checkpoint_file.write_offsets(disk, f"{root.path}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
 
 
-def _plan(question: PartitionToExamine, report: PartitionReport, mode: str) -> _Plan | None:
+def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Plan | None:
     """Return the repairs for a partition, or None if there are none."""
-    if not question.path.endswith(f"/{question.name}"):
+    if not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in report.findings if finding.fix is not Fix.NONE]
     # Startup truncates a corrupt tail that was never synced, so it does not count as a loss.
     damage = [f for f in report.damage if f.severity is Severity.DAMAGE]
     tails = [f for f in report.damage if f.severity is Severity.NOTE]
-    allowed = mode == "truncate" or (mode == "drop-batches" and question.topic != METADATA_TOPIC)
+    allowed = mode == "truncate" or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
     if allowed and mode == "drop-batches":
-        damage += _missing_end(question, report)
+        damage += _missing_end(target, report)
     if not damage and not [f for f in fixable if f.severity is not Severity.NOTE]:
         return None
     patches: dict[str, list[Patch]] = {}
@@ -195,7 +193,7 @@ def _plan(question: PartitionToExamine, report: PartitionReport, mode: str) -> _
         first = min(damage, key=lambda f: (f.file, f.position or 0))
         if mode == "truncate":
             ends[first.file] = first.position or 0
-            removed = [path for path in _segments(question.path) if path > first.file]
+            removed = [path for path in _segments(target.path) if path > first.file]
         else:
             for finding in damage:
                 if finding.fix is Fix.CUT:
@@ -211,25 +209,25 @@ def _plan(question: PartitionToExamine, report: PartitionReport, mode: str) -> _
     ]
     names_id = any(f.kind == "partition-metadata" and f.fix is Fix.REBUILD for f in fixable)
     plan = _Plan(
-        question=question,
+        target=target,
         report=report,
         rewrites=rewrites,
         removed=removed,
         set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE],
         # Recovery would truncate the log at corruption that this mode must leave in place.
         rebuild=not damage or allowed,
-        topic_id=question.topic_id if names_id else None,
+        topic_id=target.topic_id if names_id else None,
     )
     return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None
 
 
-def _missing_end(question: PartitionToExamine, report: PartitionReport) -> list[Finding]:
+def _missing_end(target: PartitionToExamine, report: PartitionReport) -> list[Finding]:
     """Return the findings about synced batches missing from a log, moved to its last segment's end."""
     return [
         replace(finding, file=last, position=os.path.getsize(last))
         for finding in report.findings
         if finding.kind == "log-end"
-        for last in _segments(question.path)[-1:]
+        for last in _segments(target.path)[-1:]
         if finding.loss.last_offset - int(os.path.basename(last).removesuffix(LOG_SUFFIX))
         < RELATIVE_OFFSET_MAX
     ]
@@ -242,10 +240,10 @@ def _segments(path: str) -> list[str]:
 def _apply_plan(  # noqa: PLR0917 - called once
     disk: Disk, found: Examination, root: RootReport, plan: _Plan, backup: Backup, done: Repaired
 ) -> None:
-    question = plan.question
-    for name in disk.list_dir(question.path):
+    target = plan.target
+    for name in disk.list_dir(target.path):
         if name.endswith(TEMPORARY_SUFFIX):
-            disk.unlink(f"{question.path}/{name}")  # left by an interrupted repair
+            disk.unlink(f"{target.path}/{name}")  # left by an interrupted repair
     for path in plan.set_aside:
         backup.move(path)
         done.record(path, f"moved to {backup.target}")
@@ -257,14 +255,14 @@ def _apply_plan(  # noqa: PLR0917 - called once
         rewrite_segment(disk, rewrite)
         done.record(rewrite.path, _rewrite_text(rewrite))
     if plan.topic_id is not None:
-        write_topic_id(disk, question.path, plan.topic_id)
-        done.record(f"{question.path}/partition.metadata", "written with the topic id of the metadata")
+        write_topic_id(disk, target.path, plan.topic_id)
+        done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
     if plan.rebuild:
         _rebuild(disk, root, plan, done)
-    report = examine_partition(disk, _after_repair(question))
+    report = examine_partition(disk, _after_repair(target))
     for number, (known, _) in enumerate(found.partitions):
-        if known is question:
-            found.partitions[number] = (question, report)
+        if known is target:
+            found.partitions[number] = (target, report)
 
 
 def _rewrite_text(rewrite: SegmentRewrite) -> str:
@@ -278,29 +276,29 @@ def _rewrite_text(rewrite: SegmentRewrite) -> str:
     return ", ".join(parts)
 
 
-def _after_repair(question: PartitionToExamine) -> PartitionToExamine:
+def _after_repair(target: PartitionToExamine) -> PartitionToExamine:
     return PartitionToExamine(
-        path=question.path,
-        topic=question.topic,
-        partition=question.partition,
-        clean=question.topic != METADATA_TOPIC,
-        compacted=question.compacted,
-        log_start_offset=question.log_start_offset,
-        topic_id=question.topic_id,
+        path=target.path,
+        topic=target.topic,
+        partition=target.partition,
+        clean=target.topic != METADATA_TOPIC,
+        compacted=target.compacted,
+        log_start_offset=target.log_start_offset,
+        topic_id=target.topic_id,
     )
 
 
 def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
     """Rebuild the indexes, producer snapshots and leader epochs by running log recovery."""
-    question = plan.question
+    target = plan.target
     clock = SystemClock()
-    key = TopicPartition(question.topic, question.partition)
+    key = TopicPartition(target.topic, target.partition)
     try:
         opening = OpeningLog(
             directory=LogDirectory(disk, root.path),
-            path=question.path,
-            topic=question.topic,
-            partition=question.partition,
+            path=target.path,
+            topic=target.topic,
+            partition=target.partition,
             config=LogConfig(
                 segment_bytes=_BYTES_MAX,
                 max_message_bytes=_BYTES_MAX,
@@ -315,12 +313,12 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
             random_below=SystemEntropy().random_below,
             recovery_point=0,
             log_start_offset=root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0),
-            names=[n for n in disk.list_dir(question.path) if not n.endswith(TEMPORARY_SUFFIX)],
+            names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],
         )
         open_log(opening).log.close()
     except (ApiError, UnsupportedLogError) as error:
-        raise CannotRepairError(f"{question.path}: {error}") from error
-    done.record(question.path, "indexes, producer snapshots and leader epochs rebuilt")
+        raise CannotRepairError(f"{target.path}: {error}") from error
+    done.record(target.path, "indexes, producer snapshots and leader epochs rebuilt")
 
 
 def _write_checkpoints(
@@ -328,9 +326,9 @@ def _write_checkpoints(
 ) -> None:
     """Rewrite the checkpoints so that they are consistent with the logs."""
     logs = {
-        TopicPartition(question.topic, question.partition): report
-        for question, report in found.partitions
-        if question.path == f"{root.path}/{question.name}" and question.topic != METADATA_TOPIC
+        TopicPartition(target.topic, target.partition): report
+        for target, report in found.partitions
+        if target.path == f"{root.path}/{target.name}" and target.topic != METADATA_TOPIC
     }
     for name in (
         checkpoint_file.RECOVERY_POINT_FILE,

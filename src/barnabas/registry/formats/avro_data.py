@@ -99,7 +99,7 @@ def _read(schema: Any, decoder: BinaryDecoder, budget: Budget, writer: "_Writer 
         if kind == "enum":
             return choices[index]
         value = _read(choices[index], decoder, budget, writer)
-        return value if writer is None else writer.spelled(schema, index, value)
+        return value if writer is None else writer.union_json(schema, index, value)
     if kind in ("bytes", "fixed"):
         data, scale = (
             decoder.read_bytes() if kind == "bytes" else decoder.read(schema.size),
@@ -251,7 +251,7 @@ class _Writer:
         )
         return forced + tries + named
 
-    def spelled(self, schema: Any, index: int, value: Any) -> Any:
+    def union_json(self, schema: Any, index: int, value: Any) -> Any:
         """Return the simplest JSON for a value that `encoded` writes to this branch of a union."""
         branch = schema.schemas[index]
         name = _branch_name(branch)

@@ -59,7 +59,7 @@ class ProcessCleaning:
     def run(self) -> CleaningResult:
         """Send the task to a new or reused compaction process, and wait for its result."""
         try:
-            result = self._ask()
+            result = self._run_in_child()
         except OSError as error:
             return self._failed(FailureKind.CRASHED, f"the cleaning process cannot be started: {error}")
         if result is not None:
@@ -68,7 +68,7 @@ class ProcessCleaning:
             return self._failed(FailureKind.ABORTED, "aborted")
         return self._failed(FailureKind.CRASHED, "the cleaning process ended without a result")
 
-    def _ask(self) -> CleaningResult | None:
+    def _run_in_child(self) -> CleaningResult | None:
         try:
             for line in self._child.ask(encode_task(self._task)):
                 report = decode_reply(line)

@@ -50,7 +50,7 @@ def find_twins(
         LogManagerError: the metadata names neither copy.
     """
     seen: dict[TopicPartition, str] = {}
-    twins = []
+    duplicates = []
     for root in roots:
         for key in partitions_in(disk, root):
             other = seen.setdefault(key, root)
@@ -61,9 +61,9 @@ def find_twins(
                     f"{key} is in {root} and in {other}: a move between directories was interrupted, or "
                     "one is a copy; remove the one with fewer records (see barnabas dump-log)"
                 )
-            twins.append((other if assigned(key) == root else root, key))
+            duplicates.append((other if assigned(key) == root else root, key))
             seen[key] = assigned(key) or root
-    return twins
+    return duplicates
 
 
 def set_aside(disk: Disk, twins: Iterable[tuple[str, TopicPartition]], entropy: Entropy) -> None:
@@ -133,7 +133,7 @@ def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
     Args:
         broker_epoch: of the last registration in the metadata log; -1 without one.
     """
-    expected = _use(broker_epoch)
+    expected = _epoch_line(broker_epoch)
     try:
         return all(lock.read_at(0, len(expected)) == expected for lock in locks)
     except OSError:
@@ -146,7 +146,7 @@ def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> N
     Args:
         cluster_id: a second copy, which is the only way to detect a flipped bit in meta.properties.
     """
-    note = _use(broker_epoch) + f"{_CLUSTER}{cluster_id}\n".encode()
+    note = _epoch_line(broker_epoch) + f"{_CLUSTER}{cluster_id}\n".encode()
     for lock in locks:
         try:
             lock.truncate(0)
@@ -158,10 +158,10 @@ def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> N
 def cluster_of_last_use(lock: DiskFile, broker_epoch: int) -> str | None:
     """Return the cluster id in a lock file if it is from `broker_epoch`, or else None. Raises OSError."""
     use, found, rest = lock.read_at(0, _USE_BYTES_MAX).partition(_CLUSTER.encode())
-    if not found or use != _use(broker_epoch):
+    if not found or use != _epoch_line(broker_epoch):
         return None
     return rest.removesuffix(b"\n").decode("utf-8", "replace")
 
 
-def _use(broker_epoch: int) -> bytes:
+def _epoch_line(broker_epoch: int) -> bytes:
     return f"{_USE}{broker_epoch}\n".encode()

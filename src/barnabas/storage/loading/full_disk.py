@@ -59,7 +59,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
             trial = open_log(on_overlay).log
             try:
                 if trial.topic_id == topic_id and delete_expired(trial, trial.log_end_offset, rules):
-                    _delete_as_in(trial, disk)
+                    _repeat_deletions(trial, disk)
             finally:
                 trial.abandon()
     _log.warning("%s now has %d bytes free", root, disk.space(root)[1])
@@ -71,7 +71,7 @@ def _remove_all(disk: Disk, path: str, suffix: str) -> None:
             remove_tree(disk, f"{path}/{name}")
 
 
-def _delete_as_in(trial: Log, disk: Disk) -> None:
+def _repeat_deletions(trial: Log, disk: Disk) -> None:
     """Repeat on disk the segment deletions that retention made in `trial`, the log on the overlay.
 
     The producer state of the new first segment is stored in the freed space.

@@ -109,11 +109,11 @@ class LogScans:
         if number is not None and self._work is not None:
             return self._work.take(number, lambda: progress.tell(progress))
 
-        def tell(count: int) -> None:
+        def report_progress(count: int) -> None:
             progress.scanned(request.path, count)
             progress.tell(progress)
 
-        return scan_segment(request, tell)
+        return scan_segment(request, report_progress)
 
     def _record_progress(self, path: str, count: int) -> None:
         """Record a thread's progress, or cancel its scan after `close`."""

@@ -540,8 +540,8 @@ class ProducerStates:
             return
         self._producers[entry.producer_id] = state
         if state.txn_first_offset is not None:
-            place = LogOffsetMetadata(state.txn_first_offset)
-            self._open[state.txn_first_offset] = OpenTransaction(entry.producer_id, place)
+            offset_metadata = LogOffsetMetadata(state.txn_first_offset)
+            self._open[state.txn_first_offset] = OpenTransaction(entry.producer_id, offset_metadata)
 
     def log_start_advanced(self, log_start_offset: int) -> None:
         """Forget the completed transactions below the new log start, and raise `map_end_offset` to it."""

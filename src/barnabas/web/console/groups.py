@@ -51,7 +51,7 @@ def _total(rows: Sequence[Row]) -> int | None:
     return sum(known) if known else None
 
 
-def _remember(visit: Visit, name: str, lag: int | None) -> Points:
+def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
     """Record a group's lag and return its history, kept per login since users may see different topics."""
     return visit.console.lags.add((visit.token if visit.credentials else "", name), lag)
 
@@ -68,7 +68,7 @@ def group_list(visit: Visit) -> Row:
     for row in rows if by_lag else visit.table("groups", rows, "group_id").rows:
         with suppress(BrokerError):  # Describe on the cluster lists groups that the user may not describe
             row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"]))
-            _remember(visit, row["group_id"], row["lag"])
+            _record_lag(visit, row["group_id"], row["lag"])
     return {"groups": visit.table("groups", rows, "group_id")}
 
 
@@ -92,7 +92,7 @@ def group(visit: Visit) -> Row:
     return {
         "info": info,
         "lag": _total(rows),
-        "history": _remember(visit, info.group_id, _total(rows)),
+        "history": _record_lag(visit, info.group_id, _total(rows)),
         "topics": visit.table("topics", topics, "-lag"),
         "partitions": visit.table("partitions", rows, "-lag"),
         "members": visit.table("members", members, "client"),

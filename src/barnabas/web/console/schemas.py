@@ -148,13 +148,13 @@ class RecordDecoder:
         except DataError as error:
             return part | {"problem": str(error)}
         assert isinstance(self._registry, State)
-        place = next(iter(self._registry.places.get(schema_id, {}).copy()), ("", 0))
+        subject_version = next(iter(self._registry.places.get(schema_id, {}).copy()), ("", 0))
         return {
             "data": text,
             "size": len(text),
             "stored_size": part["size"],
             "schema_id": schema_id,
-            "place": place,
+            "place": subject_version,
         }
 
     def record(self, row: Row, bytes_max: int) -> Row:
