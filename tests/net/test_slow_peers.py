@@ -41,7 +41,6 @@ from tests.net.slow_peers import (
 pytestmark = pytest.mark.timeout(600)
 
 LISTENERS = ("AUTO", "ZERO", "HEAP", "TLS")
-PROTOCOLS = "AUTO:PLAINTEXT,ZERO:PLAINTEXT,HEAP:PLAINTEXT,TLS:SSL,CONTROLLER:PLAINTEXT"
 PARTITIONS = 2
 CONFIGS = {"segment_bytes": "2500000", "file_delete_delay_ms": "0", "retention_ms": "-1"}
 PEERS, PEERS_SLOW = 40, 200
