@@ -374,9 +374,14 @@ def test_cleaning_processes_exit_when_the_broker_is_killed(tmp_path: Path) -> No
         (pid,) = children(broker)
         broker.kill()
         wait_until(lambda: not is_running(pid), "the process ends by itself")
+        # The kill may precede the cleaning's first file, and the next cleaning reuses the names of its files.
+        # No segment starts at offset 1, so nothing creates this one again.
+        leftover = broker.data_dir / "slow-0" / f"{1:020d}.log.cleaned"
+        leftover.write_bytes(b"incomplete")
         broker.start()
-        assert not files(broker, "slow-0", ".cleaned") or cleaner(broker)
         assert read(broker, "slow").offsets[-1] == 4_999
+        wait_until(lambda: not leftover.exists(), "the leftover file is deleted")
+        wait_until(lambda: cleaner(broker).get("running"), "the cleaning starts again")
 
 
 def is_running(pid: int) -> bool:

@@ -73,8 +73,8 @@ def test_startup_does_not_import_a_module_that_it_does_not_need(imported: set[st
 
 
 def test_startup_imports_only_the_api_versions_handler(imported: set[str]) -> None:
-    files = {name for name in imported if name.startswith("barnabas.handlers.api_")}
-    assert files <= {"barnabas.handlers.api.api_18_api_versions"}
+    files = {name for name in imported if name.startswith("barnabas.handlers.api.api_")}
+    assert files == {"barnabas.handlers.api.api_18_api_versions"}
 
 
 def test_startup_compiles_no_class_or_codec(imported: set[str]) -> None:

@@ -66,7 +66,7 @@ def test_an_upgrade_fails_pending_joins_only_with_rebalance_in_progress(members:
     members.join("new")
     assert isinstance(members.host.shard.groups[GROUP], ConsumerGroup)
     errors = [answer.error_code for _, answer in waiting.answers]
-    assert set(errors) <= {ErrorCode.REBALANCE_IN_PROGRESS}
+    assert errors == [ErrorCode.REBALANCE_IN_PROGRESS]
 
 
 @pytest.mark.parametrize("policy", ["disabled", "downgrade"])
@@ -323,7 +323,11 @@ def test_describe_reports_each_members_protocol(members: Classic) -> None:
 def test_a_classic_group_replaces_an_empty_consumer_group(members: Classic) -> None:
     members.join("new")
     members.beat("new", -1)
-    members.form_classic()
+    assert not members.group.members
+    members.written()
+    old = members.form_classic()
+    assert list(members.classic_group.members) == [old]
+    assert "-ConsumerGroupMetadata" in members.written()
 
 
 def test_a_classic_group_that_never_had_a_generation_can_become_a_consumer_group() -> None:

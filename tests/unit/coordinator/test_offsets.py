@@ -147,6 +147,15 @@ def test_commit_metadata_above_the_limit_gets_offset_metadata_too_large() -> Non
     assert codes(commit(groups, {0: 1}, metadata="1234")) == [0]
 
 
+def test_commit_metadata_above_the_limit_fails_only_its_own_partition() -> None:
+    groups = Groups(GroupConfig(offset_metadata_max_bytes=4))
+    request = commit_request({0: 5, 1: 6, 2: 7}, metadata="1234")
+    request.topics[0].partitions[1].committed_metadata = "12345"
+    replies = groups.write(G, lambda shard, now_ms: commit_offsets(shard.offsets, request, 9, now_ms))
+    assert codes(replies) == [0, ErrorCode.OFFSET_METADATA_TOO_LARGE, 0]
+    assert fetched(groups) == {0: 5, 2: 7}
+
+
 def test_the_limit_of_metadata_counts_utf_16_units() -> None:
     groups = Groups(GroupConfig(offset_metadata_max_bytes=4))
     assert codes(commit(groups, {0: 1}, metadata="\N{PILE OF POO}" * 2)) == [0]

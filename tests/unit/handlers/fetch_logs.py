@@ -143,6 +143,13 @@ class Reader:
             self.logs.logs[name, number] = Log()
         return topic_id
 
+    def add_partition(self, name: str, number: int) -> None:
+        record = messages.PartitionRecord(
+            partition_id=number, topic_id=self.logs.ids[name], replicas=[1], isr=[1], leader=1
+        )
+        replay(self.services.image, record)
+        self.logs.logs[name, number] = Log()
+
     def announce(self, name: str, topic_id: bytes) -> None:
         """Register a topic id for use in requests, whether or not the topic exists."""
         self.all_ids.setdefault(name, []).append(topic_id)

@@ -352,12 +352,17 @@ def test_f37_a_topic_created_after_the_session_is_an_error_until_it_exists_and_i
     assert reader.summary(reader.fetch(session_id, 4)) == []
 
 
-def test_f37_a_missing_partition_keeps_its_error_after_an_unrelated_metadata_change(reader):
-    session_id = opened(reader, reader.topic("a", 0, 5))
-    told = [("a", 5, 3, -1, 0)]
+def test_f37_a_missing_partition_is_an_error_until_it_is_created_and_is_then_returned(reader):
+    session_id = opened(reader, reader.topic("a", 0, 2))
+    told = [("a", 2, 3, -1, 0)]
     assert reader.summary(reader.fetch(session_id, 1)) == told
     reader.make("c")  # changes the metadata, but not this partition
     assert reader.summary(reader.fetch(session_id, 2)) == told
+    reader.add_partition("a", 2)
+    assert reader.summary(reader.fetch(session_id, 3)) == [("a", 2, 0, 0, 0)]
+    assert reader.summary(reader.fetch(session_id, 4)) == []
+    reader.append("a", 2, 3)
+    assert reader.summary(reader.fetch(session_id, 5)) == [("a", 2, 0, 3, 3)]
 
 
 def test_f37_a_recreated_topic_is_served_by_name_but_by_id_only_once_the_session_has_the_new_id(reader):

@@ -1,5 +1,7 @@
 """Appending: offsets and epochs stamped in place, when segments roll, what is refused, a full disk."""
 
+import errno
+import os
 import random
 from typing import Any
 
@@ -202,15 +204,15 @@ def test_a_follower_append_keeps_offsets_and_epochs_and_refuses_corrupt_batches(
     assert log.log_end_offset == 3
 
 
-@pytest.mark.parametrize("message", ["no space left", "input/output error"])
-def test_a_failed_write_takes_the_directory_offline_and_leaves_no_partial_batch(message: str) -> None:
+@pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO], ids=errno.errorcode.get)
+def test_a_failed_write_takes_the_directory_offline_and_leaves_no_partial_batch(number: int) -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)
 
     def refuse(what: str, path: str) -> None:
         if what == "write":
-            raise OSError(28, message, path)
+            raise OSError(number, os.strerror(number), path)
 
     harness.disk.on_operation = refuse
     for _ in range(2):
